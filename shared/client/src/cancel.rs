@@ -1,4 +1,7 @@
-//! [Cancels](cdkd_core::run::cancellation) a deploy.
+//! Cancels a running deploy, for `cdkdctl cancel` and for Ctrl-C.
+//!
+//! The client writes a *marker*, a small object in the uploads bucket. The deploy looks for its marker while it works, and rolls back when
+//! it finds one. [`cdkd_core::run::cancellation`] has the other side.
 
 use cdkd_core::arn::{Arn, execution_name};
 use cdkd_core::run::{Run, cancellation};
@@ -9,8 +12,8 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 impl Client {
-    /// Asks an execution of `cdkd-deploy` to start nothing more, and to roll back what it has not published. It fails with `Cancelled`,
-    /// unless it is through before it notices.
+    /// Asks an execution of `cdkd-deploy` to start no more changes, and to roll back the stacks that have not published their outputs yet.
+    /// The execution then fails with `Cancelled`, unless it finishes before it sees the marker.
     ///
     /// # Errors
     /// Fails if the installation cannot cancel, or if the uploads bucket refuses the marker.
@@ -35,8 +38,8 @@ impl Client {
             .map_err(|error| self.explain(Failure::from_sdk(&error), &format!("write to `{bucket}`")))
     }
 
-    /// Returns the ARN of the caller who claims to have cancelled a run, which is given by its name. A marker that was written by
-    /// hand, or by an earlier version, is empty.
+    /// Returns the ARN of the caller who cancelled the run with this name, as the marker states it. Returns `None` for an empty marker,
+    /// which a person or an earlier version of cdkd has written.
     ///
     /// # Errors
     /// Fails if the uploads bucket refuses the read.

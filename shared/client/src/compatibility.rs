@@ -1,4 +1,6 @@
-//! The names that released versions of this library have had. Programs keep working with them, and cdkd itself uses none.
+//! Old names from released versions of this library, which forward to the current ones.
+//!
+//! They exist so that programs built on those versions still compile. cdkd itself uses none of them.
 
 use std::time::Instant;
 

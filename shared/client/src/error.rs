@@ -1,4 +1,7 @@
-//! Errors of calls to AWS, of runs, and of this crate, in the form in which runs report theirs.
+//! The one error type of the client library and of `cdkdctl`.
+//!
+//! A failed AWS call, a failed run and a local problem all become an [`Error`] with a code, a message, an optional hint and details. That
+//! is the form in which cdkd's functions report errors, so all of them are printed in the same way.
 
 use std::fmt;
 use std::ops::Deref;
@@ -16,7 +19,7 @@ use serde_json::{Map, Value};
 
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why something has failed, and how to mend it. Errors of cdkd have a page in `docs/reference/errors`.
+/// Why something has failed, and how to fix it. Each of cdkd's own codes has a page in `docs/reference/errors`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Error(Box<Cause>);
 
@@ -47,22 +50,23 @@ impl Error {
         diagnosis_of(self)
     }
 
-    /// Adds the errors of the stacks of the run that this error does not report.
+    /// Adds the errors of the run's other failed stacks, which this error does not mention.
     #[must_use]
     pub fn with_errors_of(mut self, stacks: &[StackResult]) -> Self {
         let errors = stacks.iter().filter_map(|result| Some((result.summary.key(), result.error.as_ref()?)));
-        // A stack that an alarm or a cancellation has rolled back has no failure of its own.
+        // A stack that was rolled back because of an alarm or a cancellation has not failed itself.
         let is_rolled_back = |error: &Cause| {
             ["AlarmTriggered", "Cancelled"].contains(&error.code.as_str())
                 && !error.details.contains_key("rollback")
         };
         let errors: Vec<_> = errors.filter(|(_, error)| !is_rolled_back(error)).collect();
-        let is_other = |(key, error): &&(RecordKey, &Cause)| {
-            let is_of_stack = self.details.get("stack").is_none_or(|stack| stack == key.stack.as_str());
+        let is_unreported = |(key, error): &&(RecordKey, &Cause)| {
+            let is_about_same_stack =
+                self.details.get("stack").is_none_or(|stack| stack == key.stack.as_str());
             (errors.len() > 1 || ["AlarmTriggered", "Cancelled"].contains(&self.code.as_str()))
-                && !(is_of_stack && self.message.contains(&error.message))
+                && !(is_about_same_stack && self.message.contains(&error.message))
         };
-        let lines = errors.iter().filter(is_other).flat_map(|(key, error)| {
+        let lines = errors.iter().filter(is_unreported).flat_map(|(key, error)| {
             let head = format!("{key} failed too. {}: {}", error.code, error.message);
             let rollback = error.details.get("rollback").and_then(|cause| cause["message"].as_str());
             let rollback = rollback.map(|why| format!("  Its rollback failed: {why}"));
@@ -90,7 +94,7 @@ impl Error {
     where
         E: std::error::Error + ProvideErrorMetadata + 'static,
     {
-        // Credentials are read before the request is sent, and their errors say what is wrong only in their sources.
+        // A problem with credentials occurs before the request is sent, and only the source of the error describes it.
         let mut causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
         if let Some(cause) = causes.find(|cause| cause.is::<CredentialsError>()) {
             return no_credentials(doing, &chain(cause));
@@ -102,7 +106,7 @@ impl Error {
     pub(crate) fn from_failure(failure: Failure, doing: &str) -> Self {
         let is_denied = failure.denied();
         let Failure { code, message, .. } = failure;
-        if EXPIRED.contains(&code.as_str()) {
+        if INVALID_CREDENTIAL_CODES.contains(&code.as_str()) {
             return no_credentials(doing, &message);
         }
         let name = match code.as_str() {
@@ -110,13 +114,13 @@ impl Error {
             "" | "Timeout" | "Connection" => Code::ServiceUnavailable.name(),
             other => other,
         };
-        let made = Self::new(name, format!("could not {doing}: {message}"));
+        let error = Self::new(name, format!("could not {doing}: {message}"));
         if is_denied {
-            made.hint("your credentials need this permission: allow the action for your IAM role or user, and run the command again")
+            error.hint("your credentials need this permission: allow the action for your IAM role or user, and run the command again")
         } else if message.contains("invalid peer certificate") {
-            made.hint("if a proxy of your company signs the certificates, set `AWS_CA_BUNDLE` to the file with its CA certificate")
+            error.hint("if a proxy of your company signs the certificates, set `AWS_CA_BUNDLE` to the file with its CA certificate")
         } else {
-            made
+            error
         }
     }
 }
@@ -129,8 +133,8 @@ fn diagnosis_of(cause: &Cause) -> impl Iterator<Item = &str> {
     lines.into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// The codes with which services refuse credentials that are not valid any more, or never were.
-const EXPIRED: &[&str] = &[
+/// The codes with which services reject expired or invalid credentials.
+const INVALID_CREDENTIAL_CODES: &[&str] = &[
     "ExpiredToken",
     "ExpiredTokenException",
     "InvalidClientTokenId",

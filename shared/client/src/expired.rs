@@ -1,4 +1,7 @@
-//! Finds out why stacks that have expired are still there.
+//! Explains why an expired stack still exists, for `cdkdctl status` and `cdkdctl doctor`.
+//!
+//! A stack that was deployed with `--expire-in` is destroyed by a schedule once its time has passed. That can be blocked, for example by a
+//! stack that imports from it, or the destroy can fail.
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::edges::Extract;
@@ -11,7 +14,7 @@ use cdkd_core::timestamp::Timestamp;
 use crate::error::Result;
 use crate::{Client, Machine};
 
-/// A stack whose date has passed.
+/// A stack that still exists after its expiry date.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExpiredStack {
@@ -65,7 +68,7 @@ impl Client {
         Ok(stacks)
     }
 
-    /// Says how far the schedule has come with a stack that nothing needs.
+    /// Says how far the scheduled destroy has got with an expired stack that nothing blocks.
     async fn progress_of_schedule(&self, key: &RecordKey, end: Timestamp, now: Timestamp) -> Result<String> {
         let (run, _) = destroy_of(&[key.clone()].into(), end, now);
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
@@ -78,7 +81,7 @@ impl Client {
         }
 
         let storage = self.state_storage().await?;
-        let markers = self.times(&storage, &warning_marker(key, &storage.prefix, end)).await?;
+        let markers = self.list_write_times(&storage, &warning_marker(key, &storage.prefix, end)).await?;
         Ok(if markers.is_empty() {
             "it is not destroyed yet, because cdkd must first send the expiry warning. If this persists, check that cdkd may \
              publish to the stack's SNS topics".to_owned()

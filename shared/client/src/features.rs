@@ -1,7 +1,8 @@
-//! Finds out what an installation can do from words in the definitions of its state machines.
+//! Detects which features the installed version of cdkd has, because a client may be newer than the installation. It searches the
+//! definitions of the state machines for marker words.
 //!
-//! Released clients search for the same words, so the state machines have to keep them, also where they stand in a comment. Add none:
-//! for a new feature, compare the [version](crate::Installation) of the installation.
+//! Released clients search for the same words, so the state machines have to keep them, even those in comments. Do not add more: for a new
+//! feature, compare the [version](crate::Installation) of the installation.
 
 use serde_json::Value;
 
@@ -13,7 +14,7 @@ use crate::{Client, Machine};
 const DRY_RUN_OF_DESTROY: &str = "Plan destroy";
 /// `cdkd-plan` has this word if a deploy can stop for questions.
 const STOPS_TO_ASK: &str = "stopToAsk";
-/// `cdkd-plan` has this word if an assembly may have parts.
+/// `cdkd-plan` has this word if large assets may be uploaded as separate archives, called parts.
 const READS_PARTS: &str = "cdkd.parts.json";
 /// `cdkd-deploy` has this word if a deploy can be cancelled.
 const CANCELS: &str = "cancellations/";
@@ -46,7 +47,8 @@ impl Client {
         self.definition(PLAN).await.is_ok_and(|definition| definition.contains(READS_PARTS))
     }
 
-    /// Whether the installation is known to ignore a cancellation. A caller who may not read the definition can still try one.
+    /// Whether the installation is known to ignore a cancellation. Returns false if the caller may not read the definition, so that the
+    /// caller can still try.
     pub(crate) async fn ignores_cancellations(&self) -> bool {
         self.definition(Machine::Deploy.name()).await.is_ok_and(|definition| !definition.contains(CANCELS))
     }

@@ -1,4 +1,6 @@
-//! Reads what the Lambda functions of deployed stacks log.
+//! Tails the CloudWatch logs of the Lambda functions in deployed stacks, for `cdkdctl watch`.
+//!
+//! Log events can arrive late. So each read overlaps the previous one by 30 seconds, and skips the events that it has already returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +10,8 @@ use serde_json::json;
 
 use crate::{Client, DeployedResource, Error, Result};
 
-/// How many milliseconds an event may need until CloudWatch Logs has it.
-const DELAY: i64 = 30_000;
+/// How many milliseconds an event may take to appear in CloudWatch Logs.
+const MAX_DELAY: i64 = 30_000;
 
 /// The logs of functions from a point in time on. Each event is returned once.
 #[derive(Debug)]
@@ -22,9 +24,9 @@ pub struct FunctionLogs {
 struct Group {
     /// The name of a function that writes to it.
     function: String,
-    /// The time before which all events were returned.
+    /// The start time of the next read. All earlier events were already returned.
     since: i64,
-    /// The times and ids of the later events that were returned.
+    /// The times and ids of the events after `since` that were already returned.
     returned: BTreeSet<(i64, String)>,
 }
 
@@ -82,7 +84,7 @@ impl FunctionLogs {
                 let Some(token) = page["nextToken"].as_str() else { break };
                 input["nextToken"] = json!(token);
             }
-            group.since = group.since.max(now - DELAY);
+            group.since = group.since.max(now - MAX_DELAY);
             group.returned = group.returned.split_off(&(group.since, String::new()));
         }
         Ok(())

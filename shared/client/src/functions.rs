@@ -1,4 +1,7 @@
-//! The functions of cdkd that people invoke.
+//! Invokes the Lambda functions of an installation directly, without a state machine.
+//!
+//! [`Client::invoke`] is the general call. The other methods wrap the queries behind commands such as `uses`, `graph` and `doctor`,
+//! including two health checks that ask Lambda and CloudWatch.
 
 use aws_config::timeout::TimeoutConfig;
 use cdkd_core::Code;
@@ -26,14 +29,14 @@ pub struct Consumer {
 /// What a function returns if it fails (AWS Lambda Developer Guide, "Understanding function errors").
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Fault {
+struct FunctionError {
     error_type: String,
     error_message: String,
 }
 
 impl Client {
-    /// Does the same as [`Client::invoke`] for a payload that changes nothing. Such a function is seldom slow, so the first tries get
-    /// the time limit of ordinary requests.
+    /// Like [`Client::invoke`], for a payload that changes nothing. Such a call is rarely slow, so it is first tried with the short time
+    /// limit of ordinary requests.
     ///
     /// # Errors
     /// Fails as [`Client::invoke`].
@@ -74,13 +77,13 @@ impl Client {
         if response.headers.get("x-amz-function-error").is_none() {
             return Ok(body);
         }
-        Err(match Fault::deserialize(&body) {
-            Ok(fault) => error_from_cause(fault.error_type, fault.error_message),
+        Err(match FunctionError::deserialize(&body) {
+            Ok(failure_body) => error_from_cause(failure_body.error_type, failure_body.error_message),
             Err(_) => Error::with_code(Code::Unhandled, format!("`{function}` failed: {body}")),
         })
     }
 
-    /// Returns the stacks that import from a stack, and warnings.
+    /// Returns the stacks that import from a stack, and any warnings of the scan.
     ///
     /// # Errors
     /// Fails if it is not certain that these are all.
@@ -89,7 +92,10 @@ impl Client {
         match self.query("cdkd-strong-ref-scan", &payload).await {
             Ok(response) => Ok((Vec::new(), Vec::deserialize(&response["warnings"]).unwrap_or_default())),
             Err(error) if error.is(Code::StackHasActiveImportsError) => {
-                let named = error.details.get("consumers").and_then(|them| Vec::deserialize(them).ok());
+                let named = error
+                    .details
+                    .get("consumers")
+                    .and_then(|consumers_json| Vec::deserialize(consumers_json).ok());
                 Ok((named.unwrap_or_default(), Vec::new()))
             }
             Err(error) => Err(error),
@@ -103,7 +109,7 @@ impl Client {
     pub async fn graph(&self, format: &str) -> Result<String> {
         let response =
             self.query("cdkd-strong-ref-scan", &json!({ "action": "graph", "format": format })).await?;
-        // A long response is an object in the runs bucket.
+        // A response that is too large for Lambda is stored in the runs bucket, and `answer` has its key.
         if let Some(key) = response["answer"].as_str() {
             let document = self.document(key).await?.unwrap_or_default();
             return Ok(String::from_utf8_lossy(&document).into_owned());
@@ -111,7 +117,7 @@ impl Client {
         Ok(response["graph"].as_str().map_or_else(|| format!("{response:#}"), str::to_owned))
     }
 
-    /// Returns the state records that are missing, damaged, of another stack, or older than what cdkd has written last.
+    /// Returns the state records that are missing, damaged, belong to another stack, or are older than cdkd's last write.
     ///
     /// # Errors
     /// Fails if the state bucket cannot be read, or if the installation is too old to tell.
@@ -121,7 +127,7 @@ impl Client {
             .map_err(|_| Error::from_failure(Failure::unreadable(), "look for stacks whose state is lost"))
     }
 
-    /// Returns why nothing reads the queue from which the indexes are rebuilt, if that is so.
+    /// Checks that a function consumes the SQS queue from which cdkd's indexes are rebuilt. Returns the reason if none does.
     ///
     /// # Errors
     /// Fails if Lambda refuses to tell.

@@ -1,4 +1,8 @@
-//! Reads the log of deploys and the histories of stacks from the state bucket.
+//! Reads the deploy history from the state bucket, for `history`, `status` and `rollback`.
+//!
+//! The *log* has one summary for each run, and the *history* of a stack has one entry for each run that began to change it. A *revision* is
+//! the set of templates and settings that a run deployed. `rollbackTo` is the field of a deploy's input that names the run to return to,
+//! such as `4f2a91c7~1` for the state just before that run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +23,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::Client;
 use crate::error::{Error, Result};
-use crate::stacks::{READS, StateStorage};
+use crate::stacks::{CONCURRENT_READS, StateStorage};
 
-/// What a run has begun to do to a stack.
+/// One entry in the history of a stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryItem {
     pub stack: RecordKey,
@@ -38,7 +42,7 @@ pub enum EntryStatus {
     Current,
     /// A later run has replaced it.
     Earlier,
-    /// The run has failed before the stack got it, has been rolled back, or is still at work.
+    /// The run failed before the stack got the revision, was rolled back, or is still in progress.
     Unpublished,
 }
 
@@ -95,8 +99,8 @@ impl LogReader for StoredLog<'_> {
 }
 
 impl Client {
-    /// Returns the value of `rollbackTo` that rolls back the last deploy of any of these stacks, and the incomplete ones directly
-    /// before it. `stacks` are their names in AWS.
+    /// Returns the value of `rollbackTo` that undoes the last deploy of any of these stacks, together with any incomplete deploys directly
+    /// before it. `stacks` are names in AWS.
     ///
     /// # Errors
     /// Returns `CannotRollBack` if the log has no such deploy, or if the stacks have gone back further already.
@@ -119,7 +123,7 @@ impl Client {
         Ok(attempts.first().point(true).name())
     }
 
-    /// Returns the rollback that adds the other stacks of a deploy to the named ones, if any of them has changed since.
+    /// Returns a rollback that also includes the other stacks of the target deploy, if any of them has changed since.
     ///
     /// # Errors
     /// Fails with `CannotRollBack` if the history has no such deploy.
@@ -149,14 +153,14 @@ impl Client {
             .await
     }
 
-    /// Returns the commits of all stacks, and the deploys that are only partly through.
+    /// Returns the deployed commit of each stack, and the deploys that finished only some of their stacks.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn live_deploys(&self) -> Result<LiveDeploys> {
         const RETRIES: usize = 3;
 
-        // A run of any app may take an entry away after it was listed.
+        // A run of any app may delete an entry between the listing and the read.
         for _ in 0..RETRIES {
             match self.read_live_deploys().await {
                 Err(error) if error.is(Code::PlanOutdated) => {}
@@ -175,7 +179,7 @@ impl Client {
             Result::Ok(live_commit(stack, log, reader).await?.map(|commit| (stack.clone(), commit)))
         };
         let commits: Vec<_> =
-            stream::iter(log.histories.keys()).map(read).buffered(READS).try_collect().await?;
+            stream::iter(log.histories.keys()).map(read).buffered(CONCURRENT_READS).try_collect().await?;
 
         Ok(LiveDeploys {
             commits: commits.into_iter().flatten().collect(),
@@ -195,7 +199,7 @@ impl Client {
     }
 
     async fn log(&self, storage: &StateStorage) -> Result<Log> {
-        let listed = self.times(storage, &log::listed_folder(&storage.prefix)).await?;
+        let listed = self.list_write_times(storage, &log::listed_folder(&storage.prefix)).await?;
         Ok(Log::from_object_keys(listed.keys().map(String::as_str), &storage.prefix))
     }
 
@@ -226,8 +230,8 @@ impl Client {
         Ok(Some(format::read(&body).map_err(|why| why.into_error(&format!("`{object_key}`"), "delete it"))?))
     }
 
-    /// Returns the newest runs that were to change those of the `wanted` stacks which have no history, the last one first. A destroy
-    /// or a release removes the history of a stack, and leaves the log.
+    /// Returns the most recent runs that changed `wanted` stacks which have no history any more, newest first. A destroy or a release
+    /// removes the history of a stack, but not the log.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
@@ -240,7 +244,7 @@ impl Client {
         let log = self.log(storage).await?;
         let mut summaries = stream::iter(&log.runs)
             .map(|run| async move { (run, self.summary(storage, run).await) })
-            .buffered(READS);
+            .buffered(CONCURRENT_READS);
 
         let mut found = Vec::new();
         while found.len() < most
@@ -266,7 +270,7 @@ impl Client {
         Ok(found)
     }
 
-    /// Returns the newest entries of the stacks that are `wanted`, the last one first.
+    /// Returns the most recent history entries of the `wanted` stacks, newest first.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
@@ -290,7 +294,7 @@ impl Client {
             else {
                 return Ok(None);
             };
-            let (after, status) = match next {
+            let (revision_after, status) = match next {
                 Some(next) => (Some(next.before.clone()), EntryStatus::Earlier),
                 None => (
                     self.record(stack)
@@ -301,19 +305,21 @@ impl Client {
                     EntryStatus::Current,
                 ),
             };
-            // Nobody can tell what a stack had before another tool has changed it.
-            let is_published = after.clone().filter(|before| *before != Before::New)
+            // A run has published its revision if the stack had that revision afterwards. If another tool changed the stack next, that
+            // cannot be checked, and is assumed.
+            let is_published = revision_after.clone().filter(|before| *before != Before::New)
                 == entry.revision.clone().map(Before::Revision)
-                || after == Some(Before::Other);
+                || revision_after == Some(Before::Other);
             let status = if is_published && !is_rolled_back { status } else { EntryStatus::Unpublished };
             Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate: status }))
         };
-        let items: Vec<_> = stream::iter(found).take(most).map(read).buffered(READS).try_collect().await?;
+        let items: Vec<_> =
+            stream::iter(found).take(most).map(read).buffered(CONCURRENT_READS).try_collect().await?;
         let mut items: Vec<HistoryItem> = items.into_iter().flatten().collect();
-        // A run that has not published its revision has left the stack with that of the run before.
-        let mut known = BTreeSet::new();
+        // An unpublished run leaves the stack with the previous revision, so the newest published entry is the current one.
+        let mut stacks_with_current = BTreeSet::new();
         for item in items.iter_mut().filter(|item| item.fate != EntryStatus::Unpublished) {
-            if known.insert(item.stack.clone()) {
+            if stacks_with_current.insert(item.stack.clone()) {
                 item.fate = EntryStatus::Current;
             }
         }

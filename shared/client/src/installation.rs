@@ -1,5 +1,7 @@
-//! Installs cdkd in an account, upgrades it, and removes it. What people can do by hand (`docs/reference/installation.md`) is done here
-//! with the same calls.
+//! Installs, upgrades and removes cdkd in an account, for `cdkdctl install` and `cdkdctl uninstall`.
+//!
+//! An installation is the CloudFormation stack `cdkd`. Its template and function code, the [`Package`], are uploaded to an artifacts bucket
+//! first. These are the same calls that `docs/reference/installation.md` describes for installing by hand.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,16 +29,16 @@ use crate::stack_events::failure_reasons;
 
 /// The name of the CloudFormation stack that contains cdkd.
 const STACK: &str = "cdkd";
-/// The object in the bucket of the artifacts which says that a first installation has not created its asset storage yet.
-const UNFINISHED: &str = "assets-pending";
-/// The parameter with which the template writes the settings that buckets have by default.
+/// The key of a marker in the artifacts bucket, which says that a first installation has not created its asset storage yet.
+const ASSETS_PENDING_KEY: &str = "assets-pending";
+/// The template parameter that decides whether bucket settings are written explicitly even though they are S3's defaults.
 const BUCKET_DEFAULTS: &str = "WriteBucketDefaults";
 
 /// The time between the first two polls of the stack. Later polls are rarer.
 const FIRST_POLL: Duration = Duration::from_millis(100);
-const LAST_POLL: Duration = Duration::from_secs(3);
+const LONGEST_POLL: Duration = Duration::from_secs(3);
 
-/// The place to which the files of a package are uploaded.
+/// The S3 location to which the files of a package are uploaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArtifactStorage {
     pub bucket: String,
@@ -68,7 +70,7 @@ pub struct InstallOptions {
 }
 
 impl InstallOptions {
-    /// Adds what an earlier installation has, as far as the template of the package knows it.
+    /// Fills in the parameters, tags and role of the earlier installation. Parameters that the new template lacks are dropped.
     fn inherit(&mut self, earlier: &Installation, package: &Package) {
         for (name, value) in earlier.parameters.iter().filter(|(name, _)| package.has_parameter(name)) {
             self.parameters.entry(name.clone()).or_insert_with(|| value.clone());
@@ -97,13 +99,13 @@ impl Installation {
         }
     }
 
-    /// Whether CloudFormation is not running on the stack, and has all of its resources.
+    /// Whether the stack is idle, and has all of its resources.
     pub fn is_complete(&self) -> bool {
         ["CREATE_COMPLETE", "UPDATE_COMPLETE", "UPDATE_ROLLBACK_COMPLETE"].contains(&self.status.as_str())
     }
 
     fn is_in_progress(&self) -> bool {
-        // Such a stack has only a change set that nobody has executed.
+        // `REVIEW_IN_PROGRESS` is not busy: such a stack only has a change set that nobody has executed.
         is_busy(&self.status)
     }
 
@@ -136,10 +138,11 @@ impl Client {
         }
     }
 
-    /// Returns the parameters that somebody has chosen for an installation: those that neither have their default nor follow from
-    /// the package. If the template cannot be read, it returns all that have a value.
+    /// Returns the parameters that a user has set: those that differ from their default, and do not come from the package. If the template
+    /// cannot be read, every parameter with a value is treated as set.
     pub async fn chosen_parameters(&self, installation: &Installation) -> BTreeMap<String, String> {
-        const OF_PACKAGE: [&str; 4] = ["ArtifactBucket", "ArtifactPrefix", "Architecture", BUCKET_DEFAULTS];
+        const SET_BY_PACKAGE: [&str; 4] =
+            ["ArtifactBucket", "ArtifactPrefix", "Architecture", BUCKET_DEFAULTS];
 
         let template = self.cloudformation().get_template().stack_name(STACK).send().await;
         let template = template.ok().and_then(|found| found.template_body).unwrap_or_default();
@@ -148,7 +151,7 @@ impl Client {
         let mut chosen = installation.parameters.clone();
         chosen.retain(|name, value| {
             let default = defaults.get(name.as_str()).copied().unwrap_or_default();
-            value != default && !OF_PACKAGE.contains(&name.as_str())
+            value != default && !SET_BY_PACKAGE.contains(&name.as_str())
         });
         chosen
     }
@@ -223,11 +226,11 @@ impl Client {
                 let earlier = self.event_ids(&found.stack_id).await?;
                 let rollback = self.driver(&found.stack_id).continue_rollback().await;
                 rollback.map_err(|failure| Error::from_failure(failure, "roll back the stack `cdkd`"))?;
-                let back = self.wait_for_stack(&found.stack_id, &earlier, log).await?;
-                if !back.as_ref().is_some_and(Installation::is_complete) {
+                let rolled_back = self.wait_for_stack(&found.stack_id, &earlier, log).await?;
+                if !rolled_back.as_ref().is_some_and(Installation::is_complete) {
                     return Err(self.stack_failure(&found.stack_id, &earlier, "roll back").await);
                 }
-                back
+                rolled_back
             }
             found => found,
         };
@@ -246,8 +249,8 @@ impl Client {
         self.deploy_stack(found, &storage, wanted, log).await
     }
 
-    /// Returns the parameter that a first installation gets unless it is `given`. An upgrade must not get it, because
-    /// CloudFormation would delete the settings from the buckets.
+    /// Returns the extra parameter for a first installation, unless the user has `given` it. An upgrade must not get it, because
+    /// CloudFormation would then delete the settings from the existing buckets.
     pub fn parameters_of_new(
         package: &Package,
         given: &BTreeMap<String, String>,
@@ -263,7 +266,8 @@ impl Client {
     pub async fn ask_for_asset_storage(&self) -> Result<()> {
         let bucket = self.bucket("artifacts");
         self.create_bucket(&bucket).await?;
-        let put = self.s3.put_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
+        let put =
+            self.s3.put_object().bucket(&bucket).key(ASSETS_PENDING_KEY).expected_bucket_owner(&self.account);
         put.send().await.map(drop).map_err(|error| Error::from_sdk(&error, &format!("write to `{bucket}`")))
     }
 
@@ -274,7 +278,12 @@ impl Client {
     /// Returns the error of that function, or of S3.
     pub async fn finish_installation(&self, declined: bool) -> Result<Value> {
         let bucket = self.bucket("artifacts");
-        let head = self.s3.head_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
+        let head = self
+            .s3
+            .head_object()
+            .bucket(&bucket)
+            .key(ASSETS_PENDING_KEY)
+            .expected_bucket_owner(&self.account);
         let is_pending = match head.send().await.map_err(|error| Failure::from_sdk(&error)) {
             Ok(_) => true,
             Err(failure) if failure.status == Some(404) => false,
@@ -286,8 +295,12 @@ impl Client {
         }
         let response = self.invoke("cdkd-bootstrap", &payload).await?;
         if is_pending {
-            let delete =
-                self.s3.delete_object().bucket(&bucket).key(UNFINISHED).expected_bucket_owner(&self.account);
+            let delete = self
+                .s3
+                .delete_object()
+                .bucket(&bucket)
+                .key(ASSETS_PENDING_KEY)
+                .expected_bucket_owner(&self.account);
             delete.send().await.map_err(|error| Error::from_sdk(&error, &format!("write to `{bucket}`")))?;
         }
         Ok(response)
@@ -343,16 +356,16 @@ impl Client {
             return Ok(());
         }
         // A bucket in us-east-1 has no location.
-        let place = (self.region.as_str() != "us-east-1").then(|| {
-            let place = BucketLocationConstraint::from(self.region.as_str());
-            CreateBucketConfiguration::builder().location_constraint(place).build()
+        let location = (self.region.as_str() != "us-east-1").then(|| {
+            let location = BucketLocationConstraint::from(self.region.as_str());
+            CreateBucketConfiguration::builder().location_constraint(location).build()
         });
         let created =
-            self.s3.create_bucket().bucket(bucket).set_create_bucket_configuration(place).send().await;
+            self.s3.create_bucket().bucket(bucket).set_create_bucket_configuration(location).send().await;
         created.map(drop).map_err(|error| Error::from_sdk(&error, &format!("create the bucket `{bucket}`")))
     }
 
-    /// Lets a bucket refuse requests without TLS, whatever else its policy says.
+    /// Adds a statement that denies requests without TLS to the policy of a bucket.
     async fn require_tls(&self, bucket: &str) -> Result<()> {
         let doing = format!("set the policy of the bucket `{bucket}`");
         let found = match self.s3.get_bucket_policy().bucket(bucket).send().await {
@@ -378,7 +391,7 @@ impl Client {
         format!("{host}/{key}")
     }
 
-    /// Returns a driver for one operation on a stack. Its token tells whether a request has arrived whose response was lost.
+    /// Returns a driver for one operation on a stack. Its client token reveals whether a request arrived if the response was lost.
     pub(crate) fn stack_driver(&self, region: &Region, stack: &str) -> StackDriver {
         StackDriver::new(&self.config, region, stack)
             .with_client_token(&format!("cdkd-{}", uuid::Uuid::new_v4()))
@@ -425,7 +438,7 @@ impl Client {
         }
     }
 
-    /// Waits until CloudFormation has finished its work on a stack. `earlier` are the events of earlier operations.
+    /// Waits until CloudFormation has finished its work on a stack. `earlier` has the ids of the events of previous operations.
     async fn wait_for_stack(
         &self,
         stack_id: &str,
@@ -450,7 +463,7 @@ impl Client {
                 }
             }
             tokio::time::sleep(wait).await;
-            wait = (wait * 3 / 2).min(LAST_POLL);
+            wait = (wait * 3 / 2).min(LONGEST_POLL);
         }
     }
 
@@ -496,13 +509,13 @@ impl Client {
         let found = self.installation().await?.ok_or_else(|| self.not_installed())?;
         self.empty_buckets(log).await?;
         self.delete_stack(&found, log).await?;
-        // Another bucket may have been chosen for the artifacts, which may contain other things.
-        let own = self.bucket("artifacts");
-        if found.parameters.get("ArtifactBucket") == Some(&own) {
-            self.empty_bucket(&own).await?;
+        // Only cdkd's own artifacts bucket is deleted. A bucket that the user has chosen may contain other things.
+        let own_bucket = self.bucket("artifacts");
+        if found.parameters.get("ArtifactBucket") == Some(&own_bucket) {
+            self.empty_bucket(&own_bucket).await?;
             let deleted =
-                self.s3.delete_bucket().bucket(&own).expected_bucket_owner(&self.account).send().await;
-            deleted.map_err(|error| Error::from_sdk(&error, &format!("delete the bucket `{own}`")))?;
+                self.s3.delete_bucket().bucket(&own_bucket).expected_bucket_owner(&self.account).send().await;
+            deleted.map_err(|error| Error::from_sdk(&error, &format!("delete the bucket `{own_bucket}`")))?;
         }
         Ok(())
     }
@@ -534,7 +547,7 @@ impl Client {
         // Some organizations switch on versions for all buckets.
         let list = self.s3.list_object_versions().bucket(bucket).expected_bucket_owner(&self.account);
         loop {
-            // What was listed before is deleted by now, so each page is the first one.
+            // Each round deletes what it has listed, so the next round asks for the first page again.
             let page = match list.clone().send().await {
                 Ok(page) => page,
                 Err(error) => match Failure::from_sdk(&error) {

@@ -1,5 +1,6 @@
-//! A client of cdkd in an AWS account. It does what everybody may do with the tools of AWS: it uploads a cloud assembly,
-//! starts an execution, follows it, and reads the response. It can also install cdkd.
+//! A client for the cdkd that is installed in an AWS account. It uploads a cloud assembly, starts a *run* (an execution of one of cdkd's
+//! state machines), waits for it, and reads its result. It can also install cdkd. It uses only public AWS APIs, and `cdkdctl` is built on
+//! it.
 //!
 //! ```no_run
 //! use cdkd_client::{Assembly, Client, Machine};
@@ -128,7 +129,7 @@ impl Client {
         let arn = format!("arn:{}:iam::{account}:role{role}-{}", self.region.partition().name, self.region);
         let provider =
             AssumeRoleProvider::builder(&arn).session_name("cdkdctl").configure(&self.config).build().await;
-        // The provider would hide the response of STS behind that of the first request.
+        // The role is assumed once directly, because the provider would hide the error of STS inside that of the first request.
         let trial =
             aws_sdk_sts::Client::new(&self.config).assume_role().role_arn(&arn).role_session_name("cdkdctl");
         trial.send().await.map_err(|error| Error::from_sdk(&error, &format!("assume the role {arn}")))?;
@@ -174,7 +175,7 @@ impl Client {
         }
     }
 
-    /// Describes a failed call of something that belongs to cdkd. If that does not exist, cdkd is not installed.
+    /// Turns a failed call to one of cdkd's own resources into an error. If the resource does not exist, the error is `NotInstalled`.
     fn explain(&self, failure: Failure, doing: &str) -> Error {
         const MISSING: [&str; 3] = ["StateMachineDoesNotExist", "NoSuchBucket", "ResourceNotFoundException"];
         if MISSING.contains(&failure.code.as_str()) {
@@ -185,8 +186,8 @@ impl Client {
     }
 
     fn not_installed(&self) -> Error {
-        let place = format!("account {}, region {}", self.account, self.region);
-        Error::with_code(Code::NotInstalled, format!("cdkd is not installed in {place}")).hint(format!(
+        let location = format!("account {}, region {}", self.account, self.region);
+        Error::with_code(Code::NotInstalled, format!("cdkd is not installed in {location}")).hint(format!(
             "run {}, or set `AWS_REGION` to the region of an installation",
             NextCommand::install()
         ))

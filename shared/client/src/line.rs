@@ -1,4 +1,6 @@
-//! Reads the line in which runs wait for their stacks.
+//! Reads the *line*: the queue in the state bucket in which runs with `--wait-in-line` wait for the locks of their stacks.
+//!
+//! `cdkdctl destroy` needs this to queue a destroy behind a deploy that has not created its stack yet.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +13,7 @@ use crate::Client;
 use crate::error::Result;
 
 impl Client {
-    /// Returns the stacks for which deploys wait in line. Some of them may not exist yet.
+    /// Returns the stacks of all deploys that are waiting in line. Some of these stacks may not exist yet.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
@@ -19,7 +21,7 @@ impl Client {
         let storage = &self.state_storage().await?;
         let mut stacks = BTreeSet::new();
 
-        for key in self.times(storage, &Position::folder(&storage.prefix)).await?.keys() {
+        for key in self.list_write_times(storage, &Position::folder(&storage.prefix)).await?.keys() {
             if let Some(body) = self.listed_object(storage, key).await?
                 && let Ok(run) = format::read::<WaitingRun>(&body)
                 && run.operation == RunOperation::Deploy

@@ -1,4 +1,8 @@
-//! The folder with the functions, the state machines and the template of an installation.
+//! A *package* is the folder from which cdkd is installed: the code of its Lambda functions, its state machines, the CloudFormation
+//! template `template.yaml`, and the description `package.json`.
+//!
+//! This file opens and checks such a folder, and `installation` uploads it. The template is cdkd's own, so its parameters are found by
+//! indentation, without a YAML parser.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,7 +31,7 @@ pub(crate) struct Description {
     version: String,
     /// `arm64` or `x86_64`
     pub architecture: String,
-    /// A name that only packages with this content have.
+    /// An id that changes with the content of the package.
     pub fingerprint: String,
 }
 
@@ -56,7 +60,7 @@ impl Package {
         self.parameters.contains(name)
     }
 
-    /// Refuses the names that are no parameters of the template. CloudFormation's tools would drop them silently.
+    /// Fails if a name is not a parameter of the template. CloudFormation's tools would drop it silently.
     ///
     /// # Errors
     /// Fails with `UnknownParameter`.

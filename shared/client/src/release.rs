@@ -1,4 +1,8 @@
-//! Gives stacks back to CloudFormation. CloudFormation does this with the permissions of the caller, as with `cdk deploy`.
+//! The calls with which `cdkdctl release` returns stacks to CloudFormation. CloudFormation works with the caller's permissions, as with
+//! `cdk deploy`.
+//!
+//! A release is planned first, as one [`HandBack`] for each stack or nested stack, and checked for *obstacles*. Then CloudFormation imports
+//! the resources, cdkd *forgets* the stack by deleting its state record, and CloudFormation gets the app's template.
 //!
 //! [`release::draft`] decides what CloudFormation can import. Until cdkd has forgotten a stack, CloudFormation may not change
 //! its resources, and it would retain all of them if its stack were deleted.
@@ -89,7 +93,7 @@ impl Client {
             return stack.check_adoption_rollback(root, &records).await.map(|()| Vec::new());
         }
         let is_forgotten = match records.get("") {
-            // The run that forgets the stack was stopped before it could delete the record.
+            // The destroy that forgets the stack has emptied the record, but was stopped before it could delete it.
             Some(record) if record.is_empty() && stack.wait_until_idle().await?.is_some() => {
                 stack.deployed().await?.is_some()
             }
@@ -99,7 +103,8 @@ impl Client {
         if is_forgotten {
             return Ok(Vec::new());
         }
-        // If CloudFormation has imported the stack, the journal may be that of a stopped release, which has to go on.
+        // A journal means that a run is unfinished. If CloudFormation has already imported the stack, that run may be a stopped release,
+        // which has to continue.
         if self.has_journal(root).await?
             && (stack.wait_until_idle().await?.is_none() || stack.deployed().await?.is_none())
         {
@@ -111,29 +116,30 @@ impl Client {
         let revision = self.revision_of(root, &records).await?;
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
 
-        let mut found = Vec::new();
+        let mut problems = Vec::new();
         let mut observed = BTreeMap::new();
         for (path, record) in &mut records {
             self.compare_unadopted(&root.region, record).await?;
             observed.insert(path.clone(), self.observe(&path.record_key(root), record).await?);
         }
         if !observed.get("").is_some_and(|observed| observed.keeps_stack_id) {
-            found.extend(release::check_new_stack_id(root, &revision).err());
+            problems.extend(release::check_new_stack_id(root, &revision).err());
         }
-        let plans = release::draft(&self.account.parse()?, root, &records, &revision, &observed, &mut found);
+        let plans =
+            release::draft(&self.account.parse()?, root, &records, &revision, &observed, &mut problems);
         for (path, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let producers = imports
                 .iter()
                 .filter_map(|import| RecordKey::parse(&import.source_stack, &import.source_region).ok());
             let exports = self.exports_of(&producers.collect::<BTreeSet<_>>()).await?;
-            found.extend(release::check_current_imports(&path.record_key(root), record, &exports).err());
+            problems.extend(release::check_current_imports(&path.record_key(root), record, &exports).err());
         }
-        obstacles.extend(found.into_iter().map(Error::from));
+        obstacles.extend(problems.into_iter().map(Error::from));
         Ok(plans)
     }
 
-    /// Compares the resources that have remained in a stack of CloudFormation with what its record says about them.
+    /// Corrects and checks the record against the resources that an adoption had to leave in a CloudFormation stack.
     async fn compare_unadopted(&self, region: &Region, record: &mut Record) -> Result<()> {
         let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
         let Some(name) = stack_id.split('/').nth(1) else { return Ok(()) };
@@ -146,7 +152,7 @@ impl Client {
         Ok(unadopted.check_release(name, record)?)
     }
 
-    /// Returns the exports of those of the stacks that cdkd has on record.
+    /// Returns the exports of these stacks. Stacks without a state record are skipped.
     async fn exports_of(&self, stacks: impl IntoIterator<Item = &RecordKey>) -> Result<Map<String, Value>> {
         let mut exports = Map::new();
         for key in stacks {
@@ -185,8 +191,8 @@ impl Client {
             if imported.is_err() {
                 for plan in plans.iter().take(number + 1) {
                     let stack = self.released(&plan.key.region, &plan.name);
-                    // Nothing is deleted with it, because everything in it is retained. But another try may have made cdkd forget
-                    // the stack in the meantime.
+                    // Undoing the import deletes nothing, because all resources are retained. But it is skipped if a concurrent attempt has
+                    // made cdkd forget the stack.
                     let is_on_record = self.record(&plan.key).await.is_ok();
                     if is_on_record
                         && stack.wait_until_idle().await?.is_some()
@@ -201,7 +207,7 @@ impl Client {
         Ok(())
     }
 
-    /// Refuses what only shows in all stacks of a release together.
+    /// Runs the checks that need all stacks of a release together.
     ///
     /// # Errors
     /// Fails with `CannotRelease`.
@@ -209,7 +215,7 @@ impl Client {
         refuse_release(self.obstacles_of_release(plans, &[]).await?)
     }
 
-    /// Returns all that [`Client::check_release`] refuses, apart from the second creates that are `accepted`.
+    /// Returns everything that [`Client::check_release`] would refuse, except for the resources whose recreation is `accepted`.
     ///
     /// # Errors
     /// Fails if the stacks cannot be read.
@@ -242,7 +248,7 @@ impl Client {
         let mut exporters = BTreeMap::new();
         for plan in plans {
             let record = self.record(&plan.key).await?;
-            let own = record.importable();
+            let own_exports = record.importable();
             for name in record.exported_names() {
                 if let Some(other) = exporters.insert((&plan.key.region, name.clone()), &plan.key) {
                     let message = format!(
@@ -253,7 +259,7 @@ impl Client {
                     return Err(refused(message).hint(hint));
                 }
             }
-            if own.is_empty() {
+            if own_exports.is_empty() {
                 continue;
             }
             let stack = self.released(&plan.key.region, &plan.name);
@@ -269,7 +275,7 @@ impl Client {
                 let name = export.name().unwrap_or_default();
                 let owner =
                     export.exporting_stack_id().and_then(|id| id.split('/').nth(1)).unwrap_or_default();
-                if own.contains_key(name) && plans.iter().all(|plan| plan.name != owner) {
+                if own_exports.contains_key(name) && plans.iter().all(|plan| plan.name != owner) {
                     let message = format!(
                         "{} cannot go back to CloudFormation: it exports `{name}`, and so does the CloudFormation stack `{owner}`",
                         plan.key
@@ -281,7 +287,7 @@ impl Client {
         Ok(())
     }
 
-    /// Checks that CloudFormation can give a stack that it has imported the template of the app, and would replace no resource.
+    /// Checks with a change set that CloudFormation could update an imported stack to the app's template without replacing a resource.
     async fn check_template(&self, plan: &HandBack) -> Result<()> {
         let Some(deployed) = Deployed::from_template(&plan.template) else { return Ok(()) };
         let exports = self.exports_of(&deployed.needs).await?;
@@ -298,8 +304,8 @@ impl Client {
         self.check_template(plan).await
     }
 
-    /// Gives a stack that CloudFormation has imported the template that cdkd has deployed. cdkd has to have forgotten it. Returns
-    /// the stacks from which it imports, if they are among `waiting`, and does nothing then.
+    /// Updates an imported stack with the template that cdkd had deployed. cdkd must have forgotten the stack already. If the stack imports
+    /// from stacks in `waiting`, this does nothing and returns those stacks.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation cannot update the stack, or has not imported it.
@@ -318,7 +324,7 @@ impl Client {
         if template.as_ref().is_some_and(is_being_adopted) {
             return Box::pin(stack.roll_back_adoption()).await.map(|()| Vec::new());
         }
-        // A stack without this metadata has its template already.
+        // The import template carries the app's template as metadata. A stack without that metadata is already updated.
         let deployed = template.as_ref().and_then(Deployed::from_template).unwrap_or_default();
         let needs: Vec<RecordKey> =
             deployed.needs.iter().filter(|need| waiting.contains(need)).cloned().collect();
@@ -344,7 +350,7 @@ impl Client {
     }
 }
 
-/// A stack of CloudFormation that gets the resources of a stack of cdkd, or that has one of them.
+/// A CloudFormation stack that a release works on: the one that receives the resources, or a helper stack that holds one of them.
 struct ReleasedStack<'c> {
     client: &'c Client,
     api: CloudFormation,

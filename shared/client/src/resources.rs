@@ -1,4 +1,6 @@
-//! The resources of deployed stacks.
+//! Lists the resources of a deployed stack from its state records, and finds a resource by its physical id or ARN.
+//!
+//! Commands use this to show construct paths and console links, for example in `resources` and before a `destroy`.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +19,7 @@ use crate::error::{Error, Result};
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct DeployedResource {
-    /// The stack that is not nested.
+    /// The root stack, also for a resource in a nested stack.
     pub stack: RecordKey,
     /// In a nested stack, the logical ids of the stacks come first, as in `Child~Queue`.
     pub logical_id: String,
@@ -48,25 +50,25 @@ impl DeployedResource {
         console_link(self.state.type_name(), self.state.id(), self.arn(), &self.stack.region)
     }
 
-    /// Whether an ARN is one of the resource's service and region, and ends with its physical id. Some types have no ARN on record.
-    fn is_end_of(&self, arn: &str) -> bool {
+    /// Whether an ARN has the resource's service and region, and ends with its physical id. This serves for types whose ARN is not stored.
+    fn matches_arn_by_id(&self, arn: &str) -> bool {
         let Some(Arn { service, region, resource, .. }) = Arn::parse(arn) else {
             return false;
         };
-        let own = self.state.type_name().split("::").nth(1).unwrap_or_default().to_ascii_lowercase();
+        let own_service = self.state.type_name().split("::").nth(1).unwrap_or_default().to_ascii_lowercase();
         let id = self.state.id().trim_start_matches('/');
-        own.starts_with(service)
+        own_service.starts_with(service)
             && ["", self.stack.region.as_str()].contains(&region)
             && resource.strip_suffix(id).is_some_and(|kind| kind.ends_with(['/', ':']))
     }
 
-    fn is_called(&self, wanted: &str) -> bool {
+    fn has_id_or_arn(&self, wanted: &str) -> bool {
         let physical_id = self.state.id();
-        // The ARN of a log group is written with and without its last part.
+        // The ARN of a log group is written both with and without `:*` at its end.
         let is_arn = |arn: &str| arn.trim_end_matches(":*") == wanted.trim_end_matches(":*");
         physical_id == wanted
             || physical_id.starts_with("https://") && physical_id.rsplit('/').next() == Some(wanted)
-            || self.arn().map_or_else(|| self.is_end_of(wanted), is_arn)
+            || self.arn().map_or_else(|| self.matches_arn_by_id(wanted), is_arn)
     }
 }
 
@@ -81,7 +83,7 @@ impl Client {
             return Err(Error::with_code(Code::StackNotFound, format!("{root} is not deployed"))
                 .hint(format!("{} lists all stacks", NextCommand::status())));
         }
-        // The resources can be listed without their paths.
+        // Construct paths come from the deployed templates, and are left out if those cannot be read.
         let revision = self.revision_of(root, &records).await.ok().and_then(std::result::Result::ok);
         let paths = revision.map(|revision| revision.construct_paths()).unwrap_or_default();
         Ok(records
@@ -90,7 +92,7 @@ impl Client {
             .collect())
     }
 
-    /// Finds the resources of all stacks that have a physical id or an ARN.
+    /// Finds the resources in all stacks whose physical id or ARN is `wanted`.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
@@ -108,7 +110,7 @@ impl Client {
                 &record,
                 &BTreeMap::new(),
             );
-            found.extend(all.into_iter().filter(|resource| resource.is_called(wanted)));
+            found.extend(all.into_iter().filter(|resource| resource.has_id_or_arn(wanted)));
         })
         .await?;
         for resource in &mut found {
@@ -128,21 +130,25 @@ fn resources_in_record(
     record: &Record,
     paths: &BTreeMap<ResourceAddress, String>,
 ) -> Vec<DeployedResource> {
-    let states = record
-        .resource_states()
-        .map(|entry| (entry, false))
-        .chain(record.pending_resources().map(|entry| (entry, true)));
-    let resource = |((own, state), is_pending_delete): ((&ResourceAddress, &ResourceState), bool)| {
-        let logical_id = nested.join(own);
+    let current = record.resource_states().map(|entry| (entry, false));
+    let pending = record.pending_resources().map(|entry| (entry, true));
+
+    let mut resources = Vec::new();
+    for ((address, state), is_pending_delete) in current.chain(pending) {
+        // A pending delete that has a destination is only the trace of a resource that has moved elsewhere.
+        if state.destination().is_some() {
+            continue;
+        }
+
+        let logical_id = nested.join(address);
         let path = paths.get(&logical_id).cloned();
-        DeployedResource {
+        resources.push(DeployedResource {
             stack: root.clone(),
             logical_id: logical_id.into(),
             path,
             state: state.clone(),
             is_pending_delete,
-        }
-    };
-    // A pending delete with a destination only stands for a resource that has moved.
-    states.filter(|((_, state), _)| state.destination().is_none()).map(resource).collect()
+        });
+    }
+    resources
 }

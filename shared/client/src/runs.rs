@@ -1,4 +1,7 @@
-//! Runs: the executions of cdkd's state machines.
+//! Starts, lists, polls and stops *runs*: the Step Functions executions of cdkd's state machines, such as `cdkd-deploy`.
+//!
+//! The usual sequence is [`Client::start`], [`Client::follow`], and [`Outcome::output`]. A run continues in AWS whether or not a client
+//! follows it.
 
 use std::time::{Duration, Instant};
 
@@ -15,12 +18,13 @@ use crate::error::{Error, Result};
 
 /// The time between the first two polls of an execution. Later polls are rarer.
 const FIRST_POLL: Duration = Duration::from_millis(200);
-const LAST_POLL: Duration = Duration::from_secs(2);
+const LONGEST_POLL: Duration = Duration::from_secs(2);
 
-/// How long Step Functions may not know an execution that it has started (Step Functions API Reference, `DescribeExecution`:
-/// "eventually consistent"), and how long it may fail before a run is no longer followed.
-const UNKNOWN: Duration = Duration::from_secs(30);
-const OUTAGE: Duration = Duration::from_mins(5);
+/// How long Step Functions may report a newly started execution as missing (Step Functions API Reference, `DescribeExecution`: "eventually
+/// consistent").
+const CONSISTENCY_DELAY: Duration = Duration::from_secs(30);
+/// How long polls may fail for other reasons before the client stops following a run.
+const MAX_OUTAGE: Duration = Duration::from_mins(5);
 
 /// The state machine that can only plan. It is no [`Machine`], because earlier installations do not have it.
 pub(crate) const PLAN: &str = "cdkd-plan";
@@ -82,7 +86,7 @@ pub struct Outcome {
 const AFTER_STOP: &str = "nothing is rolled back: the run's changes stay in AWS and in the state, and its stacks are unlocked in a \
  moment. Run the same command again to finish, or deploy the version of the app that you want";
 
-/// How the cause of an execution begins that a client has stopped.
+/// The prefix of the cause of an execution that a client has stopped.
 const STOPPED_BY: &str = "the run was stopped by ";
 
 impl Outcome {
@@ -112,7 +116,7 @@ impl Client {
         format!("{}:{name}", self.machine(machine).replace(":stateMachine:", ":execution:"))
     }
 
-    /// Returns the newest executions of a state machine, the last one first.
+    /// Returns the most recent executions of a state machine, newest first.
     ///
     /// # Errors
     /// Fails if Step Functions refuses to list them.
@@ -128,7 +132,7 @@ impl Client {
         self.list_executions(Machine::Deploy, PLAN, None, most).await
     }
 
-    /// Lists up to a hundred executions that are running, however many have started since.
+    /// Lists up to a hundred running executions, even if many newer ones have already ended.
     ///
     /// # Errors
     /// Fails if Step Functions refuses to list them.
@@ -167,8 +171,7 @@ impl Client {
         self.start_called(machine.name(), input).await
     }
 
-    /// Starts a dry run of a deploy, and returns its ARN. It is an execution of `cdkd-plan`, or of `cdkd-deploy` if the caller may start
-    /// only that, or the installation has only that.
+    /// Starts a dry run of a deploy, and returns its ARN. It uses `cdkd-plan`, or `cdkd-deploy` if the former is missing or not permitted.
     ///
     /// # Errors
     /// Fails as [`Client::start`].
@@ -193,12 +196,12 @@ impl Client {
 
     async fn start_called(&self, machine: &str, input: &Value) -> Result<String> {
         let arn = self.machine_called(machine);
-        // With a name, a request that the SDK repeats starts no second run.
+        // With an explicit name, a retry by the SDK cannot start a second run.
         let name = uuid::Uuid::new_v4().to_string();
         let start = self.states.start_execution().state_machine_arn(&arn).name(&name);
         match start.input(input.to_string()).send().await.map_err(|error| Failure::from_sdk(&error)) {
             Ok(started) => Ok(started.execution_arn),
-            // The run of the first request has ended already.
+            // This was a retry, and the run that the first request started has already ended.
             Err(failure) if failure.code == "ExecutionAlreadyExists" => {
                 Ok(format!("{}:{name}", arn.replace(":stateMachine:", ":execution:")))
             }
@@ -226,12 +229,12 @@ impl Client {
                 return Ok(outcome);
             }
             tokio::time::sleep(wait).await;
-            wait = (wait * 3 / 2).min(LAST_POLL);
+            wait = (wait * 3 / 2).min(LONGEST_POLL);
         }
     }
 
-    /// Does the same as [`Client::poll`] for an execution that was started, and returns `None` for a failure that may pass.
-    /// `seen` is the time of the last response, which this keeps.
+    /// Like [`Client::poll`], but also returns `None` for a failure that may be temporary. `seen` is the time of the last successful poll,
+    /// and is updated here.
     ///
     /// # Errors
     /// Fails as [`Client::follow`].
@@ -244,17 +247,20 @@ impl Client {
             Err(error) => error,
         };
         let timeout = match error.code.as_str() {
-            "ExecutionDoesNotExist" => UNKNOWN,
+            "ExecutionDoesNotExist" => CONSISTENCY_DELAY,
             "AccessDenied" | "InvalidArn" | "NoCredentials" => Duration::ZERO,
-            _ => OUTAGE,
+            _ => MAX_OUTAGE,
         };
         if seen.elapsed() < timeout {
             return Ok(None);
         }
         let name = execution_name(execution);
-        let goes_on =
+        let how_to_follow =
             format!("the run may still be in progress, and {} follows it again", NextCommand::logs(name));
-        let hint = error.hint.as_ref().map_or_else(|| goes_on.clone(), |hint| format!("{hint}; {goes_on}"));
+        let hint = error
+            .hint
+            .as_ref()
+            .map_or_else(|| how_to_follow.clone(), |hint| format!("{hint}; {how_to_follow}"));
         Err(error.hint(hint))
     }
 
@@ -272,17 +278,17 @@ impl Client {
     /// # Errors
     /// Fails as [`Client::follow`].
     pub async fn describe(&self, execution: &str) -> Result<Outcome> {
-        let seen = self.states.describe_execution().execution_arn(execution).send().await;
-        let seen =
-            seen.map_err(|error| Error::from_sdk(&error, &format!("describe the execution `{execution}`")))?;
-        let status = seen.status.as_str().to_owned();
+        let described = self.states.describe_execution().execution_arn(execution).send().await;
+        let described = described
+            .map_err(|error| Error::from_sdk(&error, &format!("describe the execution `{execution}`")))?;
+        let status = described.status.as_str().to_owned();
         let parse = |text: Option<String>| {
             text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or(Value::Null)
         };
         let has_failed = ["FAILED", "TIMED_OUT", "ABORTED"].contains(&status.as_str());
         let error = has_failed.then(|| {
-            let code = seen.error.unwrap_or_else(|| status.clone());
-            match seen.cause.filter(|cause| !cause.is_empty()) {
+            let code = described.error.unwrap_or_else(|| status.clone());
+            match described.cause.filter(|cause| !cause.is_empty()) {
                 None if status != "FAILED" => {
                     Error::new(&code, "the run was stopped before it finished").hint(AFTER_STOP)
                 }
@@ -290,7 +296,7 @@ impl Client {
                 cause => error_from_cause(code, cause.unwrap_or_default()),
             }
         });
-        Ok(Outcome { status, input: parse(seen.input), output: parse(seen.output), error })
+        Ok(Outcome { status, input: parse(described.input), output: parse(described.output), error })
     }
 
     /// Returns the state that an execution has entered last.

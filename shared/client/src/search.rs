@@ -1,4 +1,6 @@
-//! Searches what an installation stores for a text. The text is never sent to AWS, so it may be a secret.
+//! Searches everything that an installation stores for a text. `cdkdctl verify` uses this to prove that a secret was not leaked.
+//!
+//! All data is downloaded and searched locally. The text is never sent to AWS, so it may be a secret.
 
 use aws_sdk_s3::error::SdkError;
 use cdkd_core::secrets::search::SecretSearch;
@@ -21,8 +23,8 @@ struct Search<'s> {
 }
 
 impl Client {
-    /// Names the places that have a text, also escaped or encoded, among all that was written since a time in seconds since 1970: the versions of the objects
-    /// in the state bucket and the runs bucket, the histories of executions, and the logs.
+    /// Returns the locations that contain a text, also in escaped or encoded form. It searches what was written after `since` (seconds
+    /// since 1970): object versions in the state and runs buckets, execution histories, and logs.
     ///
     /// # Errors
     /// Fails if one of them cannot be read.
@@ -59,7 +61,7 @@ impl Search<'_> {
                 let key = version.key().unwrap_or_default();
                 let get = s3.get_object().bucket(bucket).key(key).set_version_id(version.version_id.clone());
                 let mut response = get.clone().send().await;
-                // In the first minutes of a bucket with versions, S3 may miss an object that it has listed.
+                // In the first minutes after versioning is enabled, S3 may not find an object that it has listed.
                 if response.as_ref().is_err_and(is_missing) {
                     response = get.send().await;
                 }
@@ -90,7 +92,7 @@ impl Search<'_> {
     async fn history(&mut self, execution: &str) -> Result<()> {
         let input = json!({ "executionArn": execution, "maxResults": 1000 });
         let events = self.pages("states", "AWSStepFunctions.GetExecutionHistory", input).await?;
-        self.note(&events, format!("the history of {execution}"));
+        self.record_if_found(&events, format!("the history of {execution}"));
         Ok(())
     }
 
@@ -101,18 +103,19 @@ impl Search<'_> {
                 let name = group["logGroupName"].as_str().unwrap_or_default();
                 let input = json!({ "logGroupName": name, "startTime": self.since * 1000 });
                 let events = self.pages("logs", "Logs_20140328.FilterLogEvents", input).await?;
-                self.note(&events, format!("the log group {name}"));
+                self.record_if_found(&events, format!("the log group {name}"));
             }
         }
         Ok(())
     }
 
-    fn note(&mut self, pages: &[Value], location: String) {
+    fn record_if_found(&mut self, pages: &[Value], location: String) {
         if pages.iter().any(|page| self.secret.is_in(page.to_string())) {
             self.locations.push(location);
         }
     }
 
+    /// Calls a paginated JSON API, and returns all pages.
     async fn pages(&self, service: &'static str, operation: &str, mut input: Value) -> Result<Vec<Value>> {
         let mut pages = Vec::new();
         loop {

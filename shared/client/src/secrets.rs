@@ -1,4 +1,8 @@
-//! Uses secrets with the credentials of the caller: for code that runs on the caller's machine, for the outputs file, and at the end of a release.
+//! Reads secrets with the caller's own credentials.
+//!
+//! cdkd's state has only references to secrets, never their values. `cdkdctl local` and `--outputs-file` need the values, and resolve them
+//! here. A release also deletes the stack's *attribute stores*: Secrets Manager secrets in which cdkd keeps sensitive attributes of
+//! resources.
 
 use aws_credential_types::Credentials;
 use aws_credential_types::provider::ProvideCredentials as _;
@@ -14,8 +18,9 @@ use serde_json::{Value, json};
 
 use crate::{Client, Error, Result};
 
-/// What to do about a generated secret that cannot be read from its resource.
-const STORE_IT: &str = "store the value in Secrets Manager, and give your code the ARN of that secret";
+/// The hint for a generated secret that cannot be read from its resource.
+const STORE_SECRET_HINT: &str =
+    "store the value in Secrets Manager, and give your code the ARN of that secret";
 
 impl Client {
     /// Returns the plaintext of a secret of a stack in this region.
@@ -43,19 +48,21 @@ impl Client {
             .unwrap_or(region.as_str())
             .parse()?;
         let call = async |service: &'static str, action: &str, mut input: Value| {
-            input.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
+            if let Some(fields) = input.as_object_mut() {
+                fields.retain(|_, value| !value.is_null());
+            }
             let response = cdkd_http::json(&self.config, &region, service, action, &input).await;
             response.map_err(|failure| Error::from_failure(failure, &format!("read `{}`", secret.token)))
         };
         let value = match reference {
             Reference::SecretsManager { id, key, stage, version } => {
                 let input = json!({ "SecretId": id, "VersionStage": stage, "VersionId": version });
-                let whole =
+                let secret_string =
                     call("secretsmanager", "secretsmanager.GetSecretValue", input).await?["SecretString"]
                         .take();
                 let parsed =
-                    || whole.as_str().and_then(|text| text.parse::<Value>().ok()).unwrap_or_default();
-                key.map_or_else(|| whole.clone(), |key| parsed()[key].clone())
+                    || secret_string.as_str().and_then(|text| text.parse::<Value>().ok()).unwrap_or_default();
+                key.map_or_else(|| secret_string.clone(), |key| parsed()[key].clone())
             }
             Reference::Parameter { name, version } => {
                 let name = version.map_or_else(|| name.to_owned(), |version| format!("{name}:{version}"));
@@ -79,31 +86,32 @@ impl Client {
     /// Fails with `SecretNotFound` if the resource does not return it, and if AWS refuses.
     pub async fn read_generated_secret(&self, secret: &Secret, region: &Region) -> Result<String> {
         let not_found = |why: &str| Error::with_code(Code::SecretNotFound, format!("the secret {why}"));
-        let of_aws = secret
+        let generated_by_aws = secret
             .minted
             .as_ref()
             .filter(|minted| minted.type_name.starts_with("AWS::") && !schema::is_custom(&minted.type_name));
-        let Some(GeneratedSecret { type_name, identifier, attribute }) = of_aws else {
+        let Some(GeneratedSecret { type_name, identifier, attribute }) = generated_by_aws else {
             return Err(not_found("that a custom resource returned is masked, and cannot be read again")
-                .hint(STORE_IT));
+                .hint(STORE_SECRET_HINT));
         };
         if secret.account.as_ref().is_some_and(|account| *account != self.account) {
-            return Err(
-                not_found("that AWS generated for a resource belongs to another account").hint(STORE_IT)
-            );
+            return Err(not_found("that AWS generated for a resource belongs to another account")
+                .hint(STORE_SECRET_HINT));
         }
         let region = secret.region.as_deref().unwrap_or(region.as_str()).parse()?;
 
-        let hidden = SecretIdentifier::parse(type_name, identifier);
+        let secret_identifier = SecretIdentifier::parse(type_name, identifier);
         let doing = format!("read `{attribute}` of {type_name} through Cloud Control");
         let failed = |mut failure: Failure| {
-            if let Some(hidden) = hidden {
-                failure.message = hidden.conceal(&failure.message);
+            if let Some(secret_identifier) = secret_identifier {
+                failure.message = secret_identifier.conceal(&failure.message);
             }
             Error::from_failure(failure, &doing)
         };
-        let identifier = match hidden {
-            Some(hidden) => self.find_identifier(type_name, hidden, &region).await.map_err(failed)?,
+        let identifier = match secret_identifier {
+            Some(secret_identifier) => {
+                self.find_identifier(type_name, secret_identifier, &region).await.map_err(failed)?
+            }
             None => Some(identifier.clone()),
         };
         let identifier = identifier.ok_or_else(|| not_found("no longer exists"))?;
@@ -115,11 +123,12 @@ impl Client {
 
         let value = schema::attribute(type_name, &model, attribute).and_then(Value::as_str);
         value.map(str::to_owned).ok_or_else(|| {
-            not_found(&format!("`{attribute}` of {type_name} cannot be read again")).hint(STORE_IT)
+            not_found(&format!("`{attribute}` of {type_name} cannot be read again")).hint(STORE_SECRET_HINT)
         })
     }
 
-    /// Finds an identifier that is a credential itself, so that the record has only its digest.
+    /// Finds the identifier of a resource whose identifier is itself a credential. The state record has only its digest, so the resources
+    /// are listed and compared.
     async fn find_identifier(
         &self,
         type_name: &str,

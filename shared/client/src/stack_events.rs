@@ -1,11 +1,13 @@
-//! Says why the last operation on a CloudFormation stack has failed, for the stacks that the client changes itself.
+//! Explains from its events why an operation on a CloudFormation stack has failed.
+//!
+//! `install` and `release` change CloudFormation stacks from the client, and put these reasons into their errors.
 
 use aws_config::SdkConfig;
 use aws_sdk_cloudformation::types as sdk;
 use cdkd_core::protocol::stack_events::{StackEvent, StackOperation, failures};
 use cdkd_http::validation::{FailedOperation, explain};
 
-/// Returns a line for each failure, the first one first. In `events`, the newest comes first.
+/// Returns a line for each failure, oldest first. `events` must be sorted newest first, as CloudFormation returns them.
 pub(crate) async fn failure_reasons(
     config: &SdkConfig,
     stack: FailedOperation<'_>,
@@ -14,6 +16,7 @@ pub(crate) async fn failure_reasons(
 ) -> Vec<String> {
     let events: Vec<StackEvent> = events.iter().map(from_sdk).collect();
     match failures(&events, operation).as_slice() {
+        // If no resource has failed, the stack's own reason is often vague, so more details are looked up.
         [event] if event.is_about_stack() => {
             vec![explain(config, stack, event.resource_status_reason.clone()).await]
         }

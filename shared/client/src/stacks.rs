@@ -1,4 +1,7 @@
-//! The stacks that are deployed, as the state bucket has them.
+//! Reads the deployed stacks from the state bucket.
+//!
+//! Each stack and each nested stack has a *state record*, `PREFIX/STACK/REGION/state.json`, which lists its resources and outputs. The
+//! bucket also holds the locks, and the *revisions*: the templates and settings from which stacks were deployed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +22,9 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 /// How many records are read at a time.
-pub(crate) const READS: usize = 16;
+pub(crate) const CONCURRENT_READS: usize = 16;
 
-/// A deployed stack. A nested stack belongs to its parent, and is none of its own.
+/// A deployed root stack. Nested stacks are not listed separately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeployedStack {
     pub key: RecordKey,
@@ -49,10 +52,10 @@ impl StackState {
     }
 }
 
-/// The stacks and resources that are about to go.
+/// The stacks and resources that are due to be deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endings {
-    /// Those whose destroy has begun to delete, and has not ended.
+    /// The stacks whose destroy has begun to delete resources, and has not finished.
     pub partly_destroyed: BTreeSet<RecordKey>,
     /// When stacks expire, in seconds since 1970.
     pub expiring: BTreeMap<RecordKey, i64>,
@@ -60,7 +63,7 @@ pub struct Endings {
     pub pending_deletes: BTreeMap<RecordKey, BTreeSet<String>>,
 }
 
-/// The place of the state records.
+/// The bucket and the prefix of the state records, with a client for the bucket's region.
 pub(crate) struct StateStorage {
     pub s3: aws_sdk_s3::Client,
     pub bucket: String,
@@ -83,27 +86,29 @@ impl Client {
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn stacks(&self) -> Result<Vec<DeployedStack>> {
         let storage = self.state_storage().await?;
-        let records = self.times(&storage, &format!("{}/", storage.prefix)).await?;
-        let templates = self.times(&storage, &format!("cdkd-templates/{}/", storage.prefix)).await?;
+        let records = self.list_write_times(&storage, &format!("{}/", storage.prefix)).await?;
+        let templates =
+            self.list_write_times(&storage, &format!("cdkd-templates/{}/", storage.prefix)).await?;
         Ok(stacks_from_object_keys(&storage.prefix, &records, &templates))
     }
 
-    /// Returns the deployed stacks of which another bucket or prefix has no record. A bucket that cannot be read has none.
+    /// Returns the deployed stacks that have no record in another bucket or prefix. An unreadable bucket is treated as empty.
     ///
     /// # Errors
     /// Fails as [`Client::stacks`].
     pub async fn stacks_missing_at(&self, bucket: &str, prefix: &str) -> Result<Vec<RecordKey>> {
-        let mut there = BTreeMap::new();
+        let mut objects_at_location = BTreeMap::new();
         if let Ok(storage) = self.storage_at(bucket.to_owned(), prefix.to_owned()).await {
-            there = self.times(&storage, &format!("{prefix}/")).await.unwrap_or_default();
+            objects_at_location =
+                self.list_write_times(&storage, &format!("{prefix}/")).await.unwrap_or_default();
         }
 
         let keys = self.stacks().await?.into_iter().map(|stack| stack.key);
-        Ok(keys.filter(|key| !there.contains_key(&key.state(prefix))).collect())
+        Ok(keys.filter(|key| !objects_at_location.contains_key(&key.state(prefix))).collect())
     }
 
-    /// Takes stacks that [`Client::stacks`] does not list. Returns those that have neither lost their record, nor have one where
-    /// version 1 stored it.
+    /// Filters stacks that [`Client::stacks`] does not list down to those without any trace. A stack with stored templates has lost its
+    /// record, and one with a record at the key of version 1 still exists.
     ///
     /// # Errors
     /// Fails as [`Client::stacks`].
@@ -115,8 +120,8 @@ impl Client {
 
         let mut missing = Vec::new();
         for key in unlisted {
-            let traces = self.times(&storage, &key.templates(&storage.prefix)).await?;
-            let of_version_1 = self.times(&storage, &key.legacy_state(&storage.prefix)).await?;
+            let traces = self.list_write_times(&storage, &key.templates(&storage.prefix)).await?;
+            let of_version_1 = self.list_write_times(&storage, &key.legacy_state(&storage.prefix)).await?;
             if traces.is_empty() && of_version_1.is_empty() {
                 missing.push(key);
             }
@@ -133,7 +138,7 @@ impl Client {
             return Ok(RecordKey::parse(name, region)?);
         }
         let storage = self.state_storage().await?;
-        let found = self.times(&storage, &format!("{}/{name}/", storage.prefix)).await?;
+        let found = self.list_write_times(&storage, &format!("{}/{name}/", storage.prefix)).await?;
         let found: Vec<RecordKey> = stacks_from_object_keys(&storage.prefix, &found, &BTreeMap::new())
             .into_iter()
             .map(|stack| stack.key)
@@ -149,7 +154,7 @@ impl Client {
         }
     }
 
-    /// Returns the repository for images that the marker of a region names, if it has one.
+    /// Returns the image repository of a region, if its asset storage is set up.
     ///
     /// # Errors
     /// Fails if the marker cannot be read.
@@ -157,7 +162,7 @@ impl Client {
         Ok(self.asset_storage(region).await?.map(|storage| storage.repository))
     }
 
-    /// Returns the bucket and the repository that the marker of a region names, if it has one.
+    /// Returns the asset bucket and the image repository of a region, from the marker that `cdkd-bootstrap` writes to the state bucket.
     ///
     /// # Errors
     /// Fails if the marker cannot be read.
@@ -214,10 +219,10 @@ impl Client {
         Ok(records)
     }
 
-    /// Whether a stack has a journal, so that its record may lack what a run has done.
+    /// Whether a stack has a journal, which means that a run has made changes that may not be in the record yet.
     pub(crate) async fn has_journal(&self, key: &RecordKey) -> Result<bool> {
         let storage = self.state_storage().await?;
-        Ok(!self.times(&storage, &key.journal(&storage.prefix)).await?.is_empty())
+        Ok(!self.list_write_times(&storage, &key.journal(&storage.prefix)).await?.is_empty())
     }
 
     /// Reads the revision that belongs to these records. The inner error says why there is none.
@@ -235,8 +240,8 @@ impl Client {
         Ok(source.read(&objects))
     }
 
-    /// Returns the buckets and repositories of the apps' own from which deployed stacks take their assets. `log` gets a line for
-    /// each record that is not JSON.
+    /// Returns the custom buckets and repositories from which deployed stacks take their assets. `log` gets a line for each record that is
+    /// not JSON.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
@@ -261,7 +266,7 @@ impl Client {
         Ok(self.endings().await?.partly_destroyed)
     }
 
-    /// Returns what the records say about the ends of their stacks.
+    /// Returns the incomplete destroys, the expiry dates and the pending deletes of all stacks.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
@@ -269,7 +274,7 @@ impl Client {
         let mut found = Endings::default();
         let mut on_record = BTreeSet::new();
         let mut unwanted = BTreeSet::new();
-        let mut waiting = Vec::new();
+        let mut pending_deletes = Vec::new();
         self.each_record(|_, key, body| {
             let Some((record, key)) = key.and_then(|key| Some((Record::parse(body, &key).ok()?, key))) else {
                 return;
@@ -278,35 +283,38 @@ impl Client {
                 record.deploy().and_then(|deploy| deploy.expires_at).map(|at| (key.clone(), at / 1000)),
             );
             let root = lock_of(&key);
-            let in_tree = |logical_id: &str| {
+            let with_root_stack = |logical_id: &str| {
                 (root.clone(), StackPath::below(&root, &key).unwrap_or_default().join(logical_id))
             };
-            on_record.extend(record.addresses().map(|address| in_tree(address)));
-            // A resource that has moved to another stack only leaves the record.
+            on_record.extend(record.addresses().map(|address| with_root_stack(address)));
+            // A resource that has moved to another stack is only removed from the record, and is not deleted.
             let pending = record.pending_resources().filter(|(_, state)| state.destination().is_none());
-            let stuck = record.resource_states().filter(|(_, state)| state.failed_delete().is_some());
-            waiting.extend(pending.chain(stuck).map(|(logical_id, _)| in_tree(logical_id)));
-            unwanted.extend(record.deploy().unwrap_or_default().left_over.iter().map(|id| in_tree(id)));
+            let failed_deletes =
+                record.resource_states().filter(|(_, state)| state.failed_delete().is_some());
+            pending_deletes
+                .extend(pending.chain(failed_deletes).map(|(logical_id, _)| with_root_stack(logical_id)));
+            unwanted
+                .extend(record.deploy().unwrap_or_default().left_over.iter().map(|id| with_root_stack(id)));
             found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
-        for (key, id) in unwanted.intersection(&on_record).cloned().chain(waiting) {
+        for (key, id) in unwanted.intersection(&on_record).cloned().chain(pending_deletes) {
             found.pending_deletes.entry(key).or_default().insert(id.into());
         }
         Ok(found)
     }
 
-    /// Reads all records. `visit` gets the place of each, its stack if the place names one, and its body.
+    /// Reads all state records. `visit` gets the object key, the stack if the key is well-formed, and the body.
     pub(crate) async fn each_record(
         &self,
         mut visit: impl FnMut(&str, Option<RecordKey>, &[u8]),
     ) -> Result<()> {
         let storage = &self.state_storage().await?;
-        let objects = self.times(storage, &format!("{}/", storage.prefix)).await?;
+        let objects = self.list_write_times(storage, &format!("{}/", storage.prefix)).await?;
         let read = |object_key| async move { (object_key, self.listed_object(storage, object_key).await) };
         let object_keys =
             objects.keys().map(String::as_str).filter(|object_key| object_key.ends_with("/state.json"));
-        let mut records = stream::iter(object_keys).map(read).buffered(READS);
+        let mut records = stream::iter(object_keys).map(read).buffered(CONCURRENT_READS);
         while let Some((object_key, body)) = records.next().await {
             if let Some(body) = body? {
                 visit(object_key, stack_of(&storage.prefix, object_key), &body);
@@ -315,17 +323,21 @@ impl Client {
         Ok(())
     }
 
-    /// Reads an object. S3 may not find a new one at first, although it lists it (requirement L17).
+    /// Reads an object, and tries again if S3 lists it but does not find it, which can happen with a new object (requirement L17).
     pub(crate) async fn listed_object(&self, storage: &StateStorage, key: &str) -> Result<Option<Vec<u8>>> {
         let read = || self.object_of(&storage.s3, &storage.bucket, key);
         match read().await? {
-            None if self.times(storage, key).await?.contains_key(key) => read().await,
+            None if self.list_write_times(storage, key).await?.contains_key(key) => read().await,
             found => Ok(found),
         }
     }
 
-    /// Lists objects, and returns when each was written, in seconds since 1970.
-    pub(crate) async fn times(&self, storage: &StateStorage, prefix: &str) -> Result<BTreeMap<String, i64>> {
+    /// Lists the objects below a prefix, each with the time of its last write in seconds since 1970.
+    pub(crate) async fn list_write_times(
+        &self,
+        storage: &StateStorage,
+        prefix: &str,
+    ) -> Result<BTreeMap<String, i64>> {
         let list = storage.s3.list_objects_v2().bucket(&storage.bucket).prefix(prefix);
         let mut pages = list.expected_bucket_owner(&self.account).into_paginator().send();
         let mut times = BTreeMap::new();
@@ -384,7 +396,7 @@ fn not_found(message: String) -> Error {
     Error::with_code(Code::StackNotFound, message).hint(format!("{} lists all stacks", NextCommand::status()))
 }
 
-/// Returns the stack whose record or lock is at a place. A stack that is deployed for the first time may have only a lock.
+/// Returns the stack to which the object key of a record or a lock belongs. During its first deploy, a stack may have only a lock.
 fn stack_of(prefix: &str, object_key: &str) -> Option<RecordKey> {
     match object_key.strip_prefix(prefix)?.strip_prefix('/')?.split('/').collect::<Vec<_>>().as_slice() {
         [stack, region, "state.json" | "lock.json"] => RecordKey::parse(stack, region).ok(),
@@ -392,7 +404,7 @@ fn stack_of(prefix: &str, object_key: &str) -> Option<RecordKey> {
     }
 }
 
-/// Reads the stacks from the keys of records, locks and templates with the times at which they were written.
+/// Derives the stacks and their states from the listings of records, locks and templates, without reading any object.
 fn stacks_from_object_keys(
     prefix: &str,
     records: &BTreeMap<String, i64>,
@@ -429,9 +441,9 @@ mod tests {
 
     #[test]
     fn a_listing_tells_which_stacks_are_deployed() {
-        let times =
+        let list_write_times =
             |keys: &[(&str, i64)]| keys.iter().map(|(key, time)| ((*key).to_owned(), *time)).collect();
-        let records = times(&[
+        let records = list_write_times(&[
             ("a/b/Net/eu-west-1/state.json", 5),
             ("a/b/Net/us-east-1/lock.json", 9),
             ("a/b/Net/us-east-1/state.json", 5),
@@ -442,7 +454,7 @@ mod tests {
             ("a/b/Mended/eu-west-1/state.json", 5),
             ("a/b/Scrubbed/eu-west-1/state.json", 9),
         ]);
-        let templates = times(&[
+        let templates = list_write_times(&[
             ("cdkd-templates/a/b/Net/eu-west-1/attempted.json", 4),
             ("cdkd-templates/a/b/Web/eu-west-1/attempted.json", 6),
             ("cdkd-templates/a/b/Mended/eu-west-1/attempted.json", 5),

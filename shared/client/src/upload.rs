@@ -1,8 +1,8 @@
-//! Uploads cloud assemblies, and of those only what is not there yet.
+//! Zips a cloud assembly and uploads it to the uploads bucket, sending as few bytes as possible.
 //!
-//! Most of an assembly are assets, and few of them change between two deploys. So each large asset is an archive of its own
-//! ([`parts`]). If the installation is not known to read those, a new archive begins with the content of the last one, which S3
-//! copies by itself.
+//! Most of an assembly's size is assets, and few of them change between two deploys. So each large asset becomes an archive of its own,
+//! which is uploaded only once ([`parts`]). An older installation cannot read those. For it, S3 copies the content of the app's last
+//! archive, and only the changed files and a new zip directory are appended.
 
 mod files;
 mod parts;
@@ -30,17 +30,17 @@ use crate::package::unusable;
 use crate::session::time_limits::for_upload;
 
 /// How well archives are compressed, from 1 to 9.
-const LEVEL: u32 = 6;
+const COMPRESSION_LEVEL: u32 = 6;
 /// The smallest part of a multipart upload, except for the last one, and the largest (Amazon S3 User Guide, "Amazon S3
 /// multipart upload limits").
 const SMALLEST_PART: u64 = 5 << 20;
 const LARGEST_PART: u64 = 5 << 30;
-/// From here on, an archive has another format (PKWARE's APPNOTE, section 4.3.14), and is always uploaded as a whole.
+/// The limits of the classic zip format. Beyond them an archive is Zip64 (PKWARE's APPNOTE, section 4.3.14), and is always uploaded whole.
 const LARGEST_OFFSET: u64 = u32::MAX as u64;
-const MOST_FILES: usize = u16::MAX as usize;
+const MAX_FILES: usize = u16::MAX as usize;
 
 /// An assembly up to this size is always uploaded, because asking S3 whether it has it would take as long.
-const SMALL: u64 = 64 << 10;
+const ALWAYS_UPLOADED_SIZE: u64 = 64 << 10;
 
 /// An archive that is larger than this goes in parts of this size, several at once.
 const PART: u64 = 8 << 20;
@@ -51,7 +51,7 @@ pub type OnProgress<'a> = &'a (dyn Fn(&str, u64, u64) + Sync);
 
 /// The bytes of an upload.
 trait Content: Read + Seek + Send {
-    /// Returns their number, and goes back to their beginning.
+    /// Returns the number of bytes, and rewinds to the start.
     fn size(&mut self) -> Result<u64> {
         let size = self.seek(std::io::SeekFrom::End(0)).and_then(|size| self.rewind().map(|()| size));
         size.map_err(|error| unusable(Path::new("the archive"), &error))
@@ -102,7 +102,7 @@ struct File {
 }
 
 impl File {
-    /// Describes a file without its checksum. `special` is the mode of a link or an empty folder.
+    /// Describes a file, without its checksum yet. `special` is the mode of a symbolic link or an empty folder.
     fn new(path: PathBuf, special: Option<u32>) -> std::io::Result<Self> {
         let (mode, size) = match special {
             Some(mode) => (mode, 0),
@@ -151,7 +151,8 @@ impl File {
         Ok(())
     }
 
-    /// Writes the content, and fails unless it is the one that was [hashed](Self::hash). The key of the upload stands for that.
+    /// Writes the content, and fails if it has changed since it was [hashed](Self::hash), because the key of the upload is derived from
+    /// that hash.
     fn copy_unchanged(&self, meter: &mut Meter<'_>, writer: &mut dyn Write) -> std::io::Result<()> {
         let mut crc = Crc::new();
         let mut size = 0;
@@ -211,7 +212,7 @@ impl Assembly {
         let mut files = paths.into_iter().map(describe).collect::<Result<BTreeMap<_, _>>>()?;
         let mut meter =
             Meter { doing: "hashing", done: 0, total: files.values().map(|file| file.size).sum(), report };
-        // Large assets take long, so the templates come first: they are what the caller has just checked.
+        // The templates are hashed before the slow assets, so that they are captured as the caller has just checked them.
         let (assets, documents): (Vec<_>, Vec<_>) =
             files.iter_mut().partition(|(name, _)| asset_in(name).is_some());
         for (_, file) in documents.into_iter().chain(assets) {
@@ -238,7 +239,7 @@ impl Assembly {
         self.files.values().map(|file| file.size).sum()
     }
 
-    /// Returns an archive with some of the files, as it is at `offset` of a longer file.
+    /// Returns an archive of the wanted files, whose offsets assume that it is placed at `offset` in a longer file.
     fn zip_at(
         &self,
         offset: u64,
@@ -250,7 +251,7 @@ impl Assembly {
         Ok(bytes)
     }
 
-    /// Returns an archive with all files. That of a large assembly is in a temporary file, which has no name.
+    /// Returns an archive of all files. A large one is written to an anonymous temporary file instead of memory.
     fn archive(&self, report: OnProgress<'_>) -> Result<Box<dyn Content>> {
         if self.size() <= PART {
             return Ok(Box::new(Cursor::new(self.zip_at(0, |_, _| true, report)?)));
@@ -271,13 +272,14 @@ impl Assembly {
         let mut meter =
             Meter { doing: "compressing", done: 0, total: wanted().map(|(_, file)| file.size).sum(), report };
         let entries = wanted().map(|(name, file)| (name.as_str(), file.mode, file));
-        let zipped =
-            zip_at(out, offset, LEVEL, entries, |file, writer| file.copy_unchanged(&mut meter, writer));
+        let zipped = zip_at(out, offset, COMPRESSION_LEVEL, entries, |file, writer| {
+            file.copy_unchanged(&mut meter, writer)
+        });
         zipped.map_err(|error| unusable(Path::new("the cloud assembly"), &error))
     }
 
-    /// Returns what has to follow the files of an earlier archive, so that both together are an archive of this assembly.
-    /// Returns `None` if little of the earlier archive is of use.
+    /// Returns the bytes to append to the first `offset` bytes of an earlier archive, so that the result is an archive of this assembly.
+    /// Returns `None` if less than half of the earlier archive can be reused, or if a size limit prevents it.
     fn continue_archive(
         &self,
         earlier: &ZipIndex,
@@ -293,7 +295,7 @@ impl Assembly {
         let used: u64 = kept.iter().map(|entry| entry.compressed_size).sum();
         if !(SMALLEST_PART..=LARGEST_PART).contains(&offset)
             || used < offset / 2
-            || self.files.len() >= MOST_FILES
+            || self.files.len() >= MAX_FILES
         {
             return Ok(None);
         }
@@ -321,7 +323,7 @@ fn asset_in(name: &str) -> Option<&str> {
 
 /// Returns a record of the central directory (PKWARE's APPNOTE, section 4.3.12).
 fn directory_entry(entry: &ZipEntry) -> Vec<u8> {
-    let short = |number: u64| u32::try_from(number).unwrap_or(u32::MAX).to_le_bytes();
+    let as_u32_bytes = |number: u64| u32::try_from(number).unwrap_or(u32::MAX).to_le_bytes();
     let method: u16 = if entry.method == Method::Stored { 0 } else { 8 };
     let name_length = u16::try_from(entry.path.len()).unwrap_or(u16::MAX);
     // Written on Unix. The sizes follow the content of the file, and the name is in UTF-8.
@@ -330,13 +332,13 @@ fn directory_entry(entry: &ZipEntry) -> Vec<u8> {
     // The oldest date that the format allows: midnight of 1980-01-01.
     record.extend([0, 0, 0x21, 0]);
     record.extend(entry.crc.to_le_bytes());
-    record.extend(short(entry.compressed_size));
-    record.extend(short(entry.size));
+    record.extend(as_u32_bytes(entry.compressed_size));
+    record.extend(as_u32_bytes(entry.size));
     record.extend(name_length.to_le_bytes());
     // There are no extra fields and comments, and only one disk.
     record.extend([0; 8]);
     record.extend((entry.mode << 16).to_le_bytes());
-    record.extend(short(entry.offset));
+    record.extend(as_u32_bytes(entry.offset));
     record.extend(entry.path.as_bytes());
     record
 }
@@ -383,8 +385,9 @@ impl Client {
         let bucket = self.bucket("uploads");
         let key = format!("{prefix}{}", assembly.key());
         let address = format!("s3://{bucket}/{key}");
-        let there = self.s3.head_object().bucket(&bucket).key(&key).expected_bucket_owner(&self.account);
-        if assembly.size() > SMALL && there.send().await.is_ok() {
+        let head_request =
+            self.s3.head_object().bucket(&bucket).key(&key).expected_bucket_owner(&self.account);
+        if assembly.size() > ALWAYS_UPLOADED_SIZE && head_request.send().await.is_ok() {
             return Ok(address);
         }
         // If the last archive cannot be used for any reason, all files are sent.
@@ -453,7 +456,7 @@ impl Client {
         })
     }
 
-    /// Returns the newest archive of an app: its key, its directory, and where that begins.
+    /// Returns the newest archive of an app: its key, its zip directory, and the offset of that directory.
     async fn last_archive(&self, bucket: &str, app: &str) -> Option<(String, ZipIndex, u64)> {
         let list = self.s3.list_objects_v2().bucket(bucket).prefix(format!("{app}/"));
         let listed = list.expected_bucket_owner(&self.account).send().await.ok()?;
@@ -461,18 +464,19 @@ impl Client {
             listed.contents().iter().max_by_key(|object| object.last_modified().map(DateTime::secs))?;
         let key = newest.key()?;
         let size = u64::try_from(newest.size()?).ok()?;
-        let from = async |offset: u64| {
+        let read_from = async |offset: u64| {
             let get = self.s3.get_object().bucket(bucket).key(key).range(format!("bytes={offset}-"));
             let object = get.expected_bucket_owner(&self.account).send().await.ok()?;
             Some(object.body.collect().await.ok()?.into_bytes())
         };
-        let tail = from(size.saturating_sub(zip::TAIL)).await?;
+        let tail = read_from(size.saturating_sub(zip::TAIL)).await?;
         let directory = zip::locate_end(&tail, size).ok()?;
-        let tail = if directory.within(tail.len() as u64) { tail } else { from(directory.offset).await? };
+        let tail =
+            if directory.within(tail.len() as u64) { tail } else { read_from(directory.offset).await? };
         Some((key.to_owned(), zip::read_directory(&tail, size).ok()?, directory.offset))
     }
 
-    /// Creates an object part by part. It begins with so many bytes of an `earlier` object, if there is one.
+    /// Creates an object with a multipart upload. `earlier` is the key of an object, and how many of its bytes S3 copies to the start.
     async fn upload_parts(
         &self,
         bucket: &str,
@@ -504,7 +508,7 @@ impl Client {
         let mut meter = Meter { doing: "uploading", done: 0, total, report };
         meter.add(0);
 
-        // A part is read when its turn comes.
+        // Each part is read only when its upload starts, which limits the memory.
         let numbers = (1 + i32::from(earlier.is_some())..).zip(0..total.div_ceil(PART));
         let sends = numbers.map(move |(number, _)| {
             let piece = rest.next_part();

@@ -1,4 +1,7 @@
-//! Connects a command to its account, and says which one that is.
+//! Signs in to AWS for a command, and prints the account and the region in which the command works.
+//!
+//! Most commands begin with [`connect`]. It applies `--profile`, `--role-arn` and `--region`, and explains a failed sign-in in terms of the
+//! user's profile files.
 
 use aws_config::Region;
 use aws_config::sts::AssumeRoleProvider;
@@ -14,20 +17,21 @@ pub async fn connect(config: &Config, terminal: &Terminal) -> Result<Client> {
     connect_in(config.region.as_deref(), config, terminal).await
 }
 
-/// Does the same as [`connect`]. cdkd is looked for in `region` if the environment names none.
+/// Like [`connect`], but looks for cdkd in `region` if the environment names no region.
 pub async fn connect_in(region: Option<&str>, config: &Config, terminal: &Terminal) -> Result<Client> {
     let client = sign_in(region, config).await?;
     announce(&client, config, terminal);
     Ok(client)
 }
 
-/// Signs in on a thread that has no runtime, while the app runs.
+/// Signs in from a thread without an async runtime, so that the sign-in can overlap with the synthesis of the app.
 pub fn sign_in_beside_app(config: &Config) -> Result<Client> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::with_code(Code::InternalError, error.to_string()))?;
     runtime.block_on(sign_in(config.region.as_deref(), config))
 }
 
+/// Signs in without printing anything. `region` is used only if neither the environment nor the profile has a region.
 pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
     let mut sdk = match &config.profile {
         Some(name) => Box::pin(config_of_profile(name)).await,
@@ -55,7 +59,7 @@ pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
     })
 }
 
-/// Names what could not be read of the profiles, because the region or the credentials may be there.
+/// Adds the unreadable lines of the profile files to an error about credentials, because those lines may hold the missing setting.
 fn with_unreadable_lines(error: Error) -> Error {
     let mut sentences = [profile_warnings(), quoted_profile_settings()].concat();
     sentences.retain(|sentence| !error.message.contains(sentence));
@@ -75,17 +79,21 @@ pub fn warn_of_profiles(config: &Config, terminal: &Terminal) {
     }
 }
 
+/// Prints the account, the region and the profile, unless `--quiet` is given.
 pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
     warn_of_profiles(config, terminal);
     if !config.quiet {
         let profile = config.profile.as_ref().map(|name| format!(", profile {name}")).unwrap_or_default();
-        let other = config.region.as_ref().filter(|region| *region != client.region.as_str());
-        let stacks = other.map(|region| format!(", stacks in {region}")).unwrap_or_default();
-        terminal.announce(&format!("account {}, region {}{profile}{stacks}", client.account, client.region));
+        let other_region = config.region.as_ref().filter(|region| *region != client.region.as_str());
+        let stack_region = other_region.map(|region| format!(", stacks in {region}")).unwrap_or_default();
+        terminal.announce(&format!(
+            "account {}, region {}{profile}{stack_region}",
+            client.account, client.region
+        ));
     }
 }
 
-/// Says that it is the profile which lacks something, because credentials in the environment would not help.
+/// Names the chosen profile in an error about credentials, because credentials in the environment would not fix that error.
 fn blame_profile(error: Error, name: &str) -> Error {
     if !error.is(Code::NoCredentials) {
         return error;

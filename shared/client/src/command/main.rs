@@ -1,6 +1,7 @@
-//! `cdkdctl` deploys applications with the cdkd that is installed in an AWS account, and shows what happens.
+//! `cdkdctl` deploys CDK apps with the cdkd that is installed in an AWS account, and shows what happens.
 //!
-//! It does what everybody may do with the tools of AWS. `--print` shows the commands.
+//! The work is done by state machines and Lambda functions in that account. This program only calls public AWS APIs, and `--print` shows
+//! the equivalent AWS CLI commands. This file declares the commands, and dispatches to their modules.
 
 mod account;
 mod app;
@@ -117,7 +118,8 @@ enum Command {
 }
 
 impl Command {
-    /// Returns the arguments that name an app or stacks. Commands take them from their [`Config`].
+    /// Returns the positional arguments that name an app or stacks. `config` resolves them, and commands read the result from their
+    /// [`Config`].
     fn names(&self) -> Names<'_> {
         match self {
             Self::Deploy(deploy::Deploy { planning, .. })
@@ -158,13 +160,16 @@ impl Command {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
+    // During a synthesis, the CDK CLI may start this program only to report its environment.
     if recorder::serve(env::args_os()) {
         return ExitCode::SUCCESS;
     }
 
-    let given = config::parse(env::args_os()).unwrap_or_else(|error| error.exit());
+    // The command line is parsed alone first, so that clap prints help and usage errors, and so that a terminal exists for errors in the
+    // settings.
+    let command_line_only = config::parse(env::args_os()).unwrap_or_else(|error| error.exit());
     let resolved = config::resolve(env::args_os());
-    let terminal = Terminal::new(&resolved.as_ref().unwrap_or(&given).config);
+    let terminal = Terminal::new(&resolved.as_ref().unwrap_or(&command_line_only).config);
 
     let ended = match resolved {
         Ok(Arguments { command, config }) => Box::pin(run(command, &config, &terminal)).await,

@@ -1,4 +1,6 @@
-//! Creates files and folders that only their owner may read. On Windows, they get the permissions of the folder above them.
+//! Creates files and folders that only their owner may read, for content that may be secret, such as the file of `--outputs-file`.
+//!
+//! On Windows, they inherit the permissions of their parent folder instead.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -11,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::app::settings::unusable;
 
-/// Creates a temporary folder. It stays if a signal ends the command, so nobody else may enter it.
+/// Creates a temporary folder. It is private because it is left behind if a signal ends the command.
 pub fn temporary_folder(prefix: &str) -> Result<TempDir> {
     temporary_folder_in(&std::env::temp_dir(), prefix)
 }
@@ -33,7 +35,7 @@ pub fn write(path: &Path, content: &str) -> Result<()> {
         options.mode(0o600);
         let mut file = options.write(true).create(true).truncate(true).open(path)?;
 
-        // A file that exists has kept its permissions. Those of a pipe or a terminal must stay.
+        // Opening an existing file keeps its old permissions, so they are set again. Those of a pipe or a terminal must not change.
         #[cfg(unix)]
         if file.metadata()?.is_file() {
             file.set_permissions(fs::Permissions::from_mode(0o600))?;

@@ -1,4 +1,7 @@
-//! Rolls back an adoption that has failed or was stopped: CloudFormation gets its template and its stack policy back.
+//! Finds out what CloudFormation has under a stack's name, and undoes an adoption that failed or was stopped.
+//!
+//! An *adoption* moves a stack from CloudFormation to cdkd, and begins by changing the stack's template and stack policy so that all
+//! resources are retained. `cdkdctl release` on such a half-adopted stack restores both.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +35,7 @@ use crate::error::{Error, Result};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum InCloudFormation {
-    /// It has no such stack, or only a proxy stack.
+    /// It has no such stack, or only a proxy stack, with which cdkd mirrors exports and imports.
     Nothing,
     Deployed,
     /// An adoption has begun, and has neither ended nor been rolled back.
@@ -101,7 +104,7 @@ impl<'c> ReleasedStack<'c> {
         Ok(tree)
     }
 
-    /// Refuses to roll back an adoption after which cdkd has changed the stack. CloudFormation would not know of these changes.
+    /// Refuses to undo an adoption if cdkd has changed the stack since, because CloudFormation would not know about those changes.
     pub(super) async fn check_adoption_rollback(
         &self,
         root: &RecordKey,
@@ -130,7 +133,7 @@ impl<'c> ReleasedStack<'c> {
             if revision
                 .templates
                 .get(&path)
-                .is_some_and(|deployed| decisive_parts(deployed) != decisive_parts(&adopted))
+                .is_some_and(|deployed| property_sources(deployed) != property_sources(&adopted))
             {
                 return Err(refusal());
             }
@@ -138,7 +141,8 @@ impl<'c> ReleasedStack<'c> {
         Ok(())
     }
 
-    /// Gives the stack and its nested stacks back what they had. The root comes last, so a later try finds what is left to do.
+    /// Restores the original templates of the stack and its nested stacks. The root comes last, so a retry still sees the adoption as
+    /// unfinished.
     pub(super) async fn roll_back_adoption(&self) -> Result<()> {
         for (_, stack) in self.tree().await?.iter().rev() {
             let Some(found) = stack.wait_until_idle().await? else { continue };
@@ -149,17 +153,17 @@ impl<'c> ReleasedStack<'c> {
         Ok(())
     }
 
-    async fn restore(&self, found: &Stack, adopting: &Value) -> Result<()> {
-        if StackProtection::from_template(adopting).termination_protection {
+    async fn restore(&self, found: &Stack, adoption_template: &Value) -> Result<()> {
+        if StackProtection::from_template(adoption_template).termination_protection {
             self.protect().await?;
         }
-        let template = self.harmless_template(found, adopting).await?;
+        let template = self.template_without_changes(found, adoption_template).await?;
         let source = self.source(&template).await?;
-        let of_owner = self.policy_to_restore(adopting).await?;
-        let for_rollback = stack_policy::for_rollback(adopting);
+        let owner_policy = self.policy_to_restore(adoption_template).await?;
+        let for_rollback = stack_policy::for_rollback(adoption_template);
         let options = UpdateOptions {
             policy_during_update: Some(&for_rollback),
-            policy: of_owner.as_deref(),
+            policy: owner_policy.as_deref(),
             ..UpdateOptions::default()
         };
 
@@ -175,23 +179,24 @@ impl<'c> ReleasedStack<'c> {
         Ok(())
     }
 
-    /// Returns the policy of the owner, unless the stack has it. The owner may have set another one since the adoption began.
-    async fn policy_to_restore(&self, adopting: &Value) -> Result<Option<String>> {
+    /// Returns the owner's stack policy, or `None` if the stack already has it. The owner may have set a new one since the adoption began.
+    async fn policy_to_restore(&self, adoption_template: &Value) -> Result<Option<String>> {
         let found = self.api.get_stack_policy().stack_name(&self.name).send().await;
         let found =
             found.map_err(|error| Error::from_sdk(&error, &format!("read the stack policy of {self}")))?;
         let present = found.stack_policy_body.unwrap_or_default();
-        Ok(match stack_policy::set_by_owner(&present, adopting) {
-            of_owner if of_owner == present => None,
-            // A stack cannot lose its policy.
-            of_owner if of_owner.is_empty() => Some(ALLOW_ALL.to_owned()),
-            of_owner => Some(of_owner),
+        Ok(match stack_policy::set_by_owner(&present, adoption_template) {
+            owner_policy if owner_policy == present => None,
+            // A stack policy cannot be removed, so one that allows everything takes its place.
+            owner_policy if owner_policy.is_empty() => Some(ALLOW_ALL.to_owned()),
+            owner_policy => Some(owner_policy),
         })
     }
 
-    /// Returns the original template. Parameters of Parameter Store are pinned if a resource would change otherwise.
-    async fn harmless_template(&self, found: &Stack, adopting: &Value) -> Result<Value> {
-        let with_pins = original(adopting);
+    /// Returns the original template in a form that changes no resource. If a value from Parameter Store has changed meanwhile, the
+    /// parameters are pinned to the stack's current values.
+    async fn template_without_changes(&self, found: &Stack, adoption_template: &Value) -> Result<Value> {
+        let with_pins = original(adoption_template);
         let values = found.parameters().iter();
         let values = values
             .filter_map(|parameter| {
@@ -224,8 +229,8 @@ impl<'c> ReleasedStack<'c> {
     }
 }
 
-/// Returns what decides about the properties of the resources of a template.
-fn decisive_parts(template: &Value) -> (Map<String, Value>, [&Value; 2]) {
+/// Returns the parts of a template that determine the properties of its resources.
+fn property_sources(template: &Value) -> (Map<String, Value>, [&Value; 2]) {
     let resources = template["Resources"].as_object().into_iter().flatten();
     let properties =
         resources.map(|(logical_id, resource)| (logical_id.clone(), resource["Properties"].clone()));

@@ -1,4 +1,6 @@
-//! Asks CloudFormation what a template would change.
+//! Uses change sets to preview what CloudFormation would do during a release, which returns a stack from cdkd to CloudFormation.
+//!
+//! The main purpose is [`refuse_replacements`]: a release must never make CloudFormation replace, and so delete, a live resource.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -23,7 +25,7 @@ pub(super) fn deployed_settings(deployed: &Deployed) -> StackSettings {
     }
 }
 
-/// Returns the settings that a stack has, with the parameters that a template declares.
+/// Returns settings that keep a stack's current tags, and the current values of the parameters that the template declares.
 pub(super) fn previous_settings(stack: &Stack, template: &Value) -> StackSettings {
     let names = stack.parameters().iter().filter_map(Parameter::parameter_key);
     let declared = names.filter(|name| template["Parameters"].get(name).is_some());
@@ -54,7 +56,7 @@ impl ReleasedStack<'_> {
         changes.map_err(|reason| refused(format!("CloudFormation cannot {doing}: {reason}")))
     }
 
-    /// Waits for a change set, and returns what it would change, or why it cannot be executed.
+    /// Waits for a change set. The inner result has its changes, or the reason why it cannot be executed.
     pub(super) async fn changes(
         &self,
         change_set: &str,
@@ -95,7 +97,7 @@ impl ReleasedStack<'_> {
     }
 }
 
-/// Returns the name of a new change set. An earlier try may have left others.
+/// Returns a unique name for a change set, because an earlier attempt may have left others behind.
 pub(super) fn change_set_name() -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("cdkd-release-{}", now.as_millis())
@@ -107,14 +109,14 @@ fn replaces(detail: &ResourceChangeDetail) -> bool {
     let Some(target) = detail.target() else { return false };
     let before = target.before_value();
     let after = target.after_value();
-    // Without any value, nothing shows that the property stays the same.
-    let is_untold = before.is_none() && detail.evaluation() == Some(&EvaluationType::Static);
+    // If CloudFormation reports a definite change without any values, the property is assumed to differ.
+    let lacks_values = before.is_none() && detail.evaluation() == Some(&EvaluationType::Static);
     target.requires_recreation() == Some(&RequiresRecreation::Always)
-        && (before != after || is_untold)
+        && (before != after || lacks_values)
         && !after.is_some_and(|after| after.contains("KNOWN_AFTER_APPLY"))
 }
 
-/// Refuses an update that would replace resources, which CloudFormation deletes then.
+/// Fails if an update would replace resources, because CloudFormation would delete the old ones.
 pub(super) fn refuse_replacements(stack: &ReleasedStack<'_>, changes: &[ResourceChange]) -> Result<()> {
     let replaced = changes.iter().filter(|change| {
         change.action() == Some(&ChangeAction::Modify) && change.details().iter().any(replaces)

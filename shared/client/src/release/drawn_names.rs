@@ -1,4 +1,8 @@
-//! Reads what is needed to tell whether a release could change [a name that a handler has drawn](cdkd_core::template::analysis::drawn_names).
+//! Checks whether returning stacks to CloudFormation could change a *drawn name*: a value that the handler of a custom resource has chosen,
+//! such as a random suffix.
+//!
+//! CloudFormation cannot import a custom resource, so it sends a second `Create` request, which may return another value. This file reads
+//! the state records and the uses by other stacks, and the core decides (see [`cdkd_core::template::analysis::drawn_names`]).
 
 use std::collections::BTreeMap;
 
@@ -13,6 +17,7 @@ use crate::Client;
 use crate::error::Result;
 
 impl Client {
+    /// Returns the reasons against the release. `accepted` are the resources that the user allows to be created again.
     pub(super) async fn obstacles_of_handlers(
         &self,
         plans: &[&HandBack],
@@ -38,7 +43,7 @@ impl Client {
         Ok(obstacles.into_iter().map(Into::into).collect())
     }
 
-    /// Returns what other stacks import or read from these.
+    /// Returns the exports and outputs of these stacks that are used by stacks outside of the release.
     async fn foreign_reads(&self, stacks: &[(&HandBack, Record)]) -> Result<Vec<ForeignRead>> {
         let mut reads = Vec::new();
         if stacks.iter().all(|(_, record)| record.outputs().is_empty()) {

@@ -1,4 +1,7 @@
-//! The last step of a release: a stack that has imported its resources gets the template of the app.
+//! The last step of a release, which returns a stack from cdkd to CloudFormation.
+//!
+//! By now, CloudFormation has imported the resources under a temporary template, and cdkd has deleted its state record. This step updates
+//! the stack to the app's real template. It can be repeated after a failure.
 
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
 use cdkd_core::release;
@@ -12,8 +15,8 @@ use super::{ReleasedStack, refused};
 use crate::error::{Error, Result};
 
 impl ReleasedStack<'_> {
-    /// Imports what CloudFormation has in other stacks, and gives the stack the template that was deployed. Its nested stacks have
-    /// theirs already.
+    /// Moves nested stacks and the resources of cdkd's helper stacks into this stack, and then updates it to the app's template. The nested
+    /// stacks must have been finished before.
     pub(super) async fn finish(&self) -> Result<()> {
         let Some(mut template) = self.template().await? else { return Ok(()) };
         let Some(deployed) = Deployed::from_template(&template) else {
@@ -28,8 +31,8 @@ impl ReleasedStack<'_> {
             if moved.is_nested() {
                 let found = other.wait_until_idle().await?.and_then(|found| found.stack_id);
                 resource.identifier.insert("StackId".to_owned(), found.unwrap_or_default());
-                let of_nested = other.template().await?.unwrap_or_default();
-                definition["Properties"]["TemplateURL"] = json!(other.upload(&of_nested).await?);
+                let nested_template = other.template().await?.unwrap_or_default();
+                definition["Properties"]["TemplateURL"] = json!(other.upload(&nested_template).await?);
             } else {
                 other.give_up().await?;
             }
@@ -47,13 +50,13 @@ impl ReleasedStack<'_> {
             }
         }
         let template = deployed.template_after(&template);
-        // If an update has failed, CloudFormation has some of the policies already.
+        // After a failed update, CloudFormation has already created some of the inline policies, so they are not set aside again.
         let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
         let policies = if has_failed { &[] } else { deployed.policies.as_slice() };
         self.send_update(&template, deployed_settings(&deployed), policies).await
     }
 
-    /// Continues if the last update has failed.
+    /// Handles a stack that already has the app's template: repeats the update if it failed, and otherwise only cleans up.
     async fn repeat_failed_update(&self, template: &Value) -> Result<()> {
         let Some(found) = self.wait_until_idle().await?.filter(|found| status(found) == "UPDATE_FAILED")
         else {
@@ -76,11 +79,11 @@ impl ReleasedStack<'_> {
             error.hint("CloudFormation manages the stack now: set the current physical names in the app, and run `cdk deploy --no-rollback`")
         })?;
 
-        // A change set cannot know the values of new resources, and takes no stack policy. All that leaves is retained, or is a
-        // placeholder of cdkd.
+        // This is a direct update, because a change set cannot know the values of new resources, and accepts no stack policy. Every
+        // resource that leaves the template is retained, or is a placeholder of cdkd.
         let options = UpdateOptions {
             policy_during_update: Some(stack_policy::NO_REPLACEMENT),
-            // A rollback would delete what the update has created. Among this are policies that have taken the places of others.
+            // A rollback would delete what the update has created, including policies that have replaced the original ones.
             disables_rollback: true,
             ..UpdateOptions::default()
         };
@@ -90,15 +93,15 @@ impl ReleasedStack<'_> {
         let executed = self.driver().update(source, &settings, options).await;
         executed.map_err(|failure| Error::from_failure(failure, &format!("give {self} its template")))?;
         let found = self.wait_until_idle().await?;
-        let reached = found.as_ref().map(status).unwrap_or_default();
+        let final_status = found.as_ref().map(status).unwrap_or_default();
         self.restore_statements(template).await?;
         self.delete_copies(template).await?;
-        if reached == "UPDATE_COMPLETE" {
+        if final_status == "UPDATE_COMPLETE" {
             return Ok(());
         }
         let reasons = self.reasons().await;
         let message = format!(
-            "CloudFormation imported {self}, but could not update it with the app's template ({reached}): {reasons}"
+            "CloudFormation imported {self}, but could not update it with the app's template ({final_status}): {reasons}"
         );
         let hint = "CloudFormation manages the stack now. Correct the cause, and run the same command again. If the fix is in the \
              app, such as a custom resource that has to accept a second `Create`, run `cdk deploy --no-rollback` instead. Do not \

@@ -1,4 +1,7 @@
-//! Finds the stacks that an earlier release has taken off the record, so that the same command can go on with them.
+//! Finds a stack whose state record an earlier `cdkdctl release` has already deleted.
+//!
+//! A release can fail after that point, and the user then repeats the command. Without a record, the stack's region has to be found from
+//! old object versions in the state bucket, and from CloudFormation.
 
 use std::collections::BTreeSet;
 
@@ -24,14 +27,14 @@ impl Client {
 
         let mut found = Vec::new();
         for key in candidates {
-            let is_meant = match self.in_cloudformation(&key).await? {
+            let is_released = match self.in_cloudformation(&key).await? {
                 InCloudFormation::Nothing => false,
                 InCloudFormation::BeingAdopted => true,
                 InCloudFormation::Deployed => {
                     former.contains(&key) || self.released(&key.region, name).deployed().await?.is_some()
                 }
             };
-            if is_meant {
+            if is_released {
                 found.push(key);
             }
         }
@@ -47,7 +50,8 @@ impl Client {
         Ok(found.pop())
     }
 
-    /// Returns the stacks of a name of which the state bucket has old versions, if the caller may list those.
+    /// Returns the stacks of this name that once had a state record, from old object versions. Returns none if the caller may not list
+    /// those.
     async fn former_records(&self, name: &str) -> Result<BTreeSet<RecordKey>> {
         let storage = self.state_storage().await?;
         let prefix = format!("{}/{name}/", storage.prefix);

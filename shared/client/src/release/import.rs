@@ -1,4 +1,7 @@
-//! Lets CloudFormation import resources, and give them up again.
+//! Makes a CloudFormation stack import resources during a release, and undoes such an import.
+//!
+//! The stack is new, or is a *proxy stack*: one that cdkd keeps in CloudFormation under the stack's name to mirror its exports and imports.
+//! All imported resources are retained, so undoing an import deletes none of them.
 
 use cdkd_core::assembly::stack_policy::ALLOW_ALL;
 use cdkd_core::references::proxy::{self, Proxy};
@@ -45,7 +48,7 @@ impl ReleasedStack<'_> {
         Ok(change_set)
     }
 
-    /// Gives the stack a template with resources that exist. Without resources, CloudFormation creates the stack.
+    /// Imports existing resources under a template, and waits for the end. With no resources, the stack is simply created or updated.
     pub(super) async fn import(&self, template: &Value, resources: &[ImportedResource]) -> Result<()> {
         let change_set = self.prepare_import(template, resources).await?;
         let executed = self.driver().execute_change_set(&change_set).await;
@@ -56,7 +59,7 @@ impl ReleasedStack<'_> {
             let found = self.wait_until_idle().await?;
             match found.as_ref() {
                 Some(found) if status(found) == "REVIEW_IN_PROGRESS" => {}
-                // The status may be that from before.
+                // The status may still be that of an earlier operation, so the template is checked too.
                 Some(found) if is_complete(found) => {
                     if self.template().await?.as_ref() == Some(template) {
                         return Ok(());
@@ -68,12 +71,12 @@ impl ReleasedStack<'_> {
         }
     }
 
-    /// Returns what was deployed, if the stack has not got the template of the app yet.
+    /// Returns what cdkd had deployed, from the metadata of the import template. Returns `None` once the stack has the app's template.
     pub(super) async fn deployed(&self) -> Result<Option<Deployed>> {
         Ok(self.template().await?.as_ref().and_then(Deployed::from_template))
     }
 
-    /// Makes a proxy stack give up the resources that it has imported, and deletes any other stack. All of them are retained.
+    /// Undoes an import: a proxy stack gets its proxy template back, and any other stack is deleted. All resources are retained.
     pub(super) async fn roll_back_import(&self) -> Result<()> {
         let template = match self.wait_until_idle().await? {
             Some(found) if status(&found) != "REVIEW_IN_PROGRESS" => {
@@ -86,9 +89,9 @@ impl ReleasedStack<'_> {
             return Ok(());
         }
         self.set_policy(ALLOW_ALL).await?;
-        let of_proxy = UnadoptedResources::from_template(&template)
+        let proxy_template = UnadoptedResources::from_template(&template)
             .add_to(Proxy::from_template(&template).template(prefix));
-        self.update_and_wait(&of_proxy).await?;
+        self.update_and_wait(&proxy_template).await?;
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
             return Ok(());
         }
@@ -105,7 +108,7 @@ impl ReleasedStack<'_> {
         self.wait_until_idle().await.map(drop)
     }
 
-    /// Deletes a single-resource stack without its resource.
+    /// Deletes a helper stack through which cdkd created one resource, and retains that resource.
     pub(super) async fn give_up(&self) -> Result<()> {
         if self.wait_until_idle().await?.is_none() {
             return Ok(());

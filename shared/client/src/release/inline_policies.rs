@@ -1,4 +1,7 @@
-//! Keeps the permissions of inline policies while CloudFormation makes these anew.
+//! Keeps IAM inline policies in effect while a stack returns to CloudFormation.
+//!
+//! CloudFormation cannot import them, so it has to create them again under their names. Each policy is therefore copied to a temporary
+//! name, and the original is deleted. The copy is removed once CloudFormation has created the policy.
 
 use cdkd_core::release;
 use cdkd_core::release::InlinePolicy;
@@ -9,14 +12,14 @@ use super::ReleasedStack;
 use crate::error::{Error, Result};
 
 impl ReleasedStack<'_> {
-    /// Gives each inline policy another name, so that CloudFormation can create it. Its owner keeps the permissions.
+    /// Moves each inline policy to a temporary name, so that CloudFormation can create it. Its role, user or group keeps the permissions.
     pub(super) async fn set_aside(&self, policies: &[InlinePolicy]) -> Result<()> {
-        // All copies are made before an original is deleted. If both fit into the quota now, they also do when CloudFormation
-        // creates the originals again.
+        // All copies are made before any original is deleted. If copies and originals fit into the quota now, they will also fit when
+        // CloudFormation creates the originals again.
         for policy in policies {
             match self.iam("Put", policy, &policy.name_of_copy()).await {
-                // The inline policies of a role may have 10,240 characters together. Without a copy, the permissions are missing until
-                // CloudFormation has created the policy. CloudFormation also tells if there is no such role.
+                // Two failures are tolerated. If the role's 10,240 characters for inline policies are used up, the permissions are missing
+                // until CloudFormation has created the policy. If the role does not exist, CloudFormation reports that.
                 Err(failure) if !["LimitExceeded", "NoSuchEntity"].contains(&failure.code.as_str()) => {
                     return Err(Error::from_failure(
                         failure,
@@ -56,7 +59,7 @@ impl ReleasedStack<'_> {
         }
     }
 
-    /// Puts, gets or deletes an inline policy.
+    /// Calls IAM for an inline policy. `verb` is `Put`, `Get` or `Delete`, and becomes an action such as `PutRolePolicy`.
     async fn iam(&self, verb: &str, policy: &InlinePolicy, name: &str) -> std::result::Result<(), Failure> {
         let InlinePolicy { of, owner, document, .. } = policy;
         let mut form = form_urlencoded::Serializer::new(String::new());

@@ -1,4 +1,8 @@
-//! Reads what an import may overwrite, and puts back what AWS has added to repositories.
+//! Reads the live state of resources before a release returns them to CloudFormation, whose import may reset settings that the template
+//! does not have.
+//!
+//! It also repairs one such loss afterwards: the statements that AWS services, such as Lambda, have added to the policy of an ECR
+//! repository.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +20,10 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 /// How many resources are read at a time. Cloud Control throttles early.
-const AT_ONCE: usize = 4;
+const CONCURRENT_READS: usize = 4;
 
 impl Client {
-    /// Finds out what AWS has of a stack or a nested stack.
+    /// Reads the live properties of the resources that an import may change, and whether the stack will keep its `AWS::StackId`.
     pub(super) async fn observe(&self, key: &RecordKey, record: &Record) -> Result<Observed> {
         let stack_id = record.deploy().unwrap_or_default().stack_id;
         let found = match stack_id.split('/').nth(1) {
@@ -31,7 +35,7 @@ impl Client {
         let account = self.account.parse()?;
         let resources = release::resources_to_read(record);
         let reads: Vec<_> = resources.iter().map(|resource| self.model(&account, key, resource)).collect();
-        let read: Vec<Option<Value>> = stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+        let read: Vec<Option<Value>> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
 
         let mut models = BTreeMap::new();
         for (resource, model) in resources.iter().zip(read) {
@@ -69,7 +73,8 @@ impl Client {
         obstacles
     }
 
-    /// Returns `None` if the read handler refuses. CloudFormation can import some such resources, and says so itself if one is gone.
+    /// Reads a resource through Cloud Control. Returns `None` if its read handler fails: CloudFormation can still import some such
+    /// resources, and reports a missing one itself.
     async fn model(&self, account: &Account, key: &RecordKey, resource: &Resource) -> Result<Option<Value>> {
         let identifier = located(&resource.identifier, account, &key.region);
         let input = json!({ "TypeName": resource.type_name, "Identifier": identifier });
@@ -91,7 +96,7 @@ impl Client {
 }
 
 impl ReleasedStack<'_> {
-    /// Gives repositories the [statements](AddedStatements) back that an update with this template has removed.
+    /// Restores the [statements](AddedStatements) that an update with this template has removed from repository policies.
     pub(super) async fn restore_statements(&self, template: &Value) -> Result<()> {
         for added in AddedStatements::from_template(template) {
             let repository = &added.repository;
@@ -118,7 +123,7 @@ impl ReleasedStack<'_> {
         Ok(())
     }
 
-    /// Does the same in nested stacks, which CloudFormation may update again with their parent.
+    /// Restores the statements in all nested stacks, which CloudFormation may update again with their parent.
     pub(super) async fn restore_nested_statements(&self) -> Result<()> {
         for (_, nested) in self.tree().await?.iter().skip(1) {
             nested.restore_statements(&nested.template().await?.unwrap_or_default()).await?;

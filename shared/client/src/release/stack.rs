@@ -1,4 +1,7 @@
-//! The requests about one stack of CloudFormation that all steps of a release need.
+//! The basic CloudFormation calls on one stack, such as describe, wait, delete and reading the template.
+//!
+//! All steps of a release, which returns a stack from cdkd to CloudFormation, build on them. They turn failures into errors that name the
+//! stack.
 
 use std::time::Duration;
 
@@ -35,7 +38,7 @@ impl ReleasedStack<'_> {
         Ok(found.filter(|stack| status(stack) != "DELETE_COMPLETE"))
     }
 
-    /// Waits until CloudFormation does nothing to the stack. Returns `None` if there is no such stack.
+    /// Waits until no operation is in progress on the stack. Returns `None` if there is no such stack.
     pub(super) async fn wait_until_idle(&self) -> Result<Option<Stack>> {
         loop {
             let Some(stack) = self.describe().await? else { return Ok(None) };
@@ -59,7 +62,7 @@ impl ReleasedStack<'_> {
         Ok(serde_json::from_str(found.template_body().unwrap_or_default()).ok())
     }
 
-    /// Deletes the stack. Its resources are retained, or nobody needs them.
+    /// Deletes the stack. Callers make sure that its resources are retained or unused.
     pub(super) async fn delete(&self) -> Result<()> {
         let deleted = self.driver().delete().await;
         deleted.map_err(|failure| Error::from_failure(failure, &format!("delete the stack {self}")))?;
@@ -98,7 +101,7 @@ impl ReleasedStack<'_> {
         Ok(client.object_url(&bucket, &object))
     }
 
-    /// Returns a template as a request has it: its text or its URL.
+    /// Returns a template in the form for a request: inline if it is small enough, and otherwise as the URL of an upload.
     pub(super) async fn source(&self, template: &Value) -> Result<TemplateSource> {
         let text = in_ascii(template);
         if text.len() <= LONGEST_BODY {
@@ -118,7 +121,7 @@ impl ReleasedStack<'_> {
         reasons.join("; ")
     }
 
-    /// Does the same as [`explain`] for this stack.
+    /// Adds details to a vague failure reason of this stack, with [`explain`].
     pub(super) async fn explain(&self, change_set: Option<&str>, reason: String) -> String {
         let operation = FailedOperation { region: &self.region, stack: &self.name, change_set };
         explain(&self.client.config, operation, reason).await

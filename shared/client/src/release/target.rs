@@ -1,4 +1,7 @@
-//! Checks the stack of CloudFormation that is to import the resources, and imports them into it.
+//! The *target* of a release is the CloudFormation stack that receives the resources of a stack from cdkd.
+//!
+//! It may not exist yet, be left from an earlier attempt, or be a *proxy stack*, which cdkd keeps under the same name to mirror exports and
+//! imports. This file refuses any other stack of that name, and runs or rehearses the import.
 
 use aws_sdk_cloudformation::types::{Stack, TemplateStage};
 use cdkd_core::NextCommand;
@@ -18,7 +21,7 @@ use crate::error::Result;
 pub(super) struct Target<'c> {
     stack: ReleasedStack<'c>,
     found: Option<Stack>,
-    /// Whether there is no stack, or only one that has been made for a change set.
+    /// Whether there is no stack, or only an empty one that was created for a change set.
     is_new: bool,
     /// The template, or null if there is none.
     template: Value,
@@ -40,13 +43,13 @@ impl Client {
 }
 
 impl Target<'_> {
-    /// Refuses a stack that is not cdkd's, and a proxy stack whose exports could not stay.
+    /// Refuses an unrelated stack of the same name, and a proxy stack with exports that the released stack could not keep.
     pub async fn check(&self, plan: &HandBack) -> Result<()> {
         let stack = &self.stack;
         if proxy::owner(&self.template).is_some() {
-            let own = stack.client.record(&plan.key).await?.importable();
+            let own_exports = stack.client.record(&plan.key).await?.importable();
             let proxy = Proxy::from_template(&self.template);
-            if let Some(name) = proxy.exports().keys().find(|name| !own.contains_key(**name)) {
+            if let Some(name) = proxy.exports().keys().find(|name| !own_exports.contains_key(**name)) {
                 let message = format!(
                     "{stack} cannot go back to CloudFormation yet. cdkd has published the export `{name}` of a nested stack in \
                      CloudFormation under the parent's name, and CloudFormation cannot move an export to the nested stack"
@@ -74,30 +77,31 @@ impl Target<'_> {
             .hint("check that nothing uses that CloudFormation stack, delete it, and run this command again"))
     }
 
-    /// Whether an earlier try has imported resources.
+    /// Whether an earlier attempt has already imported resources.
     fn has_imported(&self) -> bool {
         Deployed::from_template(&self.template).is_some()
     }
 
-    /// Adds to the template of an import what a proxy stack keeps while it gets the resources.
-    fn whole(&self, template: &Value) -> Value {
+    /// Adds to an import template what a proxy stack has to keep: its exports, and any resources that an adoption left in it.
+    fn with_proxy_content(&self, template: &Value) -> Value {
         let Some(prefix) = proxy::owner(&self.template) else { return template.clone() };
         let with_exports = Proxy::from_template(&self.template).template_with(prefix, template);
         UnadoptedResources::from_template(&self.template).add_to_import(with_exports, &self.processed)
     }
 
+    /// Imports the resources, and denies all updates until the release is finished. A partial import is undone first.
     pub async fn import(&self, plan: &HandBack) -> Result<()> {
         let stack = &self.stack;
         self.check(plan).await?;
         if let Some(found) = &self.found {
-            if self.template == self.whole(&plan.template) && is_complete(found) {
+            if self.template == self.with_proxy_content(&plan.template) && is_complete(found) {
                 return stack.set_policy(DENY_ALL).await;
             }
             stack.roll_back_import().await?;
         }
 
         for (template, resources) in plan.imports() {
-            if let Err(error) = stack.import(&self.whole(&template), resources).await {
+            if let Err(error) = stack.import(&self.with_proxy_content(&template), resources).await {
                 if stack.wait_until_idle().await?.is_some() {
                     stack.roll_back_import().await?;
                 }
@@ -116,14 +120,14 @@ impl Target<'_> {
 
         let stack = &self.stack;
         for (mut template, resources) in plan.imports() {
-            // The stack does not have the resources of the earlier imports.
+            // A rehearsal executes nothing, so the stack lacks the resources of the earlier imports, and the template must not have them.
             if let Some(all) = template["Resources"].as_object_mut() {
                 all.retain(|logical_id, _| {
                     resources.iter().any(|resource| resource.logical_id == *logical_id)
                 });
             }
 
-            let prepared = stack.prepare_import(&self.whole(&template), resources).await;
+            let prepared = stack.prepare_import(&self.with_proxy_content(&template), resources).await;
             let has_made_stack = self.found.is_none()
                 && stack.describe().await?.is_some_and(|found| status(&found) == "REVIEW_IN_PROGRESS");
             if has_made_stack {

@@ -1,4 +1,7 @@
-//! Finds the stack that `cdk deploy` has built in CloudFormation beside one of cdkd.
+//! Finds *twins*: stacks that exist both in cdkd and in CloudFormation, usually because somebody ran `cdk deploy` for a stack of cdkd.
+//!
+//! A twin either duplicates the resources or shares them, and then deleting one stack breaks the other. `doctor`, `drift` and `release`
+//! report twins.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +20,7 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 /// How many stacks are asked about at a time. CloudFormation throttles early.
-const AT_ONCE: usize = 4;
+const CONCURRENT_LOOKUPS: usize = 4;
 
 /// A stack that both cdkd and CloudFormation have deployed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,13 +62,14 @@ impl Twin {
 }
 
 impl Client {
-    /// Returns those of the stacks of which CloudFormation has a copy. Proxy stacks, and those of an adoption or a release, are none.
+    /// Returns the twins among these stacks. cdkd's own CloudFormation stacks are not twins: proxy stacks, which mirror exports, and stacks
+    /// in the middle of an adoption or release.
     ///
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
     pub async fn twins(&self, keys: &[RecordKey]) -> Result<Vec<Twin>> {
         let found: Vec<_> =
-            stream::iter(keys).map(|key| self.twin(key)).buffered(AT_ONCE).try_collect().await?;
+            stream::iter(keys).map(|key| self.twin(key)).buffered(CONCURRENT_LOOKUPS).try_collect().await?;
         Ok(found.into_iter().flatten().collect())
     }
 
@@ -87,7 +91,7 @@ impl Client {
     }
 }
 
-/// Returns the physical ids of a record, except for those that a copy of the stack may repeat.
+/// Returns the physical ids in a state record, except for types whose ids can be equal in two separate copies of a stack.
 fn unique_ids(record: &Record) -> BTreeSet<String> {
     let states = record.resource_states().map(|(_, state)| state);
     let unique = states.filter(|state| !is_custom(state.type_name()) && !is_expanded(state.type_name()));

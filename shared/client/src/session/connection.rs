@@ -1,4 +1,7 @@
-//! The HTTP client, with the proxy and the certificate authorities that the environment names.
+//! Builds the HTTP client for all calls to AWS.
+//!
+//! Company networks often need a proxy and their own certificate authority. The AWS CLI reads these from `HTTPS_PROXY` and `AWS_CA_BUNDLE`,
+//! and `profile` uses this file to do the same.
 
 use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
@@ -22,12 +25,12 @@ pub(crate) fn http_client(tls: TlsContext) -> SharedHttpClient {
     })
 }
 
-/// Returns the settings with which only the authorities in a file are trusted, as in the AWS CLI.
+/// Returns TLS settings that trust only the certificate authorities in a PEM file, as the AWS CLI does.
 pub(crate) fn trusting(file: &str) -> Result<TlsContext, String> {
     let unusable = |why: &dyn std::fmt::Display| format!("the CA bundle `{file}` cannot be used: {why}");
     let bundle = std::fs::read_to_string(file).map_err(|error| unusable(&error))?;
     let bundle = bundle.trim_start_matches('\u{feff}');
-    // The SDK would panic at a certificate that it cannot parse.
+    // The certificates are parsed here first, because the SDK would panic on an invalid one.
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
         roots.add(certificate.map_err(|error| unusable(&error))?).map_err(|error| unusable(&error))?;

@@ -1,4 +1,5 @@
-//! Assumes the roles of profiles with `mfa_serial`, which the SDK ignores.
+//! Supports AWS profiles with `mfa_serial`, which the Rust SDK ignores. For such a profile, this credentials provider asks for the MFA code
+//! on the terminal, and assumes the role itself. Profiles can be chained with `source_profile`, so there may be several roles.
 //!
 //! Source: AWS CLI User Guide, "Using multi-factor authentication".
 
@@ -11,11 +12,11 @@ use aws_credential_types::Credentials;
 use aws_credential_types::provider::error::CredentialsError;
 use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider, future};
 
-/// How many profiles may follow each other. A longer chain is a cycle, which the SDK reports.
+/// The longest chain of `source_profile` that is followed. A longer one is a cycle, which the SDK reports.
 pub(crate) const LONGEST_CHAIN: usize = 16;
 
-/// Returns the profiles whose roles are assumed one after the other, from the first one with `mfa_serial` to the one of this
-/// name. Returns none if no role needs a code.
+/// Returns the profiles whose roles have to be assumed in order, from the first one with `mfa_serial` to the profile `name`. The list is
+/// empty if no role needs MFA.
 pub(crate) fn roles(profiles: &ProfileSet, name: &str) -> Vec<Profile> {
     let source = |profile: &&Profile| {
         profiles.get_profile(profile.get("source_profile").filter(|source| *source != profile.name())?)
@@ -27,7 +28,7 @@ pub(crate) fn roles(profiles: &ProfileSet, name: &str) -> Vec<Profile> {
     roles.into_iter().skip_while(|profile| profile.get("mfa_serial").is_none()).collect()
 }
 
-/// Gives the credentials of the last of some roles.
+/// A credentials provider that assumes `roles` in order, and returns the credentials of the last one.
 #[derive(Debug)]
 pub(crate) struct RolesWithMfa {
     /// The configuration with the credentials that assume the first role.
@@ -65,19 +66,20 @@ async fn assume(config: &SdkConfig, role: &Profile) -> Result<Credentials, Crede
         .set_duration_seconds(role.get("duration_seconds").and_then(|seconds| seconds.parse().ok()))
         .set_serial_number(setting("mfa_serial"))
         .set_token_code(role.get("mfa_serial").map(ask_for_code).transpose()?);
-    let given = assume.send().await.map_err(CredentialsError::provider_error)?.credentials;
-    let given = given.ok_or_else(|| CredentialsError::unhandled("STS has returned no credentials"))?;
-    let expires = SystemTime::try_from(given.expiration).ok();
+    let credentials = assume.send().await.map_err(CredentialsError::provider_error)?.credentials;
+    let credentials =
+        credentials.ok_or_else(|| CredentialsError::unhandled("STS has returned no credentials"))?;
+    let expires = SystemTime::try_from(credentials.expiration).ok();
     Ok(Credentials::new(
-        given.access_key_id,
-        given.secret_access_key,
-        Some(given.session_token),
+        credentials.access_key_id,
+        credentials.secret_access_key,
+        Some(credentials.session_token),
         expires,
         "mfa",
     ))
 }
 
-/// Nothing else can go on without credentials, so this blocks.
+/// Asks for the MFA code. Blocking is fine, because nothing else can proceed without credentials.
 fn ask_for_code(device: &str) -> Result<String, CredentialsError> {
     let mut code = String::new();
     write!(io::stderr(), "MFA code for {device}: ")

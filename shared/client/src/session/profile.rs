@@ -1,5 +1,7 @@
-//! Finds credentials and region in the order of the CDK command line tool, so that an app is deployed to the account
-//! for which it was synthesized.
+//! Builds the SDK configuration from the environment and the AWS profile files.
+//!
+//! Credentials and region are looked up in the same order as by the CDK CLI, which differs from the SDK's. Otherwise an app could be
+//! synthesized for one account and deployed to another.
 
 use std::env;
 use std::iter::successors;
@@ -57,17 +59,17 @@ pub fn profile_warnings() -> Vec<String> {
     files.warnings().into_iter().chain(files.error()).collect()
 }
 
-/// Returns a sentence for each setting of a sign-in whose value is in quotes. That harms only if its profile is used.
+/// Returns a sentence for each credential setting whose value is in quotes. Such a value only matters if its profile is used.
 pub fn quoted_profile_settings() -> Vec<String> {
     ProfileFiles::read().quoted_settings()
 }
 
-/// Says where a region comes from that is not the name of one.
+/// Adds to the error about an invalid region which variable or line of a file has set it.
 pub(crate) fn with_origin_of_region(error: cdkd_core::Error, region: &str) -> cdkd_core::Error {
-    let of_variable = ["AWS_REGION", "AWS_DEFAULT_REGION"]
+    let source_variable = ["AWS_REGION", "AWS_DEFAULT_REGION"]
         .into_iter()
         .find(|name| variable(name).as_deref() == Some(region));
-    let origin = of_variable.map(|name| format!("the variable `{name}`"));
+    let origin = source_variable.map(|name| format!("the variable `{name}`"));
     let Some(origin) = origin.or_else(|| ProfileFiles::read().place_of_region(region)) else { return error };
 
     if is_quoted(region) {
@@ -78,11 +80,11 @@ pub(crate) fn with_origin_of_region(error: cdkd_core::Error, region: &str) -> cd
     error.with_message(message).hint("change it to the name of a region, such as `eu-west-1`")
 }
 
-/// With `is_chosen`, only the profile gives credentials.
-async fn load(name: &str, is_chosen: bool) -> SdkConfig {
+/// Loads the configuration for a profile. `is_explicit` says that the user has chosen it, so credentials in the environment are ignored.
+async fn load(name: &str, is_explicit: bool) -> SdkConfig {
     let name = &name_for_sdk(name);
-    let read = ProfileFiles::read();
-    let files = read.for_sdk();
+    let profile_files = ProfileFiles::read();
+    let files = profile_files.for_sdk();
     let profiles =
         aws_config::profile::load(&Fs::real(), &Env::real(), &files, None).await.unwrap_or_default();
     let bundle =
@@ -103,18 +105,19 @@ async fn load(name: &str, is_chosen: bool) -> SdkConfig {
         .with_http_client(http)
         .with_behavior_version(Some(BehaviorVersion::v2026_01_12()));
     let mut regions = RegionProviderChain::first_try(region(&profiles, name));
-    if !is_chosen {
+    if !is_explicit {
         regions = regions.or_else(ImdsRegionProvider::builder().configure(&provider).build());
     }
     let config = loader.region(regions).load().await;
 
-    let with = |provider| config.to_builder().credentials_provider(provider).build();
-    let uses_profile = is_chosen || variable("AWS_ACCESS_KEY_ID").is_none();
-    if let Some(why) = tls.err().or_else(|| read.error().filter(|_| uses_profile)) {
+    let with_credentials = |provider| config.to_builder().credentials_provider(provider).build();
+    let uses_profile = is_explicit || variable("AWS_ACCESS_KEY_ID").is_none();
+    // This function cannot fail, so a broken CA bundle or profile file is reported when credentials are first needed.
+    if let Some(why) = tls.err().or_else(|| profile_files.error().filter(|_| uses_profile)) {
         let refuse = move || std::future::ready(Err(CredentialsError::invalid_configuration(why.clone())));
-        return with(SharedCredentialsProvider::new(provide_credentials_fn(refuse)));
+        return with_credentials(SharedCredentialsProvider::new(provide_credentials_fn(refuse)));
     }
-    let of_profile = |name: &str| {
+    let profile_credentials = |name: &str| {
         let provider = provider.clone().with_region(config.region().cloned());
         let builder = ProfileFileCredentialsProvider::builder().configure(&provider);
         SharedCredentialsProvider::new(builder.profile_files(files.clone()).profile_name(name).build())
@@ -124,7 +127,7 @@ async fn load(name: &str, is_chosen: bool) -> SdkConfig {
         Some(first) => {
             let setting = |name: &str| first.get(name).unwrap_or_default();
             let source = match first.get("source_profile") {
-                Some(source) if source != first.name() => of_profile(source),
+                Some(source) if source != first.name() => profile_credentials(source),
                 Some(_) => {
                     let token = first.get("aws_session_token").map(str::to_owned);
                     let id = setting("aws_access_key_id");
@@ -135,27 +138,31 @@ async fn load(name: &str, is_chosen: bool) -> SdkConfig {
                 }
                 None => SharedCredentialsProvider::new(EnvironmentVariableCredentialsProvider::new()),
             };
-            with(SharedCredentialsProvider::new(RolesWithMfa { source: with(source), roles }))
+            with_credentials(SharedCredentialsProvider::new(RolesWithMfa {
+                source: with_credentials(source),
+                roles,
+            }))
         }
-        None if is_chosen => with(of_profile(name)),
+        None if is_explicit => with_credentials(profile_credentials(name)),
         None => config,
     }
 }
 
-/// Returns the region of the environment, or else that of the profile, the default profile, or a source of the profile.
+/// Returns the region of the environment, or else of the profile, the default profile, or a `source_profile`, in this order.
 fn region(profiles: &ProfileSet, name: &str) -> Option<Region> {
-    let own = profiles.get_profile(name);
-    let sources = successors(own, |profile| profiles.get_profile(profile.get("source_profile")?));
+    let chosen = profiles.get_profile(name);
+    let sources = successors(chosen, |profile| profiles.get_profile(profile.get("source_profile")?));
     let mut candidates =
-        own.into_iter().chain(profiles.get_profile("default")).chain(sources.take(LONGEST_CHAIN));
+        chosen.into_iter().chain(profiles.get_profile("default")).chain(sources.take(LONGEST_CHAIN));
 
-    let of_environment = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
-    of_environment
+    let from_environment = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
+    from_environment
         .or_else(|| candidates.find_map(|profile| profile.get("region")).map(str::to_owned))
         .map(Region::new)
 }
 
-/// Returns how to retry if the SDK would panic at a setting, as it does at an empty one and at the mode `legacy` of the AWS CLI.
+/// Returns a retry configuration if the SDK would panic on the user's settings, as it does on an empty value or the AWS CLI's mode
+/// `legacy`.
 fn fallback_retries(profile: Option<&Profile>) -> Option<RetryConfig> {
     let setting =
         |variable: &str, key: &str| env::var(variable).ok().or_else(|| Some(profile?.get(key)?.to_owned()));

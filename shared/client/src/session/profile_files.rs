@@ -1,6 +1,7 @@
-//! Reads `~/.aws/config` and `~/.aws/credentials` in each form that the CDK CLI or the AWS CLI takes.
+//! Reads `~/.aws/config` and `~/.aws/credentials` in every form that the CDK CLI or the AWS CLI accepts.
 //!
-//! The SDK takes fewer forms, and drops both files for one line that it does not take. So it gets them rewritten in the plainest form.
+//! The Rust SDK is stricter, and ignores both files if it cannot parse one line. So the files are parsed here, and the SDK gets a
+//! normalized copy. Problems are collected as warnings with file and line.
 
 use std::fmt::Write as _;
 use std::io::ErrorKind;
@@ -61,9 +62,10 @@ impl ProfileFiles {
     }
 }
 
-/// No message has the text of a line, because that may be a key.
+/// One parsed file. Its messages never quote a line, because the line may contain a secret key.
 #[derive(Default)]
 struct ProfileFile {
+    /// The normalized text for the SDK.
     plain: String,
     warnings: Vec<String>,
     error: Option<String>,
@@ -83,8 +85,8 @@ pub(crate) fn is_quoted(value: &str) -> bool {
 }
 
 impl ProfileFile {
-    fn read(kind: EnvConfigFileKind, named_by: &str, usual: &str) -> Self {
-        let path = PathBuf::from(variable(named_by).unwrap_or_else(|| usual.to_owned()));
+    fn read(kind: EnvConfigFileKind, path_variable: &str, default_path: &str) -> Self {
+        let path = PathBuf::from(variable(path_variable).unwrap_or_else(|| default_path.to_owned()));
         // Both tools prefer `HOME` on Windows too.
         let home = variable("HOME").map(PathBuf::from).or_else(env::home_dir);
         let at_home = path.strip_prefix("~").ok().zip(home).map(|(rest, home)| home.join(rest));
@@ -130,7 +132,8 @@ impl ProfileFile {
                 }
                 match section {
                     Some(section) => file.add_line(&format!("[{section}]")),
-                    // CDK would give the keys below it to the profile above, which may be that of another account.
+                    // This is an error, because the CDK CLI would add the following keys to the previous profile, which may be for another
+                    // account.
                     None => {
                         file.error.get_or_insert_with(|| format!("{}: a `]` is missing", location()));
                     }
@@ -164,7 +167,7 @@ impl ProfileFile {
         file
     }
 
-    /// Remembers where a setting is, in case that the sign-in fails because of it.
+    /// Remembers the location of a region or of a quoted credential setting, for the error message if the sign-in fails.
     fn note_setting(&mut self, key: &str, value: &str, location: String) {
         let is_for_sign_in = ["aws_", "sso_", "role_arn", "source_profile", "mfa_serial"]
             .iter()
@@ -183,16 +186,17 @@ impl ProfileFile {
     }
 }
 
+/// A nested setting, such as `s3 =` followed by indented lines.
 struct Group {
     indent: usize,
-    /// The key is written with the first member, because an empty setting counts as none.
+    /// The group's key, until its first member is written. A key without members is dropped, because an empty setting means none.
     unwritten_key: Option<String>,
 }
 
 /// A comment begins with `#` or `;`, at the start of a line or after a space.
 fn without_comment(line: &str) -> &str {
-    let mut befores = line.match_indices(['#', ';']).map(|(position, _)| &line[..position]);
-    befores.find(|before| before.is_empty() || before.ends_with(char::is_whitespace)).unwrap_or(line)
+    let mut prefixes = line.match_indices(['#', ';']).map(|(position, _)| &line[..position]);
+    prefixes.find(|before| before.is_empty() || before.ends_with(char::is_whitespace)).unwrap_or(line)
 }
 
 /// Reads `key = value` or `key: value`.
@@ -203,7 +207,7 @@ fn setting(line: &str) -> Option<(String, &str)> {
     (!key.is_empty() && !key.contains(char::is_whitespace)).then_some((key, value.trim()))
 }
 
-/// Whether a section of the config file is written as one of the credentials file. The tools of AWS ignore it then.
+/// Whether a section of the config file is written as `[NAME]` instead of `[profile NAME]`. The AWS tools ignore such a section.
 fn lacks_prefix(kind: EnvConfigFileKind, section: &str) -> bool {
     const WITHOUT_PREFIX: [&str; 3] = ["default", "plugins", "preview"];
 
@@ -221,7 +225,7 @@ fn plain_section(kind: EnvConfigFileKind, section: &str) -> String {
     format!("{} {}", name_for_sdk(prefix), name_for_sdk(name))
 }
 
-/// Returns the name by which the SDK knows a profile. It would ignore one with a space or an umlaut, for example.
+/// Percent-encodes the name of a profile, because the SDK would ignore a name with a space or an umlaut, for example.
 pub(crate) fn name_for_sdk(name: &str) -> String {
     let mut encoded = String::new();
     for byte in name.bytes() {

@@ -1,4 +1,5 @@
-//! Finds the files of a cloud assembly that have to be uploaded.
+//! Lists the files of a cloud assembly that have to be uploaded. CDK leaves the assets of earlier syntheses in `cdk.out`, so only the
+//! assets that an asset manifest names are included.
 //!
 //! The folder of an asset is read as `cdk-assets` reads it: links are followed as far as the system follows them, and what is
 //! neither a file nor a folder is left out. The context of an image build keeps its links and empty folders, as Docker does.
@@ -18,11 +19,12 @@ use super::asset_in;
 use crate::error::{Error, Result};
 use crate::package::unusable;
 
-/// The paths on this machine by those in the assembly. A link or a folder has its mode, and a file has none yet.
+/// Maps each path in the assembly to its path on this machine, and to a mode if it is a symbolic link or an empty folder.
 pub(super) type Files = BTreeMap<String, (PathBuf, Option<u32>)>;
 
 /// Returns the documents of an assembly, and the assets that its asset manifests name, or only those of the `wanted` ones.
 pub(super) fn to_upload(folder: &Path, wanted: Option<&BTreeSet<String>>) -> Result<Files> {
+    // The first walk enters no asset, and only finds the asset manifests.
     let mut manifests = Vec::new();
     for (name, (path, _)) in walk(folder, &|_| false, &[])? {
         if wanted.map_or_else(|| name.ends_with(".assets.json"), |wanted| wanted.contains(&name)) {
@@ -40,30 +42,30 @@ fn is_staged(name: &str) -> bool {
     name.starts_with("asset.") || name.starts_with("bundling-temp-") || name == ".cache"
 }
 
-/// Lists the files below a folder. It enters only the assets for whose names `is_used` holds.
+/// Lists the files below a folder. It enters only the assets for which `is_used` is true. `contexts` are the folders of image builds.
 fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> Result<Files> {
     let mut files = Files::new();
     let mut assets = Vec::new();
     let mut counts = Counts::default();
     let mut folders = vec![(String::new(), folder.to_path_buf())];
 
-    while let Some((prefix, next)) = folders.pop() {
+    while let Some((prefix, directory)) = folders.pop() {
         let is_in_asset = asset_in(&prefix).is_some();
         let is_in_context = contexts.iter().any(|context| prefix.starts_with(context));
-        let mut inside = fs::read_dir(&next).map_err(|error| unusable(&next, &error))?.peekable();
-        if is_in_context && inside.peek().is_none() {
-            files.insert(prefix.clone(), (next.clone(), Some(FOLDER)));
+        let mut entries = fs::read_dir(&directory).map_err(|error| unusable(&directory, &error))?.peekable();
+        if is_in_context && entries.peek().is_none() {
+            files.insert(prefix.clone(), (directory.clone(), Some(FOLDER)));
         }
 
-        for entry in inside {
-            let entry = entry.map_err(|error| unusable(&next, &error))?;
-            let own_name = entry.file_name().to_string_lossy().into_owned();
+        for entry in entries {
+            let entry = entry.map_err(|error| unusable(&directory, &error))?;
+            let file_name = entry.file_name().to_string_lossy().into_owned();
             let path = entry.path();
-            let is_asset = !is_in_asset && !is_in_context && is_staged(&own_name);
-            if is_asset && !is_used(&own_name) {
+            let is_asset = !is_in_asset && !is_in_context && is_staged(&file_name);
+            if is_asset && !is_used(&file_name) {
                 continue;
             }
-            let name = format!("{prefix}{own_name}");
+            let name = format!("{prefix}{file_name}");
             if is_assembly_lock(&name) {
                 continue;
             }
@@ -73,7 +75,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
                 counts.add(&name)?;
             }
             if kind.is_symlink() && !is_in_context {
-                // The link leads nowhere, or it is the last one of a cycle that the system follows.
+                // The link is broken, or is part of a cycle that the system has stopped following.
                 let Ok(target) = fs::metadata(&path) else { continue };
                 kind = target.file_type();
             }
@@ -87,7 +89,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
         }
     }
 
-    // An asset without files is published as an empty zip. Its folder tells it from one that is missing.
+    // An asset without files is published as an empty zip. An entry for its folder distinguishes it from a missing asset.
     for (name, path) in assets {
         if files.range(name.clone()..).next().is_none_or(|(first, _)| !first.starts_with(&name)) {
             files.insert(name, (path, Some(FOLDER)));
@@ -96,7 +98,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
     Ok(files)
 }
 
-/// Counts files and links while they are found, because cycles of links can multiply them beyond all bounds.
+/// Counts files and links during the walk, because cycles of links can multiply them without limit.
 #[derive(Default)]
 struct Counts {
     all: u64,
@@ -104,7 +106,7 @@ struct Counts {
 }
 
 impl Counts {
-    /// Refuses more files than the service takes, and names the asset that has most of them.
+    /// Counts a file. Fails if there are more than cdkd accepts, and names the asset with the most files.
     fn add(&mut self, name: &str) -> Result<()> {
         let asset = asset_in(name).or_else(|| name.split('/').next()).unwrap_or_default();
         *self.by_asset.entry(asset.to_owned()).or_default() += 1;

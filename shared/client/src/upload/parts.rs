@@ -1,4 +1,7 @@
-//! Uploads large assets as archives of their own, which later assemblies share. See [`cdkd_core::assembly::archive::parts`].
+//! Uploads each large asset of a cloud assembly as an archive of its own, called a *part*.
+//!
+//! The key of a part depends only on its content, so an unchanged asset is not uploaded again, even for another app. The main archive gets
+//! a list of its parts. [`cdkd_core::assembly::archive::parts`] has the format.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,25 +20,25 @@ use crate::error::{Error, Result};
 
 /// The folder of the parts of all apps.
 const FOLDER: &str = "assets";
-/// An older part is uploaded again, because the bucket deletes it after 14 days, and a plan may be deployed later.
+/// A part older than this is uploaded again, because the bucket deletes it after 14 days, and a saved plan may be deployed later.
 const FRESH: Duration = Duration::from_hours(7 * 24);
 /// How many parts are looked up in S3 at once, and how many small ones are uploaded at once.
 const LOOKUPS_AT_ONCE: usize = 32;
 const SMALL_AT_ONCE: usize = 4;
 
 impl Assembly {
-    /// Returns the assembly without its large assets, and each of those by its path.
+    /// Splits the assembly into the rest, and its large assets with their paths.
     fn split(&self) -> (Self, Vec<(String, Self)>) {
         let mut assets: BTreeMap<&str, Self> = BTreeMap::new();
         let mut rest = Self { files: BTreeMap::new(), app: self.app.clone() };
         for (name, file) in &self.files {
-            let of = match path_of_asset(name) {
+            let owner = match path_of_asset(name) {
                 Some(path) => assets
                     .entry(path)
                     .or_insert_with(|| Self { files: BTreeMap::new(), app: FOLDER.to_owned() }),
                 None => &mut rest,
             };
-            of.files.insert(name.clone(), file.clone());
+            owner.files.insert(name.clone(), file.clone());
         }
         let large = worth_a_part(assets.iter().map(|(path, asset)| (*path, asset.size())));
         let large =
@@ -67,6 +70,7 @@ impl Client {
         }
 
         let bucket = &self.bucket("uploads");
+        // Each lookup gives the existing part, or else the key under which the part has to be uploaded.
         let lookups = assets.iter().map(|(path, asset)| async move {
             let key = format!("{prefix}{}", asset.key());
             (path, asset, self.fresh_part(bucket, &key).await.ok_or(key))
@@ -99,7 +103,7 @@ impl Client {
                 Ok::<_, Error>((path.clone(), part))
             };
 
-        // A large archive is sent in several pieces at once anyway, each of which takes memory.
+        // Large archives are uploaded one after the other. Each is already sent in several concurrent pieces, which take memory.
         let (small, large): (Vec<_>, Vec<_>) =
             found.into_iter().partition(|(_, asset, _)| asset.size() <= PART);
         let small = stream::iter(small).map(&upload).buffer_unordered(SMALL_AT_ONCE);

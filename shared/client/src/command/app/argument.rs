@@ -1,4 +1,7 @@
-//! Decides whether the first argument of a command is an app, an assembly or a stack.
+//! Decides whether the first positional argument of a command is the path of an app or cloud assembly, or the name of a stack.
+//!
+//! In `deploy ../shop Api`, `../shop` is the app. In `deploy Api Web`, both words are stacks. `config` needs the answer before a command
+//! runs, because the app determines which `cdk.json` applies.
 
 use std::path::{Path, PathBuf};
 
@@ -17,13 +20,15 @@ use crate::screen::terminal::Terminal;
 
 /// The positional arguments of a command.
 pub enum Names<'n> {
-    /// The command needs an app, which the first one may be.
+    /// The command needs an app, and the first argument may be its path.
     OfApp(&'n [String]),
-    /// The command needs none, so names that can all be those of stacks are taken as such.
+    /// The command works on deployed stacks and needs no app, so it prefers to read valid stack names as stacks.
     Deployed(&'n [String]),
+    /// No argument can be an app.
     OnlyStacks(&'n [String]),
 }
 
+/// The positional arguments, split into the path of an app or assembly, if there is one, and the stacks.
 pub struct AppArgument {
     pub path: Option<PathBuf>,
     pub stacks: Vec<String>,
@@ -57,6 +62,7 @@ fn is_stack_name(word: &str) -> bool {
     word.parse::<StackName>().is_ok()
 }
 
+/// Whether a word is the path of an app or assembly. If it is also the name of a stack of the current app, the stack wins.
 fn names_app(word: &str, config: &Config) -> Result<bool> {
     let path = Path::new(word);
     refuse_template(path)?;
@@ -69,7 +75,7 @@ fn names_app(word: &str, config: &Config) -> Result<bool> {
         return Ok(!is_stack_of_this_app(word, config)?);
     }
 
-    // Web apps and browser extensions have a file of this name too.
+    // Web apps and browser extensions have a `manifest.json` too, so the content has to be checked.
     Ok(read_json(&path.join("manifest.json")).is_ok_and(|manifest| manifest["artifacts"].is_object()))
 }
 
@@ -92,7 +98,7 @@ pub fn is_assembly(path: &Path) -> bool {
         || path.is_file() && path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("zip"))
 }
 
-/// Says how to deploy a template that belongs to no app.
+/// Fails if the path is a plain CloudFormation template, with a hint that says how to deploy it.
 fn refuse_template(path: &Path) -> Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();

@@ -1,7 +1,7 @@
-//! Keeps the CDK CLI from synthesizing into an assembly while a command reads or writes it.
+//! Locks the folder of a cloud assembly, so that the CDK CLI does not synthesize into it while `cdkdctl` reads or writes it.
 //!
-//! These are CDK's own locks. A writer has the file `synth.lock`, and each reader a file `read.PID.NUMBER.lock`. They contain the id of
-//! their process, and count only while that is running.
+//! The lock files are those of the CDK CLI: a writer creates `synth.lock`, and each reader creates `read.PID.NUMBER.lock`. A lock file
+//! contains the id of its process, and is valid only while that process runs.
 
 use std::fs;
 use std::io::Write as _;
@@ -11,9 +11,9 @@ use cdkd_archive::is_assembly_lock;
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;
 
-const OF_WRITER: &str = "synth.lock";
+const WRITE_LOCK_FILE: &str = "synth.lock";
 
-/// A lock, which ends when this value is dropped.
+/// A lock, with the path of its file if one could be written. Dropping the value removes the file.
 pub struct AssemblyLock(Option<PathBuf>);
 
 impl AssemblyLock {
@@ -24,9 +24,9 @@ impl AssemblyLock {
         // A zip or a read-only folder gets no lock. The upload still notices if a file changes.
         let lock = Self(fs::write(&file, process.to_string()).is_ok().then_some(file));
 
-        // The lock is written first, so that a writer which starts now either sees it, or is seen here.
-        // This command never reads while it writes, so its own id is in a stale lock that could not be removed.
-        match running_owner(&folder.join(OF_WRITER)).filter(|writer| *writer != process) {
+        // The read lock is written before this check, so a writer that starts now either sees the read lock, or is seen here. This command
+        // never reads while it writes, so a write lock with its own process id is a stale one that could not be removed.
+        match running_owner(&folder.join(WRITE_LOCK_FILE)).filter(|writer| *writer != process) {
             Some(writer) => {
                 let message =
                     format!("another command (process {writer}) is synthesizing into `{}`", folder.display());
@@ -38,9 +38,10 @@ impl AssemblyLock {
         }
     }
 
-    /// Locks the folder for a synthesis. Returns `None` if another process may use it, which is left for the CLI to report.
+    /// Locks the folder for a synthesis. Returns `None` if another process may be using it. The caller then runs the CDK CLI, which reports
+    /// the conflict.
     pub fn for_writing(folder: &Path) -> Option<Self> {
-        let path = folder.join(OF_WRITER);
+        let path = folder.join(WRITE_LOCK_FILE);
         fs::create_dir_all(folder).ok()?;
         let mut file = fs::File::create_new(&path).ok()?;
         let lock = Self(Some(path));
@@ -53,10 +54,10 @@ impl AssemblyLock {
     }
 }
 
-/// Removes the locks that killed commands have left in a folder. Call this before the command locks it, or starts anything.
+/// Removes the locks that killed commands have left in a folder. Call this before the command locks the folder or starts a process.
 ///
-/// In a container, each job gets the same process ids. So the id in such a lock may be that of this command, or soon be that of one of
-/// its threads or children, and the lock would count again.
+/// In a container, each job gets the same process ids. So a stale lock may contain the id of this command, or an id that one of its threads
+/// or children is about to get, and would then look valid again.
 pub fn remove_stale(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let is_stale = |process: u32| process == std::process::id() || !is_running(process);

@@ -1,33 +1,34 @@
-//! Picks the errors of a compiler or an interpreter out of all that a synthesis has printed.
+//! Picks the error lines of a compiler or interpreter, such as `bin/app.ts(3,7): error TS2322: …`, out of the output of a synthesis.
 //!
-//! They go into a comment on a pull request, where no runner masks its secrets. So the rest of the output stays in the log.
+//! `plan --markdown` puts these lines into a comment on a pull request. A CI runner masks secrets in its log but not in a comment, so only
+//! the errors are copied, and values that look like secrets are masked here.
 
-/// How many lines are kept. The first errors are the cause of the others.
-const MOST_LINES: usize = 12;
+/// How many lines are kept. The first errors usually cause the later ones.
+const MAX_LINES: usize = 12;
 
 /// A variable with one of these words in its name may be a secret.
 const SECRET_WORDS: [&str; 5] = ["SECRET", "TOKEN", "PASSWORD", "KEY", "CREDENTIAL"];
-/// Shorter values, such as `true`, also occur by chance.
+/// Shorter values, such as `true`, are not masked, because they also occur in the output by chance.
 const SHORTEST_SECRET: usize = 8;
 
 #[derive(Default)]
 pub struct CompilerErrors {
     lines: Vec<String>,
-    /// Whether an error has ended with a colon, so that the indented lines below it have its causes.
+    /// Whether the last error ended with a colon, so that the indented lines below it list its causes.
     is_in_list: bool,
 }
 
 impl CompilerErrors {
     pub fn add(&mut self, line: &str) {
         let words = line.trim();
-        self.is_in_list &= line.starts_with(char::is_whitespace) && !is_of_library(words);
-        if self.lines.len() < MOST_LINES && (self.is_in_list || is_about_error(words)) {
+        self.is_in_list &= line.starts_with(char::is_whitespace) && !is_library_noise(words);
+        if self.lines.len() < MAX_LINES && (self.is_in_list || is_about_error(words)) {
             self.lines.push(words.to_owned());
             self.is_in_list |= words.ends_with(':');
         }
     }
 
-    /// Returns the lines without the values of the variables that may be secrets.
+    /// Returns the lines, with `***` in place of the value of each environment variable that may be a secret.
     pub fn masked(&self, variables: impl Iterator<Item = (String, String)>) -> Vec<String> {
         let mut lines = self.lines.clone();
         for (name, value) in variables {
@@ -40,15 +41,15 @@ impl CompilerErrors {
     }
 }
 
-/// Whether a line belongs to a stack trace, or only names a place in a library.
-fn is_of_library(line: &str) -> bool {
-    let is_place_in_package = line.contains("node_modules/") && !line.contains(' ');
+/// Whether a line belongs to a stack trace, or only names a source location in a library.
+fn is_library_noise(line: &str) -> bool {
+    let is_path_in_package = line.contains("node_modules/") && !line.contains(' ');
     let is_trace = ["at ", "...", "File \"<"].iter().any(|start| line.starts_with(start));
-    is_trace || is_place_in_package || line.contains("site-packages")
+    is_trace || is_path_in_package || line.contains("site-packages")
 }
 
 fn is_about_error(line: &str) -> bool {
-    if is_of_library(line) {
+    if is_library_noise(line) {
         return false;
     }
 
@@ -59,11 +60,11 @@ fn is_about_error(line: &str) -> bool {
     // CDK puts the name of an error between guillemets.
     line.split_whitespace().take(6).any(names_error)
         || line.trim_start_matches('[').starts_with('«')
-        || begins_with_place(line)
+        || begins_with_source_location(line)
 }
 
-/// Whether a line begins with a place in a source file, as Go, Node.js and Python write it.
-fn begins_with_place(line: &str) -> bool {
+/// Whether a line begins with a source location, such as `main.go:12`, as Go, Node.js and Python print it.
+fn begins_with_source_location(line: &str) -> bool {
     let first_word = line.split(' ').next().unwrap_or_default();
     let is_file_and_line = first_word.split_once(':').is_some_and(|(file, rest)| {
         let has_extension = file

@@ -1,6 +1,7 @@
-//! Finds the app to which a cloud assembly belongs, because an assembly does not contain the settings of its app.
+//! Finds the folder of the app to which a cloud assembly belongs, such as `shop` for `shop/cdk.out`.
 //!
-//! The answer follows from where the assembly is, and not from how its path is spelled.
+//! A command that is given an assembly still needs the app's `cdk.json`, which the assembly does not contain. Paths are compared after
+//! resolving links and `..`, so every spelling of a path gives the same answer.
 
 use std::fs::canonicalize;
 use std::path::{Path, PathBuf, absolute};
@@ -9,43 +10,44 @@ use cdkd_core::assets::mode::CDK_JSON;
 
 use crate::app::settings::Settings;
 
-/// Where CDK synthesizes an app unless it is told otherwise.
+/// The folder into which CDK synthesizes an app by default.
 pub const DEFAULT_OUTPUT: &str = "cdk.out";
 
 pub fn is_app(folder: &Path) -> bool {
     folder.join(CDK_JSON).is_file()
 }
 
-/// Returns the folder of the app that has an assembly in it, or whose `cdk.json` names the assembly.
+/// Returns the folder of the app that directly contains the assembly, or whose `cdk.json` points to the assembly.
 pub fn for_assembly(assembly: &Path) -> Option<PathBuf> {
-    let real = canonicalize(assembly).ok()?;
-    let parent = real.parent()?;
+    let resolved = canonicalize(assembly).ok()?;
+    let parent = resolved.parent()?;
     if is_app(parent) {
         return Some(parent.to_owned());
     }
     // A zip of the output usually lies beside it, such as `build/app.zip` beside `build/cdk.out`.
-    let is_beside = |app: &Path, output: &Path| {
-        real.is_file()
+    let is_zip_beside_output = |app: &Path, output: &Path| {
+        resolved.is_file()
             && parent.starts_with(app)
             && output.parent().and_then(|folder| canonicalize(folder).ok()).as_deref() == Some(parent)
     };
-    let is_owner = |app: &PathBuf| {
-        let is_it =
-            |output: &PathBuf| canonicalize(output).is_ok_and(|path| path == real) || is_beside(app, output);
-        is_app(app) && outputs_of(app).iter().any(is_it)
+    let owns_assembly = |app: &PathBuf| {
+        let is_this_assembly = |output: &PathBuf| {
+            canonicalize(output).is_ok_and(|path| path == resolved) || is_zip_beside_output(app, output)
+        };
+        is_app(app) && outputs_of(app).iter().any(is_this_assembly)
     };
     // The output of an app may lie outside of its folder, or be a link to another disk.
-    let spelled = absolute(assembly).ok()?;
-    let candidates = parent.ancestors().chain(spelled.ancestors().skip(1)).chain([Path::new(".")]);
-    candidates.filter_map(|folder| canonicalize(folder).ok()).find(is_owner)
+    let unresolved = absolute(assembly).ok()?;
+    let candidates = parent.ancestors().chain(unresolved.ancestors().skip(1)).chain([Path::new(".")]);
+    candidates.filter_map(|folder| canonicalize(folder).ok()).find(owns_assembly)
 }
 
-/// Returns the places that the settings of an app give for its assembly. An app whose settings cannot be read has none.
+/// Returns the paths at which the settings of an app expect its assembly. Returns none if the settings cannot be read.
 fn outputs_of(app: &Path) -> Vec<PathBuf> {
     let Ok(settings) = Settings::read_folder(app) else { return Vec::new() };
     let output = settings.text("output").ok().flatten().unwrap_or_else(|| DEFAULT_OUTPUT.to_owned());
     let mut outputs = vec![app.join(output)];
-    // The setting `app` is a command, unless the app is synthesized already.
+    // The setting `app` is usually a command, but may be the path of an assembly.
     outputs.extend(settings.app().ok().flatten().map(|named| app.join(named)).filter(|path| path.exists()));
     outputs
 }

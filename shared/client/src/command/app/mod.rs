@@ -1,4 +1,4 @@
-//! Finds the app that a command is about, reads its settings, and synthesizes it.
+//! Finds the CDK app or the cloud assembly that a command works on, reads its `cdk.json`, and runs the app to synthesize it.
 //!
 //! What is done with the assembly belongs to each command. Start with `App` in this file.
 
@@ -58,7 +58,7 @@ pub struct AppOptions {
     pub output: Option<PathBuf>,
 }
 
-/// An application and the stacks of it that are meant.
+/// A CDK app or an already synthesized cloud assembly, with the names and patterns of the stacks that the user has selected.
 #[derive(Clone, Debug)]
 pub struct App {
     /// The cloud assembly: a folder, or a zip.
@@ -67,14 +67,16 @@ pub struct App {
     pub source: Option<PathBuf>,
     pub settings: Settings,
     pub stacks: Vec<String>,
-    /// Whether these are all stacks of a [stage](crate::app::stage), because the arguments name its assembly and no stack.
+    /// Whether `stacks` lists all stacks of a [stage](crate::app::stage), because the user gave the stage's assembly and no stack.
     pub is_whole_stage: bool,
-    /// The folder of the assembly as the app is told it, unless that is temporary. It counts from the folder of the app.
+    /// The output folder as it is passed to the app, relative to the app's folder. `None` if there is no app to run, or if the folder is
+    /// temporary.
     pub output: Option<PathBuf>,
     options: AppOptions,
-    /// Whether the settings are those of this app. An assembly of an unknown app, and another command, only borrow them.
+    /// Whether `settings` belong to this app. An assembly of an unknown app, and a command given with `--app`, only borrow the settings of
+    /// a folder.
     has_own_settings: bool,
-    /// The folder that has the assembly if the app was only [listed](Self::list).
+    /// The temporary folder that holds the assembly if the app was only [listed](Self::list).
     temporary: Option<Arc<TempDir>>,
 }
 
@@ -137,7 +139,7 @@ impl App {
 
     fn from_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
         let settings = Settings::read_folder(&source)?;
-        // The tool synthesizes nothing if the setting names an assembly.
+        // The CDK CLI synthesizes nothing if the setting `app` is the path of an assembly.
         let synthesized =
             if options.app.is_none() { settings.app()?.map(|app| source.join(app)) } else { None };
         if let Some(assembly) = synthesized.filter(|path| is_assembly(path)) {
@@ -189,27 +191,27 @@ impl App {
         let run = |app: &Self| {
             Runner { app, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
         };
-        let in_own_folder = self.clone();
-        let before = self.synthesized_at();
+        let with_usual_folder = self.clone();
+        let last_synthesis = self.synthesized_at();
 
-        // Such an assembly cannot be deployed, so it must not take the place of one that can.
+        // An assembly without bundled assets cannot be deployed, so it must not overwrite one that can.
         let folder = private::temporary_folder("cdkd-list-")?;
         self.assembly = self.temporary.insert(Arc::new(folder)).path().join(DEFAULT_OUTPUT);
-        // An app with an absolute folder may change its own, and then a relative one would lead elsewhere.
+        // An app that is given an absolute output folder may change its working directory, so the new folder has to be absolute too.
         self.output = self.output.take().filter(|output| output.is_absolute()).map(|_| self.assembly.clone());
         let listed = run(self);
 
-        // An app with a fixed `outdir` takes no other folder.
-        if listed.is_err() && in_own_folder.synthesized_at() != before {
-            *self = in_own_folder;
+        // An app with a hard-coded `outdir` ignores the temporary folder, so it runs again with its usual one.
+        if listed.is_err() && with_usual_folder.synthesized_at() != last_synthesis {
+            *self = with_usual_folder;
             assembly_lock::remove_stale(&self.assembly);
             return run(self);
         }
         listed
     }
 
-    /// Returns the `outdir` of the app. An app may write it into a file, or append it to another path, so it is spelled as by CDK, and
-    /// a temporary one is relative too.
+    /// Returns the `outdir` that the app is given. An app may write it into a file or append it to another path, so it is spelled as the
+    /// CDK CLI would spell it. For the same reason, a temporary folder is given as a relative path.
     pub fn outdir(&self) -> PathBuf {
         let relative = || {
             let temporary = relative_path(self.source.as_ref()?, self.temporary.as_ref()?.path())?;
@@ -239,7 +241,7 @@ impl App {
         relay::run(cli::command(self, &arguments, None, config)?, Relayed::Errors, Route::for_command(config))
     }
 
-    /// Returns the content of the assembly if it is a zip. One that the service would not open is refused.
+    /// Returns the content of the assembly if it is a zip. Fails for a zip that cdkd's Lambda functions would refuse.
     pub fn zip(&self) -> Result<Option<Vec<u8>>> {
         if !self.assembly.is_file() {
             return Ok(None);
@@ -254,9 +256,9 @@ impl App {
         self.stacks_in(self.zip()?.as_deref().map(ZipBytes::new).transpose()?.as_ref())
     }
 
-    /// Returns the runs for a request that concerns other accounts. `zip` is what [`Self::zip`] has returned.
+    /// Splits a request that includes other accounts into one run for each account. `zip` is the result of [`Self::zip`].
     pub fn accounts(&self, zip: Option<&[u8]>, request: &Request) -> Option<Accounts> {
-        // The run says what is wrong with an assembly.
+        // Errors in the assembly are ignored here, because the run reports them.
         self.inspect(zip, |assembly, documents| split(assembly, request, documents)).ok()?
     }
 
@@ -315,17 +317,17 @@ pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result
     Ok(Assembly::from_manifests(&manifests.into_iter().collect())?)
 }
 
-/// Returns the way from one folder to another. On Windows, there is none between drives.
+/// Returns the relative path from one folder to another. On Windows, there is none between drives.
 fn relative_path(from: &Path, to: &Path) -> Option<PathBuf> {
     let from = canonicalize(from).ok()?;
     let to = canonicalize(to).ok()?;
 
-    let mut way = PathBuf::new();
+    let mut upwards = PathBuf::new();
     for ancestor in from.ancestors() {
         if let Ok(rest) = to.strip_prefix(ancestor) {
-            return Some(way.join(rest));
+            return Some(upwards.join(rest));
         }
-        way.push("..");
+        upwards.push("..");
     }
     None
 }
@@ -339,6 +341,7 @@ fn conflict(argument: &str, assembly: &Path) -> Error {
         .hint("pass the folder with the app's `cdk.json` instead of the assembly")
 }
 
+/// Finds a program in the folders of `PATH`.
 pub fn on_path(name: &str) -> Option<PathBuf> {
     let folders = env::var_os("PATH")?;
     env::split_paths(&folders).map(|folder| folder.join(name)).find(|program| program.is_file())

@@ -1,7 +1,7 @@
-//! Finds the stacks of an app for the names and patterns of a command.
+//! Matches the stack arguments of a command, such as `Api`, `'Dev/*'` or `'!Canary'`, against the stacks of an app.
 //!
-//! A word means first what it means to the CDK CLI, which compares it with construct paths. Only if that finds nothing, it is compared
-//! with the names of the stacks in AWS.
+//! Each argument is called a *word* here. A word is first compared with construct paths, as the CDK CLI does. Only if that finds nothing is
+//! it compared with the names that the stacks have in AWS.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +15,19 @@ use globset::{GlobBuilder, GlobMatcher};
 /// Indices in [`Assembly::stacks`].
 pub type Indices = BTreeSet<usize>;
 
-/// What a wildcard stands for.
+/// What a pattern with wildcards is compared with.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Wildcards {
-    /// As in CDK, so `*` leaves stages alone.
+    /// Only construct paths, as in the CDK CLI, so `*` does not select stacks inside stages.
     OnlyPaths,
+    /// Also stack names, so `*` selects all stacks.
     AlsoNames,
 }
 
 #[derive(Default)]
 pub struct Matches {
     pub stacks: Indices,
-    /// The words that stand for no stack of the app.
+    /// The words that match no stack of the app.
     pub unknown: Vec<String>,
 }
 
@@ -47,15 +48,22 @@ pub fn top_level(assembly: &Assembly) -> Indices {
     indices(assembly, |stack| stack.folder.is_empty())
 }
 
+/// Returns the stacks with these indices.
 pub fn at<'a>(assembly: &'a Assembly, indices: &Indices) -> impl Iterator<Item = &'a AssemblyStack> {
     indices.iter().filter_map(|index| assembly.stacks.get(*index))
 }
 
-fn indices(assembly: &Assembly, is_meant: impl Fn(&AssemblyStack) -> bool) -> Indices {
-    assembly.stacks.iter().enumerate().filter(|(_, stack)| is_meant(stack)).map(|(index, _)| index).collect()
+fn indices(assembly: &Assembly, is_selected: impl Fn(&AssemblyStack) -> bool) -> Indices {
+    assembly
+        .stacks
+        .iter()
+        .enumerate()
+        .filter(|(_, stack)| is_selected(stack))
+        .map(|(index, _)| index)
+        .collect()
 }
 
-/// Returns `None` unless a pattern has only such signs as CDK is known to read in the same way.
+/// Compiles a pattern. Returns `None` if it has syntax that the CDK CLI might interpret differently.
 pub fn glob(word: &str) -> Option<GlobMatcher> {
     let has_known_signs = word.chars().all(|letter| letter.is_alphanumeric() || "-_/*?{,}".contains(letter));
     let are_lists = word
@@ -84,7 +92,7 @@ fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
     by_path
 }
 
-/// Returns the stacks that the words stand for. Exclusions alone start from all stacks, and so does an empty list.
+/// Returns the stacks that the words select. If there are no words, or only exclusions, the selection starts from all stacks.
 pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Matches> {
     let (exclusions, inclusions): (Vec<_>, Vec<_>) = words.iter().partition(|word| is_exclusion(word));
     let wildcards = if exclusions.is_empty() { wildcards } else { Wildcards::OnlyPaths };
@@ -102,7 +110,7 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
     }
 
     for exclusion in exclusions {
-        // An exclusion that is misunderstood would select what it was to protect.
+        // An exclusion that cannot be parsed is an error, because ignoring it would select the stacks that it should protect.
         let word = &exclusion[1..];
         if glob(word).is_none() && find(assembly, word, wildcards).is_empty() {
             return Err(Error::with_code(
@@ -119,7 +127,7 @@ pub fn matches(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> R
     Ok(found)
 }
 
-/// Does the same as [`matches()`], and fails unless each word stands for a stack.
+/// Like [`matches()`], but fails if a word matches no stack.
 pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Indices> {
     let found = matches(assembly, words, wildcards)?;
     match found.unknown.first() {
@@ -128,13 +136,14 @@ pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Re
     }
 }
 
-/// Returns what the input of a deploy needs to select these stacks. A word stays if the run understands it in the same way.
+/// Translates the words into the list `stacks` for the input of a deploy. The deploy has simpler rules for patterns, so a word is passed on
+/// only if both rules select the same stacks. Any other word is replaced by the names of its stacks.
 pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
     let name = |stack| unambiguous_name(assembly, stack);
 
     if words.iter().any(|word| is_exclusion(word)) {
         let selected = select(assembly, words, Wildcards::OnlyPaths)?;
-        // Another account is reached only by a word that says more than "all".
+        // Stacks of other accounts are included only if a word is more specific than `*` or `**`.
         let names_stacks =
             words.iter().any(|word| !is_exclusion(word) && !["*", "**"].contains(&word.as_str()));
         let stacks = at(assembly, &selected).filter(|stack| names_stacks || is_in_account(stack, account));
@@ -149,11 +158,11 @@ pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result
 
     let mut names = Vec::new();
     for word in words {
-        let meant = find(assembly, word, Wildcards::AlsoNames);
-        if meant.iter().eq(&find_stacks(assembly, word)) {
+        let matched = find(assembly, word, Wildcards::AlsoNames);
+        if matched.iter().eq(&find_stacks(assembly, word)) {
             names.push(word.clone());
         } else {
-            names.extend(at(assembly, &meant).map(name));
+            names.extend(at(assembly, &matched).map(name));
         }
     }
     Ok(names)

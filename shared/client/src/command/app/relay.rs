@@ -1,5 +1,7 @@
-//! Runs the CDK command line tool, and passes its messages on. They repeat texts of the app, so in a log they are escaped as all
-//! others are.
+//! Runs the CDK CLI, the app or `tsc` as a child process, and relays its output to the standard error.
+//!
+//! The output repeats text from the app. So when it goes to a CI log, it is escaped like every other message of `cdkdctl`. On the way, the
+//! compiler errors are collected for `plan --markdown`.
 
 use std::env;
 use std::io::{self, BufRead as _, BufReader, IsTerminal as _};
@@ -17,10 +19,10 @@ use crate::config::Config;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
 
-/// How long the last messages may take. A daemon that the build has started can keep their pipe open.
+/// How long to wait for more output after the child has exited. A daemon that the build has started can keep the pipe open.
 const LAST_MESSAGES: Duration = Duration::from_secs(2);
 
-/// Which output of the tool goes to the standard error.
+/// Which output streams of the child are relayed: none, only its standard error, or both.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Relayed {
     Nothing,
@@ -28,27 +30,27 @@ pub enum Relayed {
     Both,
 }
 
-/// How that output gets there.
+/// How the output of the child reaches the standard error.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Route {
-    /// The tool has the terminal, and keeps its colors and its progress bars.
+    /// The child writes to the terminal itself, and keeps its colors and progress bars.
     Direct,
-    /// The command reads each line, escapes it, and keeps the errors.
+    /// `cdkdctl` reads each line from a pipe, escapes it, and collects the errors.
     Piped,
 }
 
 impl Route {
-    /// Some CI systems give a job a terminal, and its comment on a pull request needs the errors all the same.
+    /// `--markdown` always uses a pipe, because its comment needs the errors, and some CI systems give a job a terminal.
     pub fn for_command(config: &Config) -> Self {
         let writes_comment = config.origin("markdown").is_some();
         if io::stderr().is_terminal() && !writes_comment { Self::Direct } else { Self::Piped }
     }
 }
 
-/// The start of a tip for people who have typed `cdk synth` themselves.
+/// The start of a tip of the CDK CLI that is dropped, because it only helps people who have typed `cdk synth` themselves.
 const ABOUT_CDK_SYNTH: &str = "Supply a stack id (";
 
-/// The detail of an error that has the lines of [`CompilerErrors`].
+/// The key in the details of an error under which the lines of [`CompilerErrors`] are stored.
 const COMPILER_ERRORS: &str = "compilerErrors";
 
 pub fn run(command: Command, relayed: Relayed, route: Route) -> Result<()> {
@@ -66,7 +68,7 @@ pub fn run(command: Command, relayed: Relayed, route: Route) -> Result<()> {
     })
 }
 
-/// Does the same as [`run`] for another program than the CDK CLI. `failure` is the message if it fails.
+/// Like [`run`], for a program other than the CDK CLI. `failure` is the error message if the program fails.
 pub fn run_other(command: Command, relayed: Relayed, route: Route, failure: &str) -> Result<()> {
     run(command, relayed, route).map_err(|error| {
         Error::from(Cause { message: failure.to_owned(), ..Cause::clone(&error) }).hint(SEE_ABOVE)
@@ -115,7 +117,7 @@ fn wait_for(
         command.stdout(writer.try_clone()?);
     }
     let mut child = command.stderr(writer).spawn()?;
-    // The pipe ends only once the command has given up its end too.
+    // The reader sees the end of the pipe only after `command` has dropped its copy of the writing end.
     drop(command);
     let messages = Messages::relay(reader);
     let status = child.wait();
@@ -144,7 +146,7 @@ impl Messages {
         Self(printed)
     }
 
-    /// Waits for the last messages of a tool that has ended, and returns the errors among all.
+    /// Waits for the last output of a child that has exited, and returns the compiler errors in all of its output.
     pub fn finish(self) -> CompilerErrors {
         let deadline = Instant::now() + LAST_MESSAGES;
         let mut errors = CompilerErrors::default();

@@ -1,4 +1,6 @@
-//! Reads the settings of the CDK command line tool: `cdk.json` of an app, and `.cdk.json` of the user.
+//! Reads the settings of the CDK CLI, so that `cdkdctl` obeys the same files: the app's `cdk.json` and the user's `~/.cdk.json`.
+//!
+//! The file also has small helpers for JSON files and environment variables that all commands use.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,9 +11,10 @@ use cdkd_core::{Code, json};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+/// Describes the expected form of the setting `tags` in messages.
 pub const TAGS: &str = r#"a list such as `[{"Key": "team", "Value": "shop"}]`"#;
 
-/// The settings of the app in a folder, and then those of the user.
+/// The settings files that exist for the app in a folder. The app's file comes first, and overrides the user's.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub folder: PathBuf,
@@ -19,28 +22,30 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// A file that cannot be read is an error, because it may name another account than the environment does.
+    /// Reads both files. An unreadable file is an error, because it may select another account than the environment does.
     pub fn read_folder(folder: &Path) -> Result<Self> {
-        let of_user = std::env::home_dir().map(|home| home.join(".cdk.json"));
-        // In containers, the home is often no folder, or that of another user.
-        let files =
-            [folder.join(CDK_JSON)].into_iter().chain(of_user).filter(|file| file.symlink_metadata().is_ok());
+        let user_file = std::env::home_dir().map(|home| home.join(".cdk.json"));
+        // In containers, the home directory is often missing, or belongs to another user.
+        let files = [folder.join(CDK_JSON)]
+            .into_iter()
+            .chain(user_file)
+            .filter(|file| file.symlink_metadata().is_ok());
         let files = files.map(|file| Ok((file.clone(), read_json(&file)?)));
         Ok(Self { folder: folder.to_owned(), files: files.collect::<Result<_>>()? })
     }
 
-    /// Returns a setting. `form` says what it has to be.
+    /// Returns a setting. `form` describes the expected value for the error message, such as "a string".
     pub fn get<T: DeserializeOwned>(&self, name: &str, form: &str) -> Result<Option<T>> {
         let Some((file, value)) = self.find(name) else { return Ok(None) };
         T::deserialize(value).map(Some).map_err(|_| unusable(file, &format!("`{name}` has to be {form}")))
     }
 
-    /// Returns a setting if it has this form. CDK ignores some settings that have another.
+    /// Returns a setting if it has the type `T`, and otherwise `None`. The CDK CLI also ignores some malformed settings.
     pub fn get_if_valid<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
         T::deserialize(self.find(name)?.1).ok()
     }
 
-    /// Returns a text. An empty one and `false` stand for none, and a number for its digits.
+    /// Returns a setting as text. An empty string and `false` mean "not set", and a number is converted to text.
     pub fn text(&self, name: &str) -> Result<Option<String>> {
         match self.find(name) {
             Some((_, Value::Bool(false))) => Ok(None),
@@ -57,7 +62,7 @@ impl Settings {
         }
     }
 
-    /// Returns the name of the app. The settings of the user do not count, because they hold for all apps.
+    /// Returns `appName` from `cdk.json`. The user's file is ignored, because it applies to all apps.
     pub fn app_name(&self) -> Result<Option<String>> {
         let own = self.files.iter().filter(|(file, _)| file.ends_with(CDK_JSON)).cloned().collect();
         Self { folder: self.folder.clone(), files: own }.text("appName")
@@ -72,7 +77,7 @@ impl Settings {
         self.find(name).map(|(file, _)| file)
     }
 
-    /// As in CDK, `null` in the file of the app sets the setting of the user aside.
+    /// Returns a setting with its file. As in the CDK CLI, `null` in the app's file cancels the user's setting.
     fn find(&self, name: &str) -> Option<(&Path, &Value)> {
         let first =
             self.files.iter().find_map(|(file, settings)| Some((file.as_path(), settings.get(name)?)));
@@ -104,7 +109,7 @@ pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Reads a file of JSON, however an editor has saved it.
+/// Reads a JSON file, which an editor may have saved with a byte order mark or as UTF-16.
 pub fn read_json(file: &Path) -> Result<Value> {
     let bytes = std::fs::read(file).map_err(|error| unusable(file, &error))?;
     serde_json::from_slice(&json::to_utf8(bytes))

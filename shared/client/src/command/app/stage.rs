@@ -1,6 +1,7 @@
-//! Turns the nested assembly of a stage, such as `cdk.out/assembly-Dev`, into a selection of the whole assembly.
+//! Handles a command that is given the nested assembly of a CDK stage, such as `cdk.out/assembly-Dev`.
 //!
-//! Only that has the assets of the stage, belongs to an app, and tells which stacks the app still has.
+//! The command then uses the outermost assembly, `cdk.out`, and selects the stage's stacks in it. Only the outermost assembly contains the
+//! assets, belongs to an app, and lists all stacks that the app still has.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,22 +17,23 @@ use crate::app::read_stacks;
 pub struct Stage {
     /// The outermost assembly.
     pub assembly: PathBuf,
-    /// Its stacks that lie in the stage, at any depth.
+    /// The stacks of that assembly that lie in the stage, at any depth.
     stacks: Assembly,
 }
 
 impl Stage {
-    /// Returns the stage in a folder, if an assembly around it has stacks there.
+    /// Returns the stage whose nested assembly is `folder`, or `None` if no enclosing assembly has stacks there.
     pub fn at(folder: &Path) -> Option<Self> {
         let folder = fs::canonicalize(folder).ok()?;
-        let around = folder.ancestors().skip(1).take_while(|parent| parent.join("manifest.json").is_file());
-        let assembly = around.last()?;
+        let enclosing_assemblies =
+            folder.ancestors().skip(1).take_while(|parent| parent.join("manifest.json").is_file());
+        let assembly = enclosing_assemblies.last()?;
         let mut stacks = read_stacks(|path| Ok(fs::read(assembly.join(path)).ok())).ok()?;
         stacks.stacks.retain(|stack| assembly.join(&stack.folder).starts_with(&folder));
         (!stacks.stacks.is_empty()).then(|| Self { assembly: assembly.to_owned(), stacks })
     }
 
-    /// Returns the paths of the stage's stacks that match the patterns. Without patterns, these are all.
+    /// Returns the construct paths of the stage's stacks that match the names and patterns in `words`. No words select all stacks.
     pub fn select(&self, words: &[String]) -> Result<Vec<String>> {
         let selected = patterns::select(&self.stacks, words, Wildcards::AlsoNames)?;
         if selected.is_empty() {

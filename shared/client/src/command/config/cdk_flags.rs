@@ -1,4 +1,7 @@
-//! Says what becomes of the flags and settings of aws-cdk 2.1149 that `cdkdctl` does not have.
+//! Tables that say how `cdkdctl` treats the flags, settings and commands of aws-cdk 2.1149 that it does not have itself.
+//!
+//! Scripts written for `cdk` should keep working, but must never silently do something else. So each such flag is ignored, passed on to the
+//! CDK CLI, or refused with advice. `command_line` looks flags up with [`use_of`]. All lists here are strings of words separated by spaces.
 
 use self::Advice::{Text, WithCommand};
 use std::fmt;
@@ -11,14 +14,14 @@ use serde_json::Value;
 use crate::app::settings::{Settings, TAGS, variable};
 use crate::deploy::approve::LEVELS;
 
-/// What becomes of a flag.
+/// How a flag of the CDK CLI is treated.
 #[derive(Clone, Copy, Debug)]
 pub enum Use {
     /// It cannot change the result.
     Ignored,
     /// The CDK command line tool gets it when it runs the app.
     PassedOn,
-    /// It would change the result, unless it has one of some values.
+    /// It would change the result, so it is an error, unless its value is one of the words in `unless`.
     Refused { unless: &'static str, instead: Advice },
 }
 
@@ -26,7 +29,7 @@ pub enum Use {
 #[derive(Clone, Copy, Debug)]
 pub enum Advice {
     Text(&'static str),
-    /// Writes a text that has a command in it.
+    /// Builds a text that contains a `cdkdctl` command.
     WithCommand(fn() -> String),
 }
 
@@ -46,8 +49,8 @@ const IGNORED: &str = "--progress --ec2creds -i --asset-parallelism --asset-preb
 const PASSED_ON: &str = "--notices --telemetry --telemetry-file --version-reporting --path-metadata --asset-metadata --lookups \
     --validation --build --unstable --trace --debug --debug-app --debug-cli --plugin";
 
-/// What some commands do with a flag. This counts before the other lists.
-const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
+/// Rules for particular commands, which override the general lists. Each row has flags, commands, and their treatment.
+const COMMAND_RULES: &[(&str, &str, Use)] = &[
     ("--yes", "plan list synth publish-assets gc doctor", Use::Ignored),
     // An asset is skipped only if its `ETag` proves that it has the right content.
     ("--concurrency --force", "publish-assets", Use::Ignored),
@@ -99,8 +102,8 @@ const OF_SOME_COMMANDS: &[(&str, &str, Use)] = &[
     ),
 ];
 
-/// The keys of `cdk.json` that say how AWS is reached, and the variables that say so to `cdkdctl`.
-const OF_NETWORK: [(&str, &[&str]); 2] =
+/// The network settings of `cdk.json`, each with the environment variables that `cdkdctl` reads instead.
+const NETWORK_SETTINGS: [(&str, &[&str]); 2] =
     [("proxy", &["HTTPS_PROXY", "https_proxy"]), ("caBundlePath", &["AWS_CA_BUNDLE"])];
 
 const NO_CHANGE_SETS: Advice = WithCommand(|| {
@@ -119,8 +122,8 @@ const RELEASE_RESOURCE: Advice = WithCommand(|| {
     )
 });
 
-/// The flags that would change the result, the values with which they do not, the keys of `cdk.json` that go with them, and what to
-/// do instead. Keys that only matter for `cdk synth` are not listed, because that reads them itself.
+/// The flags and settings that would change the result. Each row has the flags, their harmless values, the matching keys of `cdk.json`, and
+/// the advice. Keys that only affect `cdk synth` are not listed, because the CDK CLI reads them itself.
 const REFUSED: &[(&str, &str, &str, Advice)] = &[
     (
         "--ignore-errors",
@@ -243,20 +246,28 @@ pub fn instead_of_command(name: &str) -> Option<Advice> {
     COMMANDS.iter().find(|(names, _)| has(names, name)).map(|(_, instead)| *instead)
 }
 
+/// Whether a list of words separated by spaces contains a word.
 pub(super) fn has(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|entry| entry == word)
 }
 
 /// Returns what a command does with a flag, or `None` if no list has it.
 pub fn use_of(flag: &str, command: &str) -> Option<Use> {
-    let of_command = OF_SOME_COMMANDS.iter().filter(|(_, commands, _)| has(commands, command));
-    let refused =
-        REFUSED.iter().map(|&(flags, unless, _, instead)| (flags, Use::Refused { unless, instead }));
-    let mut all = of_command
-        .map(|&(flags, _, usage)| (flags, usage))
-        .chain([(IGNORED, Use::Ignored), (PASSED_ON, Use::PassedOn)])
-        .chain(refused);
-    all.find(|(flags, _)| has(flags, flag)).map(|(_, usage)| usage)
+    for &(flags, commands, usage) in COMMAND_RULES {
+        if has(commands, command) && has(flags, flag) {
+            return Some(usage);
+        }
+    }
+
+    if has(IGNORED, flag) {
+        return Some(Use::Ignored);
+    }
+    if has(PASSED_ON, flag) {
+        return Some(Use::PassedOn);
+    }
+
+    let &(_, unless, _, instead) = REFUSED.iter().find(|(flags, ..)| has(flags, flag))?;
+    Some(Use::Refused { unless, instead })
 }
 
 /// Refuses the settings with which CDK would reach AWS in another way, or with other credentials.
@@ -266,7 +277,7 @@ pub fn check_connection(settings: &Settings) -> Result<()> {
             .hint(format!("set the environment variable `{instead}` too"))
     };
 
-    for (key, variables) in OF_NETWORK {
+    for (key, variables) in NETWORK_SETTINGS {
         let is_set = settings.get_if_valid::<String>(key).is_some_and(|text| !text.is_empty());
         if is_set && variables.iter().all(|name| variable(name).is_none()) {
             return Err(refused(&format!("the setting `{key}` of CDK"), &variables.join("` or `")));
@@ -278,7 +289,7 @@ pub fn check_connection(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Returns a sentence for each setting that would change the result in CDK, and has no effect.
+/// Returns a note for each setting that would change the result in the CDK CLI, but that `cdkdctl` ignores.
 pub fn unused_settings(settings: &Settings) -> Vec<String> {
     let keys = REFUSED
         .iter()
@@ -288,7 +299,7 @@ pub fn unused_settings(settings: &Settings) -> Vec<String> {
         .collect()
 }
 
-/// Returns a sentence for each setting that CDK ignores because of its form, as `cdkdctl` does.
+/// Returns a note for each malformed setting, which both the CDK CLI and `cdkdctl` ignore.
 pub fn malformed_settings(settings: &Settings) -> Vec<String> {
     let is_switch = |key: &str| settings.get_if_valid::<bool>(key).is_some();
     let forms = [

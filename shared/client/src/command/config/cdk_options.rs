@@ -1,12 +1,15 @@
-//! Lists the options that aws-cdk 2.1149 has. A test compares them with the installed CLI.
+//! Lists the options of aws-cdk 2.1149, so that `cdkdctl` can parse a command line that was written for `cdk`.
+//!
+//! An entry such as `--app|-a=` gives the spellings of one option, and ends with `=` if the option takes a value. `cdk_flags` says how each
+//! option is treated. A test compares the lists with the installed CDK CLI.
 
 const GLOBAL: &str = "--app|-a= --build= --context|-c= --plugin|-p= --trace --strict --lookups --ignore-errors --verbose|-v \
     --debug --debug-app --debug-cli --profile= --region= --proxy= --ca-bundle-path= --ec2creds|-i \
     --version-reporting|--telemetry --path-metadata --asset-metadata --role-arn|-r= --staging --output|-o= \
     --notices --no-color --color --ci --unstable= --telemetry-file= --yes|-y";
 
-/// The options of the commands that both tools have, by their names in `cdkdctl`.
-const OF_COMMANDS: &[(&str, &str)] = &[
+/// The options of each command that both tools have. Commands have their `cdkdctl` names, such as `plan` for `diff`.
+const COMMAND_OPTIONS: &[(&str, &str)] = &[
     (
         "deploy",
         "--all --build-exclude|-E= --exclusively|-e --require-approval= --notification-arns= \
@@ -57,7 +60,7 @@ const OF_COMMANDS: &[(&str, &str)] = &[
     ("doctor", ""),
 ];
 
-/// The spellings of an option with bars between them. An equals sign at the end says that it takes a value.
+/// One entry of the lists, such as `--app|-a=`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CdkOption(&'static str);
 
@@ -80,19 +83,19 @@ impl CdkOption {
 }
 
 pub fn has_command(command: &str) -> bool {
-    OF_COMMANDS.iter().any(|(name, _)| *name == command)
+    COMMAND_OPTIONS.iter().any(|(name, _)| *name == command)
 }
 
 /// Returns the options of a command, and then the global ones.
 pub fn for_command(command: &str) -> impl Iterator<Item = CdkOption> + use<> {
-    let own = OF_COMMANDS.iter().find(|(name, _)| *name == command).map_or("", |(_, options)| *options);
+    let own = COMMAND_OPTIONS.iter().find(|(name, _)| *name == command).map_or("", |(_, options)| *options);
     own.split_whitespace().chain(GLOBAL.split_whitespace()).map(CdkOption)
 }
 
 /// Finds an option of a command, or else of any other command.
 pub fn find(flag: &str, command: &str) -> Option<CdkOption> {
-    let of_others = OF_COMMANDS.iter().flat_map(|(name, _)| for_command(name));
-    for_command(command).chain(of_others).find(|option| option.is_spelled(flag))
+    let options_of_all_commands = COMMAND_OPTIONS.iter().flat_map(|(name, _)| for_command(name));
+    for_command(command).chain(options_of_all_commands).find(|option| option.is_spelled(flag))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Translates a command line that was written for the CDK command line tool.
+//! Rewrites a command line that may have been written for the CDK CLI into one that clap can parse. Flags of `cdkdctl` are normalized.
+//! Flags that only the CDK CLI has are ignored, set aside for it, or refused, as `cdk_flags` says.
 //!
 //! That tool takes flags before the command, too, and each in several spellings: `--asset-prebuild`, `--assetPrebuild`,
 //! `--no-asset-prebuild`, `--asset-prebuild=false` and `--asset-prebuild false`.
@@ -13,14 +14,16 @@ use super::cdk_flags::{self, Use, has};
 use super::cdk_options::{self, CdkOption};
 use super::origin::{Origin, Setting};
 
-/// These commands change nothing, so no flag of another command can be meant to restrain them.
+/// These commands change nothing, so they can safely ignore a flag that another command would refuse.
 const READING_COMMANDS: &str = "plan list synth";
 
 /// A command line, split by who gets its arguments. Variables and keys of `cdk.json` are [added](Self::add) to it as flags.
 pub struct CommandLine<'c> {
     root: &'c Command,
     command: &'c Command,
+    /// The arguments for the parser of `cdkdctl`.
     pub own: Vec<OsString>,
+    /// The flags that are passed on when the CDK CLI synthesizes the app.
     pub for_cdk: Vec<String>,
     /// Where each flag comes from, by its [name](Self::name_of).
     pub origins: BTreeMap<String, Origin>,
@@ -44,13 +47,14 @@ fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w
     while let Some((position, word)) = words.next() {
         if takes_value(word) {
             words.next();
-        } else if !word.starts_with('-') && as_switch(word).is_none() {
+        } else if !word.starts_with('-') && parse_bool(word).is_none() {
             return Some((position, word));
         }
     }
     None
 }
 
+/// Finds the flag of `cdkdctl` that has this spelling in any of the commands.
 pub fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str) -> Option<&'c Arg> {
     commands.into_iter().flat_map(Command::get_arguments).find(|flag| {
         let longs = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
@@ -60,7 +64,7 @@ pub fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str)
     })
 }
 
-fn as_switch(value: &str) -> Option<bool> {
+fn parse_bool(value: &str) -> Option<bool> {
     value.parse().ok()
 }
 
@@ -80,29 +84,38 @@ impl Flag {
             let is_short = name.starts_with('-') && name.len() == 2;
             return is_short.then(|| Self { name: name.to_owned(), is_negated: false, value });
         };
-        let kebab = |letter: char| {
-            letter.is_ascii_uppercase().then_some('-').into_iter().chain([letter.to_ascii_lowercase()])
-        };
-        let long: String = long.chars().flat_map(kebab).collect();
+        let long = kebab_case(long);
         let positive = long.strip_prefix("no-");
         Some(Self { name: format!("--{}", positive.unwrap_or(&long)), is_negated: positive.is_some(), value })
     }
 
-    /// Returns whether a switch is on, and takes its value from the words that follow. Returns `None` for another value.
+    /// Returns whether a boolean flag is on, and consumes a following `true` or `false`. Returns `None` if the value after `=` is neither.
     fn is_on(&self, rest: &mut Words) -> Option<bool> {
         let value = match &self.value {
-            Some(value) => as_switch(value)?,
+            Some(value) => parse_bool(value)?,
             None => rest.next_if(|word| word == "true" || word == "false").is_none_or(|word| word == "true"),
         };
         Some(value != self.is_negated)
     }
 }
 
+/// Turns `assetPrebuild` into `asset-prebuild`.
+fn kebab_case(name: &str) -> String {
+    let mut kebab = String::new();
+    for letter in name.chars() {
+        if letter.is_ascii_uppercase() {
+            kebab.push('-');
+        }
+        kebab.push(letter.to_ascii_lowercase());
+    }
+    kebab
+}
+
 type Words = Peekable<std::vec::IntoIter<OsString>>;
 
 impl<'c> CommandLine<'c> {
-    /// Translates a command line, which begins with the name of the program. Fails with a sentence that says what to use instead of
-    /// a flag. What neither tool knows stays as it is.
+    /// Translates a command line, which begins with the name of the program. For a refused flag, the error says what to use instead. Words
+    /// that neither tool knows are left for clap to report.
     pub fn translate(root: &'c Command, line: impl IntoIterator<Item = OsString>) -> Result<Self, String> {
         let mut words: Vec<OsString> = line.into_iter().collect();
 
@@ -141,7 +154,7 @@ impl<'c> CommandLine<'c> {
             return Ok(());
         }
 
-        // What follows two dashes is no flag.
+        // The flag has to be inserted before a `--`, because the words after that are not flags.
         let end = self.own.iter().position(|word| word == "--").unwrap_or(self.own.len());
         let rest = self.own.split_off(end);
         let words = values.iter().map(|value| format!("{flag}={value}").into()).collect();
@@ -161,11 +174,12 @@ impl<'c> CommandLine<'c> {
 
     /// Returns the name that all spellings of a flag share, such as `rollback` for `-R`.
     fn name_of(&self, flag: &str) -> String {
-        let of_cdk = || cdk_options::find(flag, self.command()).map(CdkOption::name);
-        let long = self.own(flag).and_then(Arg::get_long).or_else(of_cdk).unwrap_or(flag);
+        let name_in_cdk = || cdk_options::find(flag, self.command()).map(CdkOption::name);
+        let long = self.own(flag).and_then(Arg::get_long).or_else(name_in_cdk).unwrap_or(flag);
         long.trim_start_matches('-').trim_start_matches("no-").to_owned()
     }
 
+    /// Sorts words into `own` and `for_cdk`, and records the origin of each flag.
     fn take(&mut self, words: Vec<OsString>, origin: &Origin) -> Result<(), String> {
         let mut words = words.into_iter().peekable();
         while let Some(word) = words.next() {
@@ -173,19 +187,19 @@ impl<'c> CommandLine<'c> {
                 self.own.extend([word].into_iter().chain(words.by_ref()));
             } else if let Some(flag) = word.to_str().and_then(Flag::parse) {
                 self.origins.insert(self.name_of(&flag.name), origin.clone());
-                let is_known = self.take_own(&flag, &mut words)
-                    || self.take_of_cdk(&flag, &word.to_string_lossy(), &mut words)?;
+                let is_known = self.take_own_flag(&flag, &mut words)
+                    || self.take_cdk_flag(&flag, &word.to_string_lossy(), &mut words)?;
                 self.own.extend((!is_known).then_some(word));
             } else {
-                self.note_cluster(&word.to_string_lossy());
+                self.record_short_flags(&word.to_string_lossy());
                 self.own.push(word);
             }
         }
         Ok(())
     }
 
-    /// Notes the short flags in a word such as `-fe`, or `-cstage=dev`.
-    fn note_cluster(&mut self, word: &str) {
+    /// Records the origin of the short flags in a combined word such as `-fe` or `-cstage=dev`.
+    fn record_short_flags(&mut self, word: &str) {
         for letter in word.strip_prefix('-').unwrap_or_default().chars() {
             let flag = format!("-{letter}");
             let Some(own) = self.own(&flag) else { return };
@@ -200,8 +214,8 @@ impl<'c> CommandLine<'c> {
         own_flag([self.command, self.root], name)
     }
 
-    /// Takes a flag that `cdkdctl` has, if this is one.
-    fn take_own(&mut self, flag: &Flag, rest: &mut Words) -> bool {
+    /// Adds a flag to `own` if `cdkdctl` has it, and returns whether it does. A boolean flag may exist as `--x`, as `--no-x`, or as both.
+    fn take_own_flag(&mut self, flag: &Flag, rest: &mut Words) -> bool {
         let on = self.own(&flag.name);
         let off = flag.name.strip_prefix("--").and_then(|long| self.own(&format!("--no-{long}")));
         if on.is_some_and(|on| on.get_action().takes_values()) {
@@ -213,18 +227,18 @@ impl<'c> CommandLine<'c> {
         }
         let Some(is_on) = on.or(off).and_then(|_| flag.is_on(rest)) else { return false };
         let [on, off] = [on, off].map(|own| Some(OsString::from(format!("--{}", own?.get_long()?))));
-        // The last spelling counts.
+        // If a boolean flag is repeated, the last occurrence wins.
         self.own.retain(|word| ![&on, &off].into_iter().flatten().any(|spelling| spelling == word));
         self.own.extend(if is_on { on } else { off });
         true
     }
 
-    /// Takes a flag that only the CDK command line tool has, if this is one. `word` is its spelling.
-    fn take_of_cdk(&mut self, flag: &Flag, word: &str, rest: &mut Words) -> Result<bool, String> {
+    /// Handles a flag that only the CDK CLI has, and returns whether this is such a flag. `word` is the flag as the user typed it.
+    fn take_cdk_flag(&mut self, flag: &Flag, word: &str, rest: &mut Words) -> Result<bool, String> {
         let name = &flag.name;
         if name == "-j" {
             let json = Flag { name: "--json".to_owned(), is_negated: false, value: flag.value.clone() };
-            return Ok(self.take_own(&json, rest));
+            return Ok(self.take_own_flag(&json, rest));
         }
 
         let command = self.command();

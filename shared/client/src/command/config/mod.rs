@@ -1,7 +1,8 @@
-//! Resolves flags, variables and `cdk.json` once, for all commands.
+//! Combines the command line, environment variables such as `CDK_PROFILE`, and the keys of `cdk.json` into one [`Config`]. `main` calls
+//! [`resolve`] once, before any command runs.
 //!
-//! An option is declared only as a flag. A variable or a key that stands for it is added to the command line before that is parsed,
-//! so a command cannot treat them differently by mistake. A flag counts before a variable, and a variable before a key.
+//! Each option is declared only as a flag. A variable or a key is turned into that flag and added to the command line before clap parses
+//! it, so no command can treat the three differently by mistake. A flag overrides a variable, and a variable overrides a key.
 
 mod cdk_flags;
 mod cdk_options;
@@ -32,9 +33,9 @@ use crate::screen::help;
 use crate::{Arguments, Command};
 
 /// The commands that take an app, or look stacks up in one. They have [`AppOptions`] and `--region`.
-const WITH_APP: &str = "deploy watch plan import publish-assets list synth local destroy rollback cancel history outputs resources \
+const COMMANDS_WITH_APP: &str = "deploy watch plan import publish-assets list synth local destroy rollback cancel history outputs resources \
     uses unlock drift scrub adopt release state status logs timeline";
-const WITH_STORAGE: &str = "bootstrap gc";
+const COMMANDS_WITH_STORAGE: &str = "bootstrap gc";
 
 /// The options of every command: what is printed, and for which account, region, app and stacks.
 #[derive(Args, Clone)]
@@ -65,10 +66,10 @@ pub struct Config {
     /// Disables colored output
     #[arg(long, global = true)]
     pub no_color: bool,
-    /// The region of the stacks that name none. cdkd is looked for there only if the environment has no region.
+    /// The region for stacks that specify none. It is also where cdkd is looked for if the environment has no region.
     #[arg(skip)]
     pub region: Option<String>,
-    /// That region, once the sign-in has shown that the environment has none, and if the next command would not find it.
+    /// A copy of `region`, set at sign-in if cdkd was found only thanks to this command's arguments. Commands in hints then need it too.
     #[arg(skip)]
     pub fallback_region: Arc<OnceLock<String>>,
     /// The path of cdkd's roles in other accounts.
@@ -111,7 +112,7 @@ impl Config {
         self.origin(name) == Some(&Origin::Flag)
     }
 
-    /// Whether the next command in this folder would lack a setting, unless it gets the flag.
+    /// Whether a setting would be missing from the next command in this folder, so that a command in a hint has to repeat the flag.
     pub fn is_only_for_this_command(&self, name: &str) -> bool {
         match self.origin(name) {
             Some(Origin::Flag) => true,
@@ -120,7 +121,7 @@ impl Config {
         }
     }
 
-    /// Gives a hinted command the app of this one, with its context and its region.
+    /// Adds this command's app, context, output folder and region to a command that is suggested in a hint.
     pub fn with_same_app(&self, command: NextCommand) -> NextCommand {
         let AppOptions { app, context, output } = &self.app_options;
         let mut command = command.with_app_arguments(self.app_path.as_deref().and_then(Path::to_str));
@@ -145,7 +146,8 @@ impl Config {
         self.origin("yes").is_some() && self.origin("dry-run").is_none()
     }
 
-    /// Returns the region of `--region`. Unlike a variable or a key, that also leaves out the deployed stacks of other regions.
+    /// Returns the region if `--region` is on the command line. Unlike a variable or a key, the flag also excludes deployed stacks in other
+    /// regions.
     pub fn only_region(&self) -> Option<&str> {
         self.region.as_deref().filter(|_| self.is_on_command_line("region"))
     }
@@ -167,7 +169,7 @@ impl Config {
         self.app_path.clone_from(&argument.path);
         self.stacks.clone_from(&argument.stacks);
 
-        // An assembly on the command line counts before `CDK_APP`.
+        // An assembly on the command line overrides `CDK_APP`.
         if argument.is_assembly() && !self.is_on_command_line("app") {
             self.app_options.app = None;
         }
@@ -179,11 +181,11 @@ pub fn definition() -> clap::Command {
     let region = Arg::new("region").long("region").value_name("REGION").global(true);
 
     Arguments::command().mut_subcommands(|command| {
-        if has(WITH_APP, command.get_name()) {
+        if has(COMMANDS_WITH_APP, command.get_name()) {
             let options = AppOptions::augment_args(clap::Command::new(""));
             let help = "The region of stacks without an `env`. For deployed stacks, selects only stacks in this region";
             command.args(options.get_arguments()).arg(region.clone().help(help))
-        } else if has(WITH_STORAGE, command.get_name()) {
+        } else if has(COMMANDS_WITH_STORAGE, command.get_name()) {
             command.arg(region.clone().help("The region of the asset storage; defaults to that of the installation"))
         } else {
             command
@@ -191,7 +193,7 @@ pub fn definition() -> clap::Command {
     })
 }
 
-/// Parses a command line alone, which may be one for the CDK command line tool.
+/// Parses only the command line, without variables and `cdk.json`. It may have been written for the CDK CLI.
 pub fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Arguments, clap::Error> {
     let root = definition();
     let line = CommandLine::translate(&root, line)
@@ -199,7 +201,7 @@ pub fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Ar
     read(&line)
 }
 
-/// Parses a command line together with the variables and the settings that count for it.
+/// Parses the command line together with the variables and the settings files that apply to it.
 pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let root = definition();
     let mut line = CommandLine::translate(&root, line)
@@ -212,11 +214,11 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     let mut added = origin::from_variables(&line, &variables::all());
     add_all(&mut line, &added)?;
 
-    // The arguments say to which app the command belongs, and so which `cdk.json` counts.
-    let mut so_far = read_with_settings(&line)?;
-    let argument = argument::split(&so_far.command.names(), &so_far.config)?;
-    so_far.config.set_app(&argument);
-    let app = so_far.config.app().ok();
+    // A first parse is needed to find the app, and so the `cdk.json` that applies.
+    let mut first_parse = read_with_settings(&line)?;
+    let argument = argument::split(&first_parse.command.names(), &first_parse.config)?;
+    first_parse.config.set_app(&argument);
+    let app = first_parse.config.app().ok();
     let settings = match &app {
         Some(app) => app.settings.clone(),
         None => Settings::read_folder(argument.path.as_deref().unwrap_or(Path::new(".")))?,
@@ -224,7 +226,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
 
     // CDK reads the `cdk.json` of the current folder, also if `--app` names the assembly of another app.
     let here = Path::new(".");
-    if argument.path.is_none() && so_far.config.app_options.app.is_some() && is_app(here) {
+    if argument.path.is_none() && first_parse.config.app_options.app.is_some() && is_app(here) {
         added.extend(origin::from_keys(command, &Settings::read_folder(here)?)?);
     }
     added.extend(origin::from_keys(command, &settings)?);
@@ -268,7 +270,7 @@ fn add_all(line: &mut CommandLine<'_>, settings: &[Setting]) -> Result<()> {
     Ok(())
 }
 
-/// The command line alone is valid, so the cause of an error is a variable or a key.
+/// Parses a command line to which settings were added. The line was valid without them, so the hint of an error names their origins.
 fn read_with_settings(line: &CommandLine<'_>) -> Result<Arguments> {
     read(line).map_err(|error| {
         let text = error.to_string();
@@ -286,11 +288,11 @@ fn read(line: &CommandLine<'_>) -> std::result::Result<Arguments, clap::Error> {
     let matches = help::arrange(definition()).try_get_matches_from(&line.own)?;
     let Arguments { command, mut config } = Arguments::from_arg_matches(&matches)?;
 
-    let of_command: &ArgMatches = matches.subcommand().map_or(&matches, |(_, matches)| matches);
-    config.region = of_command.try_get_one("region").ok().flatten().cloned();
-    config.role_path = of_command.try_get_one("role_path").ok().flatten().cloned();
-    if has(WITH_APP, line.command()) {
-        config.app_options = AppOptions::from_arg_matches(of_command)?;
+    let command_matches: &ArgMatches = matches.subcommand().map_or(&matches, |(_, matches)| matches);
+    config.region = command_matches.try_get_one("region").ok().flatten().cloned();
+    config.role_path = command_matches.try_get_one("role_path").ok().flatten().cloned();
+    if has(COMMANDS_WITH_APP, line.command()) {
+        config.app_options = AppOptions::from_arg_matches(command_matches)?;
     }
 
     config.profile.take_if(|name| name.is_empty());

@@ -1,4 +1,7 @@
-//! Finds the flags that come from the environment and from `cdk.json`, as the CDK CLI does.
+//! Turns environment variables and keys of `cdk.json` into flags, by the rules of the CDK CLI.
+//!
+//! For example, `CDK_REQUIRE_APPROVAL=never` and `"requireApproval": "never"` both become `--require-approval=never`. Each such [`Setting`]
+//! keeps its [`Origin`], so that messages can tell the user where a value comes from.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -12,15 +15,15 @@ use super::command_line::CommandLine;
 use super::variables::FlagVariable;
 use crate::app::settings::Settings;
 
-/// The flags of CDK that a saved plan has decided already.
-const OF_PLAN: &str = "--app --context --output --region --all --exclusively --strict --parameters --previous-parameters --tags \
+/// The flags whose values are fixed by a saved plan. `deploy --plan` ignores variables and keys for them.
+const FIXED_BY_PLAN: &str = "--app --context --output --region --all --exclusively --strict --parameters --previous-parameters --tags \
     --notification-arns --rollback-trigger-alarm-arns --monitoring-time-minutes --import-existing-resources";
 
-/// The flags that the commands which CDK lacks take from variables. A consent is never among them.
-const OF_ALL_COMMANDS: &str =
+/// The flags that can be set by variables even for commands that the CDK CLI does not have. None of them approves a change.
+const COMMON_FLAGS: &str =
     "--profile --region --app --context --output --verbose --ci --color --no-color --proxy --ca-bundle-path";
 
-/// The flags whose empty value sets the key of `cdk.json` aside. For all others, an empty variable counts as none.
+/// The flags for which an empty variable cancels the key of `cdk.json`. For all other flags, an empty variable is ignored.
 const MAY_BE_EMPTY: &str = "--profile --tags --outputs-file";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +45,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A flag that is not on the command line.
+/// A flag that comes from a variable or a key, and not from the command line.
 #[derive(Clone, Debug)]
 pub struct Setting {
     pub flag: &'static str,
@@ -51,10 +54,11 @@ pub struct Setting {
 }
 
 impl Setting {
-    /// Whether the command gets the flag. Any command may still look for cdkd in the region.
+    /// Whether the setting is added to the command line. A region is not added to a command without `--region`, but is still used to find
+    /// cdkd.
     pub fn applies_to(&self, line: &CommandLine<'_>) -> bool {
-        let is_decided = line.command() == "deploy" && line.has("--plan") && has(OF_PLAN, self.flag);
-        // The CLI reads the variables of the flags that are passed on to it.
+        let is_decided = line.command() == "deploy" && line.has("--plan") && has(FIXED_BY_PLAN, self.flag);
+        // A refused flag is added, so that it causes its error. A flag for the CDK CLI is not, because the CLI reads the variable itself.
         let is_refused = matches!(cdk_flags::use_of(self.flag, line.command()), Some(Use::Refused { .. }));
         !is_decided && (line.is_own(self.flag) || is_refused && self.flag != "--region")
     }
@@ -64,8 +68,8 @@ impl Setting {
 pub fn from_variables(line: &CommandLine<'_>, variables: &[FlagVariable]) -> Vec<Setting> {
     let command = line.command();
     let mut options: Vec<CdkOption> = cdk_options::for_command(command).collect();
-    options.retain(|option| cdk_options::has_command(command) || has(OF_ALL_COMMANDS, option.name()));
-    // A plan has to show what the deploy in the same environment does.
+    options.retain(|option| cdk_options::has_command(command) || has(COMMON_FLAGS, option.name()));
+    // `plan` and `watch` also read the variables of `deploy`, because a plan has to show what a deploy in the same environment does.
     if has("plan watch", command) {
         options.extend(cdk_options::for_command("deploy").filter(|option| line.is_own(option.name())));
     }
@@ -81,7 +85,8 @@ pub fn from_variables(line: &CommandLine<'_>, variables: &[FlagVariable]) -> Vec
 
             // For CDK, a switch is off with any other value than `true`.
             let value = if option.takes_value() { value.clone() } else { (value == "true").to_string() };
-            // The variable means the role of CloudFormation, and only the short flag has that meaning here.
+            // `CDK_ROLE_ARN` is CloudFormation's service role. In `cdkdctl`, `--role-arn` means something else, and only `-r` keeps that
+            // meaning.
             let flag = if option.name() == "--role-arn" { "-r" } else { option.name() };
             settings.push(Setting { flag, values: vec![value], origin: Origin::Variable(name.clone()) });
         }
@@ -123,7 +128,7 @@ pub fn from_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
     Ok(found)
 }
 
-/// Returns the region in a variable that CDK reads, and the SDK does not.
+/// Returns the region from `AMAZON_REGION` or `AMAZON_DEFAULT_REGION`, which the CDK CLI reads and the AWS SDK does not.
 pub fn from_amazon_variables(variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
     let names = ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"];
     let (name, region) = names.into_iter().find_map(|name| Some((name, variable(name)?)))?;

@@ -1,4 +1,5 @@
-//! Reads the variables that the CDK CLI takes for flags.
+//! Reads the environment variables that the CDK CLI treats as flags, such as `CDK_OUTPUTS_FILE` for `--outputs-file`. `cdkdctl` obeys them
+//! too.
 //!
 //! Its parser, yargs, takes each variable that begins with `CDK`, whatever separates the words and in any case. So `CDK_OUTPUTS_FILE`,
 //! `CDKOUTPUTS_FILE` and `CDK_outputsFile` are all the same.
@@ -16,7 +17,7 @@ pub struct FlagVariable {
 
 impl FlagVariable {
     pub fn parse(name: &str, value: &str) -> Option<Self> {
-        // Two underscores stand for a field of an object, and no flag is one.
+        // For yargs, two underscores select a field of an object, and no flag is an object.
         let rest = name.strip_prefix(PREFIX).filter(|rest| !rest.contains("__"))?;
 
         let mut spaced = String::new();
@@ -45,7 +46,7 @@ fn unquoted(value: &str) -> &str {
     inside('"').or_else(|| inside('\'')).unwrap_or(value)
 }
 
-/// Returns the variables in the order of the environment. Of several for one flag, the first counts.
+/// Returns the variables in the order of the environment. If several set the same flag, the first wins.
 pub fn all() -> Vec<FlagVariable> {
     env::vars_os().filter_map(|(name, value)| FlagVariable::parse(name.to_str()?, value.to_str()?)).collect()
 }

@@ -1,4 +1,7 @@
-//! Plans and deploys in several accounts, with one run in the installation of each.
+//! Plans and deploys an app whose stacks are in several AWS accounts.
+//!
+//! Each account has its own installation of cdkd, which deploys only to that account. So `cdkdctl` assumes a role in each account, starts
+//! one run (a Step Functions execution) there in the order of the dependencies, and merges the results. `request` calls this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +29,8 @@ pub type Results = BTreeMap<Account, Ended>;
 pub struct Installations(BTreeMap<Account, Client>);
 
 impl Installations {
-    /// Connects to all accounts. Returns those that could be reached, and an error that names the others.
+    /// Connects to all accounts. `home` is the caller's own client. With `only_plans`, the role `cdkd-planner` is tried as a fallback.
+    /// Returns the accounts that could be reached, and an error that names the others.
     pub async fn connect(
         home: &Client,
         accounts: impl IntoIterator<Item = &Account>,
@@ -38,28 +42,28 @@ impl Installations {
             if account.as_str() == home.account {
                 return (account.clone(), Ok(home.clone()));
             }
-            let with = async |role: &str| {
+            let assume = async |role: &str| {
                 Box::pin(home.assume_role(account.as_str(), &format!("{role_path}{role}"))).await
             };
-            let client = match with("cdkd-deployer").await {
-                Err(error) if only_plans && is_denied(&error) => with("cdkd-planner").await,
+            let client = match assume("cdkd-deployer").await {
+                Err(error) if only_plans && is_denied(&error) => assume("cdkd-planner").await,
                 other => other,
             };
             (account.clone(), client)
         };
         let mut clients = BTreeMap::new();
-        let mut closed = Vec::new();
+        let mut denied_accounts = Vec::new();
         for (account, client) in join_all(accounts.into_iter().map(connect)).await {
             match client {
-                Err(error) if is_denied(&error) => closed.push(account.to_string()),
+                Err(error) if is_denied(&error) => denied_accounts.push(account.to_string()),
                 client => drop(clients.insert(account, client?)),
             }
         }
-        let error = (!closed.is_empty()).then(|| {
+        let error = (!denied_accounts.is_empty()).then(|| {
             let message = format!(
                 "{} may not assume the role `cdkd-deployer` in account {}: cdkd is not installed there in {}, or does not trust you",
                 home.caller,
-                closed.join(" and "),
+                denied_accounts.join(" and "),
                 home.region
             );
             Error::with_code(Code::WrongAccount, message).hint(format!(
@@ -85,7 +89,7 @@ impl Installations {
         self.0.get(account).ok_or_else(unknown)
     }
 
-    /// Plans each account after those that it needs, so that it knows which of their outputs change.
+    /// Plans each account after the accounts that it depends on, so that its plan knows which of their outputs will change.
     pub async fn plan(
         &self,
         runs: &[AccountRun],
@@ -107,7 +111,7 @@ impl Installations {
                 follow(client, &client.start_whole_plan(input).await?, &terminal).await
             }
         };
-        // A plan that fails because it has changes is complete.
+        // A plan that has failed only because of `--fail` is still complete.
         let is_usable = |ended: &Ended| ended.error.is_none() || !ended.shown().is_empty();
         let mut results = in_order(runs, |run| (&run.account, &run.needs), start, is_usable).await?;
         let mut plans = Vec::new();
@@ -118,18 +122,20 @@ impl Installations {
                 id: id.to_owned(),
                 needs: run.needs.clone(),
             }));
-            describe(run, &mut planned.result);
+            explain_included_stacks(run, &mut planned.result);
             planned.view = view(&planned.result);
         }
-        let is_kept = |planned: &Ended| {
+        let is_saved_or_empty = |planned: &Ended| {
             planned.plan_id().is_some() || planned.error.is_none() && planned.shown().is_empty()
         };
-        let is_whole = runs.iter().all(|run| results.get(&run.account).is_some_and(is_kept));
-        let id = (is_whole && !plans.is_empty()).then(|| AccountPlan::join(&plans));
+        let covers_all_accounts =
+            runs.iter().all(|run| results.get(&run.account).is_some_and(is_saved_or_empty));
+        let id = (covers_all_accounts && !plans.is_empty()).then(|| AccountPlan::join(&plans));
         Ok(merge(runs.iter().map(|run| &run.account), results, id.as_deref()))
     }
 
-    /// Deploys each account as soon as those that it needs have succeeded. Each run is planned and judged in its own turn.
+    /// Deploys without saved plans, each account as soon as its dependencies have succeeded. Each run makes its own plan, and checks it
+    /// against the guards in `input`, such as the approval level.
     pub async fn deploy_guarded(
         &self,
         runs: &[AccountRun],
@@ -153,7 +159,7 @@ impl Installations {
         Ok(merge(runs.iter().map(|run| &run.account), results, None))
     }
 
-    /// Deploys each plan as soon as those that it needs have succeeded.
+    /// Deploys the saved plan of each account as soon as the accounts that it depends on have succeeded.
     pub async fn deploy(
         &self,
         plans: &[AccountPlan],
@@ -178,13 +184,14 @@ impl Installations {
     }
 }
 
-/// Starts the work of each account when the results of those that it needs are usable. One whose needs fail has no result.
+/// Starts the work of each account once all accounts that it depends on have a usable result. An account with a failed dependency is never
+/// started, and has no result.
 ///
 /// # Errors
 /// Fails only if the person has ended the waiting.
 async fn in_order<T, Work: Future<Output = Result<Ended>>>(
     all: &[T],
-    place: fn(&T) -> (&Account, &BTreeSet<Account>),
+    account_and_needs: fn(&T) -> (&Account, &BTreeSet<Account>),
     start: impl Fn(&T, &Results) -> Work,
     is_usable: fn(&Ended) -> bool,
 ) -> Result<Results> {
@@ -192,11 +199,12 @@ async fn in_order<T, Work: Future<Output = Result<Ended>>>(
     let mut results = Results::new();
     let mut running = FuturesUnordered::new();
     loop {
-        let is_ready =
-            |run: &mut &T| place(run).1.iter().all(|need| results.get(need).is_some_and(is_usable));
+        let is_ready = |run: &mut &T| {
+            account_and_needs(run).1.iter().all(|need| results.get(need).is_some_and(is_usable))
+        };
         for ready in waiting.extract_if(.., is_ready) {
             let work = Box::pin(start(ready, &results));
-            running.push(async move { (place(ready).0.clone(), work.await) });
+            running.push(async move { (account_and_needs(ready).0.clone(), work.await) });
         }
         let Some((account, ended)) = running.next().await else { return Ok(results) };
         let ended = match ended {
@@ -216,7 +224,7 @@ fn has_stack(run: &AccountRun, name: &str) -> bool {
     name == ALL_STACKS || run.stacks.iter().any(|stack| stack.is_called(name))
 }
 
-/// Refuses what cannot be assigned to an account.
+/// Refuses the arguments that cannot be assigned to one account.
 pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
     if !input.recreate.is_empty() {
         return Err(Error::with_code(
@@ -247,21 +255,23 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
     })
 }
 
-/// Returns the part of an input that concerns an account. No account gets to see the values for another one.
+/// Returns the part of an input that belongs to one account, so that no account sees the parameter values of another.
 fn input_of(run: &AccountRun, whole: &StartDeploy) -> StartDeploy {
-    let here = |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_of(key)));
+    let keep_own_stacks =
+        |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_of(key)));
     let mut input = whole.clone();
     input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
     input.options.exclusively = !run.adds_exporters;
-    here(&mut input.parameters);
+    keep_own_stacks(&mut input.parameters);
     if let Some(Adoption::Resources(resources)) = &mut input.adopt {
-        here(resources);
+        keep_own_stacks(resources);
     }
     input
 }
 
-/// Adds to the result of a plan why its stacks are there. The run was given all of them by name.
-fn describe(run: &AccountRun, result: &mut Value) {
+/// Adds to a plan's result why stacks that the user did not name are included. The run cannot know, because it was given all stacks by
+/// name.
+fn explain_included_stacks(run: &AccountRun, result: &mut Value) {
     for stack in &run.stacks {
         if let Some(notices) = result["notices"].as_array_mut()
             && !stack.is_named

@@ -1,5 +1,9 @@
-//! Has a deploy approved. A plan that a person has confirmed is deployed exactly. What nobody has to confirm is planned and judged by the
-//! run itself, under its locks, so that a command never has to join the line a second time.
+//! Gets a deploy approved, and starts it. `deploy`, `rollback` and `import` call [`deploy()`]. There are two ways:
+//!
+//! If no question is expected, the run starts at once with *guards* in its input, such as the approval level. It plans under its own locks,
+//! and fails before any change if the plan needs an approval. So a run that waits in line (`--wait-in-line`) has to queue only once.
+//!
+//! Otherwise, or after such a failure, the command makes a saved plan, shows it, asks, and deploys exactly that plan.
 
 use cdkd_client::{Error, Result};
 use cdkd_core::error::Cause;
@@ -19,36 +23,37 @@ use crate::screen::terminal::{Terminal, is_yes};
 
 pub const LEVELS: &str = "`never`, `any-change`, `broadening` or `destructive`";
 
-/// How often a plan is made if other runs keep outdating it.
-const TRIES: usize = 3;
-/// How often a plan is made at most. In a chain of stacks, each one that is deployed may outdate the plan of the next.
-const MOST_PLANS: usize = 50;
+/// How many plans may become outdated without deploying a stack, before the command gives up.
+const MAX_FRUITLESS_PLANS: usize = 3;
+/// The limit for all plans of one command. In a chain of stacks, each deployed stack may outdate the plan of the next.
+const MAX_PLANS: usize = 50;
 
-/// Why a person is asked whose deploy has had its turn, and has to wait again.
+/// A reason to ask: the deploy has reached the front of the queue once, and has to queue again.
 const LOST_PLACE: &str =
     "newer deploys of the same stacks are now ahead of it in the queue, and it will overwrite their changes";
 
-/// Why a person is asked who has confirmed another plan in the same command.
+/// A reason to ask: the user has confirmed a different plan earlier in this command.
 const OTHER_PLAN: &str = "the plan changed after you approved it";
 
-/// Why a person is asked about a plan whose offer of moves cannot be followed.
+/// A reason to ask: the plan offers to move resources instead of recreating them, but the move is impossible.
 const CANNOT_MOVE: &str = "it cannot move the identical resources";
 
 pub fn level(text: &str) -> std::result::Result<Approval, String> {
     serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
 }
 
+/// The user's settings for approvals.
 #[derive(Clone, Copy)]
 pub struct Approver {
-    /// What a flag or `cdk.json` says.
+    /// The level from `--require-approval` or `cdk.json`.
     pub approval: Option<Approval>,
-    /// Whether all changes are approved in advance.
+    /// Whether `--yes` has approved all changes in advance.
     pub is_agreed: bool,
-    /// Whether an earlier deploy has shown that the installation obeys the same input, such as its refusal of data loss.
+    /// Whether an earlier deploy of this `watch` has shown that the installed version of cdkd obeys the same guards.
     pub is_installation_proven: bool,
 }
 
-/// What has happened in a command before it has made its latest plan.
+/// What happened in this command before its latest plan, as far as that affects the question.
 #[derive(Clone, Copy)]
 struct Earlier<'p> {
     has_lost_place: bool,
@@ -57,18 +62,18 @@ struct Earlier<'p> {
     moves: Moves<'p>,
 }
 
-/// What a question has to do with the moves that a plan offers.
+/// A plan may offer to *move* identical resources to a new logical id or stack, instead of recreating them.
 #[derive(Clone, Copy)]
 enum Moves<'p> {
     NotOffered,
-    /// The plan has them already, so one answer agrees to them and to all else. The same answer may choose the other plan.
+    /// The plan includes the moves, so one answer approves them and the other changes. The user may choose the plan `without` instead.
     Offered {
         without: &'p Ended,
     },
     Impossible,
 }
 
-/// Why a plan may be deployed, or has to make way for another.
+/// On what grounds a plan may be deployed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Consent {
     NotNeeded,
@@ -87,7 +92,7 @@ impl Approver {
         terminal.can_ask() && !self.is_agreed && self.approval != Some(Approval::Never)
     }
 
-    /// Whether nobody has said which changes are approved. A change of the owner of a stack then needs an approval.
+    /// Whether the user has set no approval level. The deploy then needs an approval only if a stack would pass to another owner.
     const fn is_undecided(self) -> bool {
         self.approval.is_none() && !self.is_agreed
     }
@@ -101,7 +106,7 @@ impl Approver {
         if self.asks(terminal) {
             input.stop_to_ask = true;
             input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
-            // A run in line may go to an installation that does not know `stopToAsk`.
+            // A run that waits in line may go to an older installation that ignores `stopToAsk`, so data loss is refused explicitly.
             if request.waits_in_line() {
                 input.start.options.on_data_loss = OnDataLoss::Refuse;
             }
@@ -165,7 +170,7 @@ impl Approver {
         if terminal.confirm("Deploy it?")? { Ok(Consent::Confirmed) } else { Err(not_approved()) }
     }
 
-    /// Makes a plan, and has it approved. A person is first shown the plan with the moves that it offers.
+    /// Makes a plan, and gets it approved. If the plan offers moves, the user is first shown a second plan that includes them.
     async fn plan_and_approve(
         self,
         request: &mut Request,
@@ -174,7 +179,10 @@ impl Approver {
     ) -> Result<(Ended, Consent)> {
         let planning = &terminal.for_tentative_run();
         let planned = request.plan(planning).await?.succeeded()?;
-        if planned.plan_id().is_none() && !planned.shown().is_empty() && needs_review(&request.input) {
+        if planned.plan_id().is_none()
+            && !planned.shown().is_empty()
+            && needs_recent_installation(&request.input)
+        {
             let message = "the installed version of cdkd is too old to move or recreate resources, or to refuse data loss";
             return Err(Error::with_code(Code::InvalidInput, message)
                 .hint(format!("upgrade the installation with {}", NextCommand::upgrade())));
@@ -205,7 +213,7 @@ impl Approver {
     }
 }
 
-/// What AWS will say is only predicted, so AWS has the last word.
+/// Whether a refusal only predicts that AWS will reject a change. The user may deploy anyway, because the prediction can be wrong.
 fn is_prediction(refusal: &Cause) -> bool {
     [Code::InvalidTemplate, Code::ProvisioningFailed].map(Code::name).contains(&refusal.code.as_str())
 }
@@ -220,8 +228,8 @@ fn not_approved() -> Error {
     Error::with_code(Code::NotConfirmed, "the deploy was not approved")
 }
 
-/// Asks once whether to deploy with the moves, without them, or not at all. The plan `with` them has just been shown, and has the
-/// `concerns`.
+/// Asks once whether to deploy with the moves, without them, or not at all. The plan `with` the moves has just been shown, and `concerns`
+/// are the reasons why it needs an approval.
 fn ask_about_moves(
     with: &Ended,
     without: &Ended,
@@ -249,12 +257,12 @@ fn ask_about_moves(
 }
 
 /// Whether an input relies on something that an earlier installation would ignore with a warning.
-fn needs_review(input: &StartDeploy) -> bool {
+fn needs_recent_installation(input: &StartDeploy) -> bool {
     let guards = input.options.on_data_loss == OnDataLoss::Refuse || !input.allow_data_loss.is_empty();
     guards || input.move_resources.is_some() || !input.recreate.is_empty()
 }
 
-/// Starts the deploy at once wherever the run can refuse by itself what needs an approval. Only then is a plan made and shown.
+/// Deploys a request. It starts the run at once if the run can enforce the approval rules itself, and otherwise shows a plan first.
 pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Terminal) -> Result<Ended> {
     if request.input.plan_id.is_some() {
         return request.deploy(terminal).await;
@@ -263,7 +271,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         return Box::pin(plan_and_deploy(request, approver, None, terminal)).await;
     }
 
-    // The log of a pipeline needs the id at once, because its job may be killed.
+    // Without a terminal, the run id is printed at once, because a CI job may be killed at any time.
     let first_try = &if approver.asks(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
     let ended =
         Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), first_try)).await?;
@@ -272,7 +280,8 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
         Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
             Box::pin(plan_and_deploy(request, approver, Some(&ended), terminal)).await
         }
-        // Values that earlier stacks have produced may need a new plan. Without a line, there is no place to lose by that.
+        // The outputs of stacks that were just deployed may require a new plan. A run that waits in line is not retried, because it would
+        // lose its place.
         Some(error) if error.is(Code::PlanOutdated) && is_guarded && !request.waits_in_line() => {
             terminal.announce(show::summary(&ended.view, terminal).trim_end());
             terminal.note(&error.message);
@@ -283,7 +292,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
 }
 
 fn has_guards(request: &Request, approver: Approver) -> bool {
-    approver.demanded() != Approval::Never || needs_review(&request.input)
+    approver.demanded() != Approval::Never || needs_recent_installation(&request.input)
 }
 
 async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
@@ -306,7 +315,8 @@ pub fn is_explained_by_plan(error: &Error) -> bool {
     error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
 }
 
-/// Plans, has the plan approved, and deploys. If the `earlier` run of the command was refused, it goes on only on a terminal.
+/// Plans, gets the plan approved, and deploys it, and repeats that while plans become outdated. `earlier` is a run of this command that has
+/// already failed. Without a terminal, its refusal stays an error.
 async fn plan_and_deploy(
     request: &mut Request,
     approver: Approver,
@@ -326,7 +336,7 @@ async fn plan_and_deploy(
             moves: Moves::NotOffered,
         };
         let outcome = Box::pin(approver.plan_and_approve(request, earlier, terminal)).await;
-        let (planned, consent) = outcome.map_err(|error| after(&changed, &error))?;
+        let (planned, consent) = outcome.map_err(|error| with_changed_stacks(&changed, &error))?;
         has_confirmed |= consent == Consent::Confirmed && approver.asks(terminal);
         if let Some(refusal) = refusal.take()
             && consent == Consent::NotNeeded
@@ -335,8 +345,8 @@ async fn plan_and_deploy(
         }
 
         let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
-        let is_judged_in_turn = consent == Consent::NotNeeded && request.waits_in_line();
-        let mut ended = if is_judged_in_turn {
+        let replans_after_waiting = consent == Consent::NotNeeded && request.waits_in_line();
+        let mut ended = if replans_after_waiting {
             Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?
         } else {
             Box::pin(deploy_plan(request, id, terminal)).await?
@@ -348,7 +358,8 @@ async fn plan_and_deploy(
 
         tries.count(ended.view.stacks.iter().any(is_deployed));
         let Some(error) = &ended.error else { return Ok(ended) };
-        let needs_new_plan = error.is(Code::PlanOutdated) || is_judged_in_turn && is_explained_by_plan(error);
+        let needs_new_plan =
+            error.is(Code::PlanOutdated) || replans_after_waiting && is_explained_by_plan(error);
         let may_try_again = !request.waits_in_line() || approver.asks(terminal);
         if !needs_new_plan || !may_try_again || tries.are_used_up() {
             return Ok(ended);
@@ -390,25 +401,25 @@ fn changed_stacks(ended: &Ended) -> Vec<String> {
 #[derive(Default)]
 struct Tries {
     all: usize,
-    /// Those that have deployed no stack.
-    in_vain: usize,
+    /// How many of them deployed no stack.
+    fruitless: usize,
 }
 
 impl Tries {
     fn count(&mut self, has_deployed: bool) {
         self.all += 1;
         if !has_deployed {
-            self.in_vain += 1;
+            self.fruitless += 1;
         }
     }
 
     const fn are_used_up(&self) -> bool {
-        self.in_vain >= TRIES || self.all >= MOST_PLANS
+        self.fruitless >= MAX_FRUITLESS_PLANS || self.all >= MAX_PLANS
     }
 }
 
-/// Adds to the error that ends a deploy which stacks its earlier runs have changed.
-fn after(changed: &[String], error: &Error) -> Error {
+/// Adds to an error which stacks the earlier runs of this command have already changed.
+fn with_changed_stacks(changed: &[String], error: &Error) -> Error {
     let done = match changed {
         [] if error.is(Code::NotConfirmed) => ", and nothing was changed".to_owned(),
         [] => String::new(),
@@ -421,13 +432,13 @@ fn offers_moves(planned: &Ended) -> bool {
     planned.shown().iter().any(|plan| !plan.offered_moves.is_empty())
 }
 
-/// Leaves out of a result what a person has just read in its plan. The JSON keeps it.
+/// Removes from a result the notices and warnings that the user has just read in the plan. The JSON keeps them.
 fn leave_out_repeats(ended: &mut Ended, planned: &Ended) {
     ended.view.notices.retain(|notice| !planned.view.notices.contains(notice));
     ended.view.warnings.retain(|warning| !planned.view.warnings.contains(warning));
 }
 
-/// Returns the input that deploys a plan, and carries it out as `input` says.
+/// Returns the input that deploys a saved plan, with the execution options of `input`, such as rollback and concurrency.
 fn input_for_plan(input: &StartDeploy, id: &str) -> StartDeploy {
     StartDeploy {
         plan_id: Some(id.to_owned()),
@@ -450,8 +461,8 @@ mod tests {
             }
             tries.all
         };
-        assert_eq!(plans_until_used_up(|_| false), TRIES);
-        assert_eq!(plans_until_used_up(|plan| plan < 5), 5 + TRIES);
-        assert_eq!(plans_until_used_up(|_| true), MOST_PLANS);
+        assert_eq!(plans_until_used_up(|_| false), MAX_FRUITLESS_PLANS);
+        assert_eq!(plans_until_used_up(|plan| plan < 5), 5 + MAX_FRUITLESS_PLANS);
+        assert_eq!(plans_until_used_up(|_| true), MAX_PLANS);
     }
 }

@@ -1,4 +1,7 @@
-//! `cancel`.
+//! `cancel` ends a deploy or destroy that is in progress.
+//!
+//! A deploy that has begun is asked to roll back its unfinished stacks. A destroy, or a deploy that has not locked its stacks yet, is
+//! simply stopped. The command waits for the end, and then offers to roll back the stacks that had already finished.
 
 use cdkd_client::{Client, Error, Execution, Machine, Result};
 use cdkd_core::error::Cause;
@@ -21,7 +24,7 @@ use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
 
 /// `docs/reference/limitations.md` has the time limits.
-const HOW_LONG: &str = "The rollback usually starts within seconds. An operation that AWS cannot abort has to finish first: \
+const DURATION_NOTICE: &str = "The rollback usually starts within seconds. An operation that AWS cannot abort has to finish first: \
     that takes up to an hour for a custom resource in CloudFormation, and has no limit for other resources, such as a \
     database. Ctrl-C only stops waiting; the deploy is still cancelled.";
 
@@ -54,7 +57,7 @@ impl Running {
         format!("`{}` ({kind} of {stacks}{waits})", self.name())
     }
 
-    /// Whether the run has nothing that it could roll back.
+    /// Whether the run is stopped instead of cancelled, because it has nothing to roll back.
     fn is_only_stopped(&self) -> bool {
         !self.has_begun || self.execution.machine == Machine::Destroy
     }
@@ -65,7 +68,7 @@ impl Cancel {
         let client = connect(config, terminal).await?;
         let runs = running(&client).await?;
 
-        // The name of a run needs no app.
+        // If the target is the name of a run, the app does not have to be synthesized to resolve it.
         let is_run = |target: &String| {
             runs.iter()
                 .any(|run| [&run.execution.arn, run.execution.name(), run.name()].contains(&target.as_str()))
@@ -86,8 +89,8 @@ impl Cancel {
             return Ok(());
         }
 
-        let is_of_other = self.target.is_none() && run.started_by != show::person(&client.caller);
-        let asks_first = is_of_other && terminal.can_ask();
+        let is_started_by_other = self.target.is_none() && run.started_by != show::person(&client.caller);
+        let asks_first = is_started_by_other && terminal.can_ask();
         if asks_first
             && !terminal.confirm(&format!("Cancel {}, which someone else started?", run.describe()))?
         {
@@ -96,7 +99,7 @@ impl Cancel {
 
         terminal.note(&format!("cancelling {}", run.describe()));
         if !run.is_only_stopped() {
-            terminal.note(HOW_LONG);
+            terminal.note(DURATION_NOTICE);
         }
         if run.execution.machine == Machine::Deploy {
             let cancelled = client.cancel(execution).await;
@@ -109,12 +112,13 @@ impl Cancel {
         }
 
         let ended = Box::pin(look_on(&client, execution, terminal)).await?;
-        // The command is printed anyway, so nobody gets a second question.
+        // After the question above, the rollback command is only printed, so that the user is not asked twice.
         let terminal = &if asks_first { terminal.without_questions() } else { terminal.clone() };
-        Box::pin(conclude(&client, &run, ended, config, terminal)).await
+        Box::pin(report_result(&client, &run, ended, config, terminal)).await
     }
 
-    /// Returns the error for a run that has ended. A rollback without its stack might undo the deploy of another one.
+    /// Returns the error for a target that is not running. The hint suggests a rollback only with the stack's name, because a plain
+    /// rollback might undo the deploy of another stack.
     async fn nothing_in_progress(&self, deployed: Deployed<'_>) -> Error {
         let mut hint = format!("{} lists the newest runs", NextCommand::runs());
         let Some(target) = &self.target else {
@@ -135,7 +139,7 @@ impl Cancel {
     }
 }
 
-/// Puts the name of whoever has cancelled a run into its error. The run itself only sees that somebody has.
+/// Adds to the error of a cancelled run who cancelled it. The run itself only knows that it was cancelled.
 pub async fn name_canceller(client: &Client, run: &str, error: &mut Error) {
     let anonymous = cancellation::error();
     if error.message.contains(anonymous.message())
@@ -172,7 +176,7 @@ async fn running(client: &Client) -> Result<Vec<Running>> {
     Ok(found.await?.into_iter().flatten().collect())
 }
 
-/// Returns `None` for a dry run.
+/// Reads the stacks and the starter of an execution. Returns `None` for a dry run.
 async fn describe(client: &Client, execution: Execution) -> Result<Option<Running>> {
     let folder = folder_of(&execution.arn);
     let (described, selected) =
@@ -191,18 +195,19 @@ async fn describe(client: &Client, execution: Execution) -> Result<Option<Runnin
     Ok(Some(Running { execution, stacks, started_by, has_begun }))
 }
 
-/// Finds the run that is meant, if it is in progress. `stack` is the target as the name of a stack.
+/// Finds the running deploy or destroy that the user means. `stack` is the target resolved to a stack name, if it is one.
 fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> Result<Option<Running>> {
     if let Some(target) = target {
         let has_stack = |run: &Running| run.stacks.iter().any(|name| Some(name.as_str()) == stack);
-        let meanings: [&dyn Fn(&Running) -> bool; 4] = [
+        // The first of these readings of the target that matches any run is used.
+        let readings: [&dyn Fn(&Running) -> bool; 4] = [
             &|run| run.execution.arn == target || run.execution.name() == target,
             &|run| has_stack(run) && run.has_begun,
             &has_stack,
             &|run| !target.is_empty() && run.execution.name().starts_with(target),
         ];
-        let meaning = meanings.into_iter().find(|fits| runs.iter().any(fits));
-        runs.retain(|run| meaning.is_some_and(|fits| fits(run)));
+        let reading = readings.into_iter().find(|fits| runs.iter().any(fits));
+        runs.retain(|run| reading.is_some_and(|fits| fits(run)));
     }
 
     if runs.len() > 1 {
@@ -232,8 +237,8 @@ fn way_back(run: &Running, ended: &Ended) -> Option<WayBack> {
         .then(|| WayBack::Rollback { stacks: stacks.into_iter().collect(), before: run.name().to_owned() })
 }
 
-/// Says what the run has left, and how to roll back the stacks that had finished.
-async fn conclude(
+/// Prints the state in which the run has left its stacks, and how to roll back those that had finished.
+async fn report_result(
     client: &Client,
     run: &Running,
     ended: Ended,
@@ -263,7 +268,7 @@ async fn conclude(
         Some(error) if is_left_half_way || error.code == "ABORTED" => return Err(error.clone()),
         Some(_) => "Cancelled.",
     };
-    // Only the hint says that an earlier run has failed half way, or that there is no earlier deploy.
+    // The error's hint is printed if it has extra facts: an earlier run is incomplete, or there is no earlier deploy to return to.
     let needs_hint = |error: &&Error| {
         error.details.contains_key("incompleteRun") || matches!(way_back, Some(WayBack::Destroy { .. }))
     };
@@ -303,7 +308,7 @@ async fn conclude(
 
 /// Returns the sentences that say which stacks were rolled back, and which keep the new release. Each begins with a space.
 fn outcomes_in_words(summaries: &[&StackSummary], offers_rollback: bool) -> String {
-    const NAMED: usize = 10;
+    const MAX_NAMED_STACKS: usize = 10;
 
     let stacks_with = |outcomes: &[Outcome]| -> Vec<String> {
         let stacks = summaries.iter().filter(|summary| outcomes.contains(&summary.outcome));
@@ -315,13 +320,13 @@ fn outcomes_in_words(summaries: &[&StackSummary], offers_rollback: bool) -> Stri
     let mut sentences = Vec::new();
     if !rolled_back.is_empty() {
         let verb = if rolled_back.len() == 1 { "was" } else { "were" };
-        sentences.push(format!(" {} {verb} rolled back.", abridged(&rolled_back, NAMED, ", ")));
+        sentences.push(format!(" {} {verb} rolled back.", abridged(&rolled_back, MAX_NAMED_STACKS, ", ")));
     }
     if !finished.is_empty() {
         let them = if finished.len() == 1 { "it" } else { "them" };
         let too = if rolled_back.is_empty() { "" } else { " too" };
         let end = if offers_rollback { format!("; to roll {them} back{too}, run:") } else { ".".to_owned() };
-        sentences.push(format!(" {} had already finished{end}", abridged(&finished, NAMED, ", ")));
+        sentences.push(format!(" {} had already finished{end}", abridged(&finished, MAX_NAMED_STACKS, ", ")));
     } else if offers_rollback {
         sentences.push(" To return to the last complete deploy, run:".to_owned());
     }

@@ -1,4 +1,8 @@
-//! `destroy`.
+//! `destroy` deletes stacks by starting the state machine `cdkd-destroy`.
+//!
+//! The command finds the stacks, lists what will be deleted and which other stacks depend on them, asks, and starts the *run* (the
+//! execution). Stacks in several regions may need several runs, each described by a copy of [`Destroy`]. A *consumer* is a stack that
+//! imports an export of a destroyed stack, and blocks the destroy. A *reader* uses `Fn::GetStackOutput`, and only causes a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
@@ -34,10 +38,10 @@ use crate::screen::follow::{Ended, follow, follow_with};
 use crate::screen::terminal::{Color, Terminal};
 use crate::screen::{print, show};
 
-/// How many resources without data of a stack are listed before it is destroyed.
-const LISTED: usize = 20;
+/// How many stateless resources of a stack are listed before the question.
+const MAX_LISTED_RESOURCES: usize = 20;
 
-/// A name that no resource can have. A run that may lose only the data of this one refuses every loss, also in an earlier installation.
+/// A name that no resource can have. Allowing data loss for only this name refuses every loss, also in an earlier installation.
 const NO_RESOURCE: &str = "(none)";
 
 #[derive(Args, Clone)]
@@ -85,9 +89,9 @@ pub struct Destroy {
 impl Destroy {
     pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
-        let is_planned_in_turn =
+        let waits_for_queued_deploys =
             self.yes && !self.dry_run && self.wait_in_line.is_some_and(|seconds| seconds > 0);
-        let among = if is_planned_in_turn { Stacks::AlsoAwaited } else { Stacks::OnRecord };
+        let among = if waits_for_queued_deploys { Stacks::AlsoAwaited } else { Stacks::OnRecord };
         let deployed = Deployed { client: &client, config, terminal };
         let existing = Box::pin(deployed.existing(self.all, among)).await?;
         if matches!(existing, Existing::Guessed(_))
@@ -102,14 +106,14 @@ impl Destroy {
             self.refuses_data_loss = true;
         }
 
-        let are_of_app = matches!(existing, Existing::Found { .. });
+        let are_found_in_app = matches!(existing, Existing::Found { .. });
         if let Existing::Found { missing, .. } = &existing {
-            Box::pin(confirm_absence(&client, missing, terminal)).await?;
+            Box::pin(check_not_in_cloudformation(&client, missing, terminal)).await?;
         }
 
         let found = existing.runs();
         if found.is_empty() {
-            say_nothing_is_left(config, terminal);
+            print_nothing_to_destroy(config, terminal);
             return Ok(());
         }
         if found.len() > 1
@@ -152,12 +156,14 @@ impl Destroy {
         }
         for (run, resources) in &runs {
             match Box::pin(run.destroy(&client, resources, config, terminal)).await {
-                // A stack that had only the lock of a stopped run may have gone since a pattern selected it, and an awaited one
-                // may never have come.
-                Err(error) if error.is(Code::StackNotFound) && (are_of_app || run.stacks != self.stacks) => {
+                // A selected stack may be missing by now: it had only the lock of a stopped run, or the queued deploy that should create it
+                // never did.
+                Err(error)
+                    if error.is(Code::StackNotFound) && (are_found_in_app || run.stacks != self.stacks) =>
+                {
                     match run.without_missing_stacks(&client).await? {
                         Some(rest) => Box::pin(rest.destroy(&client, resources, config, terminal)).await?,
-                        None => say_nothing_is_left(config, terminal),
+                        None => print_nothing_to_destroy(config, terminal),
                     }
                 }
                 ended => ended?,
@@ -166,7 +172,7 @@ impl Destroy {
         Ok(())
     }
 
-    /// Returns the destroy of those stacks that still exist, if any does.
+    /// Returns a copy of this destroy with only the stacks that still exist, or `None` if there are none.
     async fn without_missing_stacks(&self, client: &Client) -> Result<Option<Self>> {
         let deployed = client.stacks().await?;
         let mut rest = self.clone();
@@ -174,7 +180,7 @@ impl Destroy {
         Ok((!rest.stacks.is_empty()).then_some(rest))
     }
 
-    /// Reads the resources if their names are needed, and replaces the construct paths among those to retain.
+    /// Reads the deployed resources if their names are needed, and replaces construct paths in `--retain` by logical ids.
     async fn with_resources(
         mut self,
         client: &Client,
@@ -261,7 +267,8 @@ impl Destroy {
         Ok(())
     }
 
-    /// Asks about the saved plan at once if the installation needs one, so that a person is not asked twice. Returns its id.
+    /// If the installation's rule `SavedPlanStacks` requires a saved plan, asks about that plan right away, so that the user is not asked
+    /// twice. Returns the id of the confirmed plan.
     async fn plan_confirmed_in_advance(
         &self,
         client: &Client,
@@ -332,7 +339,7 @@ impl Destroy {
         if self.retain_all { command.retaining_all() } else { command }
     }
 
-    /// Returns the named stacks that are on record. As in the run, others do not count unless all are missing.
+    /// Returns the named stacks that cdkd has a state record for. As in the run, missing stacks are an error only if all are missing.
     async fn deployed(&self, client: &Client, terminal: &Terminal) -> Result<Vec<RecordKey>> {
         let mut keys = Vec::new();
         let mut missing = Vec::new();
@@ -371,22 +378,26 @@ impl Destroy {
     ) -> Result<()> {
         terminal.print(&match &ended.destroy_text(terminal) {
             Some(plan) if !config.json => show::colored_plan(plan, terminal),
-            // Counts in words would read as if something had been deleted.
+            // The usual summary, such as "3 deleted", would read as if something had been deleted.
             _ => format!("{:#}", ended.result),
         });
         let Some(refusal) = ended.view.destroy.refusals.first().cloned() else { return Ok(()) };
         let consumers = refusal.details.get("consumers").map(consumers_in).unwrap_or_default();
-        Err(if consumers.is_empty() { refusal.into() } else { self.refused(client, &consumers).await })
+        Err(if consumers.is_empty() {
+            refusal.into()
+        } else {
+            self.consumers_error(client, &consumers).await
+        })
     }
 
     /// Explains that the consumers have to go before or together with the stacks that were named.
-    async fn refused(&self, client: &Client, consumers: &BTreeSet<RecordKey>) -> Error {
+    async fn consumers_error(&self, client: &Client, consumers: &BTreeSet<RecordKey>) -> Error {
         let names: Vec<&str> = consumers.iter().map(|key| key.stack.as_str()).collect();
         let stacks = self.stacks.join(" ");
         let names = names.join(" ");
         let message = format!("{stacks} cannot be destroyed while other stacks import from it: {names}");
         let hint = match Blockers::find(client, consumers).await {
-            Ok(blockers) => self.way_out(client, &blockers).await,
+            Ok(blockers) => self.hint_to_destroy_together(client, &blockers).await,
             Err(error) => {
                 format!(
                     "destroy the importing stacks first. Further stacks may import from those, which cdkd could not check: {}",
@@ -397,20 +408,20 @@ impl Destroy {
         Error::with_code(Code::StackHasActiveImportsError, message).hint(hint)
     }
 
-    /// The hint of a run names only those that import from its stacks. Replaces it if others import from these in turn.
+    /// The run's hint names only direct consumers. Replaces that hint if further stacks import from those consumers.
     async fn with_indirect_consumers(&self, client: &Client, error: Error) -> Error {
         let consumers = error.details.get("consumers").map(consumers_in).unwrap_or_default();
         match Blockers::find(client, &consumers).await {
             Ok(blockers) if blockers.stacks.len() > consumers.len() => {
-                error.hint(self.way_out(client, &blockers).await)
+                error.hint(self.hint_to_destroy_together(client, &blockers).await)
             }
             _ => error,
         }
     }
 
     /// Returns a hint with the command that destroys the named stacks together with all that are in their way.
-    async fn way_out(&self, client: &Client, blockers: &Blockers) -> String {
-        if let Some(foreign) = blockers.of_cloudformation.first() {
+    async fn hint_to_destroy_together(&self, client: &Client, blockers: &Blockers) -> String {
+        if let Some(foreign) = blockers.in_cloudformation_only.first() {
             return format!(
                 "{foreign} is a CloudFormation stack: remove its `Fn::ImportValue` and deploy it, or delete it in CloudFormation"
             );
@@ -428,7 +439,7 @@ impl Destroy {
         format!("destroy them together: {}", self.with_retained(NextCommand::destroy_named(names, region)))
     }
 
-    /// Returns the lines about the denials that end with a stack, although what they restrict stays.
+    /// Returns lines about the `Deny` statements that are deleted with a stack, while the resources that they restrict stay.
     fn lifted_denials(&self, key: &RecordKey, resources: &[DeployedResource]) -> Vec<String> {
         let mut record = Record::new(key);
         for resource in resources.iter().filter(|resource| !resource.is_pending_delete) {
@@ -450,7 +461,7 @@ impl Destroy {
         security(&[shown]).trim_end().lines().map(|line| format!("  {line}")).collect()
     }
 
-    /// Returns a line for each resource that holds data, and for the first of the others.
+    /// Returns a line for each stateful resource, and for the first few stateless ones.
     fn list(&self, resources: &[DeployedResource], terminal: &Terminal) -> Vec<String> {
         let is_retained = |address: ResourceAddress| {
             let has_policy = |resource: &DeployedResource| {
@@ -473,17 +484,17 @@ impl Destroy {
             terminal.paint_result(Color::Red, &format!("  - {name}  {type_name}{warning}"))
         };
         let (with_data, others): (Vec<_>, Vec<_>) = resources.iter().partition(|resource| has_data(resource));
-        let more = others.len().saturating_sub(LISTED);
+        let more = others.len().saturating_sub(MAX_LISTED_RESOURCES);
         let lines = others
             .into_iter()
-            .take(LISTED)
+            .take(MAX_LISTED_RESOURCES)
             .map(line)
             .chain((more > 0).then(|| format!("  and {more} more without data")));
         lines.chain(with_data.into_iter().map(line)).collect()
     }
 
-    /// Lists what a destroy deletes and who uses the stack. `all` are the stacks that go together. Returns the
-    /// others that import from it, too.
+    /// Describes what is deleted with a stack, and who imports from it. `all` are the stacks that are destroyed together. Also returns the
+    /// consumers that are not among them.
     async fn describe(
         &self,
         client: &Client,
@@ -515,8 +526,12 @@ impl Destroy {
     }
 }
 
-/// Fails if a stack of the app that cdkd does not have is live in CloudFormation, where `cdk destroy` would delete it.
-async fn confirm_absence(client: &Client, missing: &[RecordKey], terminal: &Terminal) -> Result<()> {
+/// Checks the selected stacks that cdkd does not have. Fails if CloudFormation has one of them, because `cdk destroy` would delete it.
+async fn check_not_in_cloudformation(
+    client: &Client,
+    missing: &[RecordKey],
+    terminal: &Terminal,
+) -> Result<()> {
     for key in missing {
         match client.in_cloudformation(key).await {
             Ok(InCloudFormation::Nothing) => terminal.note(&format!("{key} is not deployed")),
@@ -543,7 +558,7 @@ async fn confirm_absence(client: &Client, missing: &[RecordKey], terminal: &Term
     Ok(())
 }
 
-fn say_nothing_is_left(config: &Config, terminal: &Terminal) {
+fn print_nothing_to_destroy(config: &Config, terminal: &Terminal) {
     if !config.print {
         terminal.print(if config.json { show::NO_STACKS } else { "there is nothing to destroy" });
     }
@@ -570,13 +585,13 @@ async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) ->
             consumers.extend(others);
         }
         if !consumers.is_empty() {
-            return Err(run.refused(client, &consumers).await);
+            return Err(run.consumers_error(client, &consumers).await);
         }
     }
     Ok(())
 }
 
-/// Lists the stacks, and asks whether they are to be destroyed. It asks again if they have got other resources meanwhile.
+/// Lists the stacks, and asks whether to destroy them. Asks again if a deploy has added resources in the meantime.
 async fn confirm(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<bool> {
     let names: Vec<String> = runs.iter().map(|run| run.names(runs.len() > 1)).collect();
     let question = format!("Destroy {} in account {}?", names.join(", "), client.account);
@@ -610,7 +625,7 @@ async fn deleted_resources(client: &Client, runs: &[&Destroy]) -> BTreeSet<(Stri
     deleted
 }
 
-/// Names the readers to a caller who has skipped the listing. Nothing that goes wrong here keeps the destroy from its start.
+/// Warns about readers when `--yes` has skipped the listing. A failure here never prevents the destroy.
 async fn warn_of_readers(client: &Client, runs: &[&Destroy], terminal: &Terminal) {
     let reads = output_reads(client, terminal).await;
     if reads.is_empty() {
@@ -627,7 +642,7 @@ async fn warn_of_readers(client: &Client, runs: &[&Destroy], terminal: &Terminal
     }
 }
 
-/// Returns the reads between all stacks. A read never refuses a destroy, so neither does a failure to find them.
+/// Returns the `Fn::GetStackOutput` references between all stacks. They never block a destroy, so a failure to load them is only a note.
 async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
     let reads = OutputReads::load(client).await.inspect_err(|error| {
         terminal.note(&format!(
@@ -674,8 +689,8 @@ fn has_data(resource: &DeployedResource) -> bool {
 #[derive(Default)]
 struct Blockers {
     stacks: BTreeSet<RecordKey>,
-    /// Those of them that cdkd cannot destroy.
-    of_cloudformation: BTreeSet<RecordKey>,
+    /// The consumers that are CloudFormation stacks, which cdkd cannot destroy.
+    in_cloudformation_only: BTreeSet<RecordKey>,
 }
 
 impl Blockers {
@@ -687,7 +702,7 @@ impl Blockers {
                 continue;
             }
             if client.record(&key).await.is_err_and(|error| error.is(Code::StackNotFound)) {
-                found.of_cloudformation.insert(key);
+                found.in_cloudformation_only.insert(key);
                 continue;
             }
             for consumer in client.consumers(&key).await?.0 {
@@ -698,7 +713,7 @@ impl Blockers {
     }
 }
 
-/// Returns the stack that has to go for a consumer to go. A nested stack goes only with its root.
+/// Returns the root stack of a consumer, because a nested stack can only be destroyed with its root.
 fn root_of(consumer: &Consumer) -> Result<RecordKey> {
     Ok(RecordKey::new(consumer.stack.parse::<StackName>()?.root(), consumer.region.parse()?))
 }

@@ -1,4 +1,6 @@
-//! Warns before a deploy that takes stacks which `cdk deploy` would leave alone.
+//! Warns before a deploy that includes stacks which `cdk deploy` with the same arguments would not deploy.
+//!
+//! For example, cdkd adds the *producer* of an export that a selected stack imports, if that export does not exist yet.
 
 use cdkd_core::assembly::manifests::tree::Assembly;
 use cdkd_core::assembly::stacks::bundling::{Documents, chosen, with_dependencies};
@@ -11,18 +13,18 @@ use crate::deploy::request::{Request, StackSelection, selection};
 use crate::screen::terminal::Terminal;
 
 /// How many stacks a warning names.
-const LISTED: usize = 10;
+const MAX_NAMED_STACKS: usize = 10;
 
-/// Returns whether a producer may join the run because its export is missing.
+/// Prints the warnings. Returns whether a producer may be added to the run because its export is missing.
 ///
-/// What is wrong with the request or the assembly is left to the run.
+/// Errors in the request or the assembly are ignored here, because the run reports them.
 pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Terminal) -> bool {
     let Some(app) = &request.app else { return false };
     let Ok(selected) = selection(&request.input, &request.client) else { return false };
 
     let inspect = |assembly: &Assembly, documents: Documents<'_>| {
-        let taken = chosen(assembly, &selected, documents);
-        let extra = &taken - &selected_by_cdk(assembly, &app.stacks, arguments);
+        let deployed_by_cdkd = chosen(assembly, &selected, documents);
+        let extra = &deployed_by_cdkd - &selected_by_cdk(assembly, &app.stacks, arguments);
         if !extra.is_empty() {
             terminal.warn(&format!(
                 "this also deploys {}, which `cdk deploy` would not deploy; to deploy only certain stacks, name \
@@ -31,8 +33,9 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
             ));
         }
 
-        let may_grow =
-            taken.len() < assembly.stacks.len() && !arguments.exclusively && !request.has_other_accounts();
+        let may_grow = deployed_by_cdkd.len() < assembly.stacks.len()
+            && !arguments.exclusively
+            && !request.has_other_accounts();
         if may_grow { expected_exports(selected.clone(), documents) } else { Vec::new() }
     };
 
@@ -49,7 +52,7 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
     may_add_producer
 }
 
-/// Returns the stacks that CDK deploys, and those that are named by their names in AWS.
+/// Returns the stacks that `cdk deploy` would deploy, and the stacks that the user has named by their names in AWS.
 fn selected_by_cdk(assembly: &Assembly, words: &[String], arguments: &StackSelection) -> Indices {
     let named = if words.is_empty() {
         let top_level = patterns::top_level(assembly);
@@ -69,7 +72,7 @@ fn expected_exports(request: assembly::Request, documents: Documents<'_>) -> Vec
 
 fn names(assembly: &Assembly, stacks: &Indices) -> String {
     let paths: Vec<&str> = patterns::at(assembly, stacks)
-        .take(LISTED)
+        .take(MAX_NAMED_STACKS)
         .map(|stack| stack.artifact.display_name.as_str())
         .collect();
     match stacks.len() - paths.len() {

@@ -1,4 +1,7 @@
-//! Tells `watch` when the files of its app have changed. Events of the system say when to look, and snapshots say what is new.
+//! Tells `watch` when the files of its app have changed.
+//!
+//! A background thread waits for file system events, and then takes a [`Snapshot`] with the checksums of all watched files. Events only say
+//! when to look. The comparison of snapshots decides whether there is something to deploy.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -13,15 +16,15 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use crate::app::settings::unusable;
 use crate::deploy::watched_files::{FileState, Snapshot, WatchedFiles};
 
-/// The files have to stay the same for so long, because an editor may save several.
-const QUIET: Duration = Duration::from_millis(100);
+/// How long the files have to stay unchanged before a snapshot is sent, because an editor may save several files at once.
+const SETTLE_TIME: Duration = Duration::from_millis(100);
 
 pub struct FileChanges {
     app: PathBuf,
     snapshots: UnboundedReceiver<Result<Snapshot>>,
-    /// The files with which the last deploy has begun.
+    /// The files as they were when the last deploy began.
     deployed: Snapshot,
-    /// Whether that deploy was only for an edit that had been taken back.
+    /// Whether the last deploy was started only because of an edit that had already been undone.
     was_precaution: bool,
 }
 
@@ -49,16 +52,18 @@ impl FileChanges {
         loop {
             let mut received = Vec::new();
             self.snapshots.recv_many(&mut received, usize::MAX).await;
-            let mut passing: Vec<Snapshot> = received.into_iter().collect::<Result<_>>()?;
-            let latest = passing.pop().ok_or_else(|| {
+            let mut intermediate: Vec<Snapshot> = received.into_iter().collect::<Result<_>>()?;
+            let latest = intermediate.pop().ok_or_else(|| {
                 Error::with_code(Code::InternalError, "`watch` has stopped receiving file changes")
             })?;
 
-            // The synthesis may have read an edit that has been taken back since. If that repeats, it makes the edit itself.
+            // The last synthesis may have read an edit that was undone since, so that also causes a deploy. But not twice in a row, because
+            // then the synthesis itself makes the edit.
             let changed = changed_file(&self.deployed, &latest, idle_since);
-            let taken_back = if self.was_precaution { None } else { edited_file(&self.deployed, &passing) };
+            let undone_edit =
+                if self.was_precaution { None } else { edited_file(&self.deployed, &intermediate) };
 
-            if let Some(file) = changed.or(taken_back) {
+            if let Some(file) = changed.or(undone_edit) {
                 let name = file.strip_prefix(&self.app).unwrap_or(file).display().to_string();
                 self.was_precaution = changed.is_none();
                 self.deployed = latest;
@@ -68,8 +73,8 @@ impl FileChanges {
     }
 }
 
-/// Returns a file that is new, different or gone. One with the same content counts only if it was saved after the deploy, because
-/// the synthesis may write it each time.
+/// Returns a file that was added, changed or removed. A file that was saved with the same content is a change only if that happened after
+/// the deploy, because the synthesis may rewrite it each time.
 fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: SystemTime) -> Option<&'s Path> {
     let is_changed = |path: &&PathBuf| match (before.files.get(*path), after.files.get(*path)) {
         (Some(old), Some(new)) => {
@@ -80,15 +85,15 @@ fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: Syste
     before.files.keys().chain(after.files.keys()).find(is_changed).map(PathBuf::as_path)
 }
 
-/// Returns a file that has had another content in one of the `passing` snapshots.
-fn edited_file<'s>(before: &Snapshot, passing: &'s [Snapshot]) -> Option<&'s Path> {
+/// Returns a file whose content was different in one of the intermediate snapshots.
+fn edited_file<'s>(before: &Snapshot, intermediate: &'s [Snapshot]) -> Option<&'s Path> {
     let is_edited = |(path, state): &(&PathBuf, &FileState)| {
         before.files.get(*path).is_some_and(|old| old.content() != state.content())
     };
-    passing.iter().flat_map(|snapshot| &snapshot.files).find(is_edited).map(|(path, _)| path.as_path())
+    intermediate.iter().flat_map(|snapshot| &snapshot.files).find(is_edited).map(|(path, _)| path.as_path())
 }
 
-/// Sends a snapshot whenever the files have changed and come to rest.
+/// Sends a snapshot whenever the files have changed and then stayed the same for a moment.
 fn send_snapshots(
     files: &WatchedFiles,
     mut sent: Snapshot,
@@ -97,11 +102,11 @@ fn send_snapshots(
     let mut last = sent.clone();
 
     while !sender.is_closed() {
-        // Folders come and go, so each round subscribes anew. The snapshot after that has what happened in between.
+        // Folders come and go, so each round subscribes again. The next snapshot catches any change between two subscriptions.
         let (_watcher, events) = subscribe(&last).map_err(|error| {
             unusable(&files.app, &error).hint("leave large folders out with `watch.exclude` in `cdk.json`")
         })?;
-        thread::sleep(QUIET);
+        thread::sleep(SETTLE_TIME);
 
         let now = files.snapshot(&last);
         if now != last {
@@ -159,7 +164,7 @@ mod tests {
 
         save("generated.ts", "same");
         let idle_since = SystemTime::now();
-        assert!(timeout(5 * QUIET, changes.next(idle_since)).await.is_err());
+        assert!(timeout(5 * SETTLE_TIME, changes.next(idle_since)).await.is_err());
 
         for (file, content) in [("generated.ts", "same"), ("new/folder/a.ts", "1"), ("new/folder/a.ts", "2")]
         {

@@ -1,4 +1,6 @@
-//! Finds stacks by the names that they have in an app. `list` and `synth` need nothing else.
+//! `list` prints the stacks of an app, like `cdk ls`, and makes no deploy.
+//!
+//! The file also has two things that other commands share: the positional arguments `[APP] [STACK]...`, and the meaning of `--all`.
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
@@ -48,15 +50,15 @@ impl List {
         {
             let path = &artifact.display_name;
             let name = &artifact.name;
-            let place = &artifact.environment;
+            let environment = &artifact.environment;
             let mut row = json!({
-                "path": path, "stack": name, "account": place.account, "region": place.region,
-                "id": path, "name": name, "environment": environment_of_cdk(place),
+                "path": path, "stack": name, "account": environment.account, "region": environment.region,
+                "id": path, "name": name, "environment": environment_of_cdk(environment),
             });
             let mut line = if *name == artifact.id { path.clone() } else { format!("{path} ({name})") };
             if self.long {
                 let [account, region] =
-                    [&place.account, &place.region].map(|part| part.as_deref().unwrap_or("any"));
+                    [&environment.account, &environment.region].map(|part| part.as_deref().unwrap_or("any"));
                 line = format!("{line}  {account}  {region}");
             }
             if self.show_dependencies {
@@ -84,8 +86,8 @@ fn environment_of_cdk(environment: &Environment) -> Value {
     json!({ "account": account, "region": region, "name": format!("aws://{account}/{region}") })
 }
 
-/// Returns the construct paths of the stacks that `--all` stands for. As in the CDK command line tool, stages are left out.
-/// Warns of the stacks of other accounts, which that tool would take too.
+/// Returns the construct paths of the stacks that `--all` selects. As in the CDK CLI, stacks in stages are left out. Unlike there, stacks
+/// of other accounts are left out too, with a warning.
 pub fn top_level(
     app: &App,
     assembly: &Assembly,

@@ -1,4 +1,6 @@
-//! Makes one result of the runs in several accounts. It works on their JSON, so that `--json` keeps the fields of later versions of cdkd.
+//! Merges the results of a deploy in several accounts into one result, which the command prints like that of a single run.
+//!
+//! `accounts` calls this. It works on raw JSON, so that `--json` keeps the fields that later versions of cdkd add.
 
 use cdkd_client::Error;
 use cdkd_core::error::Cause;
@@ -10,8 +12,8 @@ use crate::deploy::accounts::Results;
 use crate::screen::follow::Ended;
 use crate::screen::show::items;
 
-/// Joins the lists of the runs, and adds its account to each entry. The result of each run is kept under `accounts`. The error is
-/// that of the first run that has failed, and those of the others become warnings.
+/// Concatenates the stacks, plans, notices and warnings of the runs, and labels each entry with its account. The full result of each run is
+/// kept under `accounts`. The first error becomes the error of the whole, and later errors become warnings.
 pub fn merge<'a>(
     order: impl Iterator<Item = &'a Account>,
     mut results: Results,
@@ -26,9 +28,9 @@ pub fn merge<'a>(
     let mut outcome = Value::Null;
     let mut first_error = None;
     for account in order {
-        let of_account = |text: &str| format!("account {account}: {text}");
+        let with_account_prefix = |text: &str| format!("account {account}: {text}");
         let Some(ended) = results.remove(account) else {
-            warnings.push(of_account(
+            warnings.push(with_account_prefix(
                 "its stacks were not started, because they depend on an account in which the deploy failed; fix that \
                  failure, and deploy again",
             ));
@@ -42,14 +44,15 @@ pub fn merge<'a>(
         };
         stacks.extend(items(&ended.result["stacks"]).map(with_account));
         shown.extend(items(&ended.result["shown"]).map(with_account));
-        // A plan shows the warnings of its stacks in their places.
-        let in_plans: Vec<&String> = ended.shown().iter().flat_map(|plan| &plan.warnings).collect();
-        for (all, own) in [(&mut notices, &ended.view.notices), (&mut warnings, &ended.view.warnings)] {
-            all.extend(own.iter().filter(|text| !in_plans.contains(text)).map(|text| of_account(text)));
-        }
+        // The warnings of a stack are already printed with its plan, so they are not repeated.
+        let plan_warnings: Vec<&String> = ended.shown().iter().flat_map(|plan| &plan.warnings).collect();
+        let is_new = |text: &&String| !plan_warnings.contains(text);
+        notices.extend(ended.view.notices.iter().filter(is_new).map(|text| with_account_prefix(text)));
+        warnings.extend(ended.view.warnings.iter().filter(is_new).map(|text| with_account_prefix(text)));
         refusals.extend(ended.refusals());
         if let Some(error) = ended.error {
-            let error = Error::from(Cause { message: of_account(&error.message), ..Cause::clone(&error) });
+            let error =
+                Error::from(Cause { message: with_account_prefix(&error.message), ..Cause::clone(&error) });
             match first_error {
                 None => first_error = Some(error),
                 Some(_) => warnings.push(format!("{}: {}", error.code, error.message)),

@@ -1,7 +1,8 @@
-//! The commands of the group "Deploy" in `--help`, and what only they need.
+//! The commands of the group "Deploy" in `--help`. This file has `deploy` and `publish-assets`.
 //!
-//! Finding and synthesizing the app belongs in `app`, and drawing a run in `screen`. Start with `deploy` and `publish-assets` in this file,
-//! and then `request`.
+//! A deploy synthesizes the app and builds the input of a *run*, which is an execution of the state machine `cdkd-deploy` (`request`). It
+//! gets the run approved and started (`approve`), and prints the result. Finding and synthesizing the app is in `app`, and showing progress
+//! is in `screen`.
 
 mod accounts;
 pub(super) mod approve;
@@ -142,8 +143,8 @@ impl Deploy {
         }
     }
 
-    /// Deploys, and prints what became of it. Returns the client and the result of the run, if there was one.
-    /// `earlier` is the client with which this command has deployed before.
+    /// Deploys once, and prints the result. Returns the client and the result, or `None` if no run was started. `earlier` is the client of
+    /// the previous deploy of `watch`.
     pub async fn once(
         &self,
         standby: &Standby,
@@ -158,12 +159,13 @@ impl Deploy {
                 None => return Ok(None),
             },
         };
-        let mut approver = self.complete(&mut request, config);
+        let mut approver = self.apply_execution_options(&mut request, config);
         approver.is_installation_proven = earlier.is_some_and(|earlier| {
             earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
         if self.has_run.get() {
-            // Even a run that has failed may have replaced these resources, and they may have data by now.
+            // `--recreate` applies only to the first deploy of `watch`. Even a failed run may have replaced the resources, and they may
+            // hold data by now.
             request.input.recreate.clear();
         }
         // Saving a file is no consent to the loss of data, and CDK's hotswap deletes nothing.
@@ -181,7 +183,8 @@ impl Deploy {
         if !self.has_run.get() {
             let may_add_producer =
                 Box::pin(extra_stacks::warn(&request, &self.planning.selection, terminal)).await;
-            // Nobody has asked for the pending edits of that stack.
+            // The run may add a stack that has a missing export. Nobody has asked to deploy that stack's edits, so they must not delete
+            // data.
             if may_add_producer && !approver.asks(terminal) {
                 request.input.options.on_data_loss = OnDataLoss::Refuse;
             }
@@ -189,7 +192,7 @@ impl Deploy {
 
         let mut ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         if request.input.expire_in.is_some() {
-            // Whoever has asked for the expiry needs no warning of it.
+            // The user has asked for the expiry, so the warning about it becomes a notice.
             let ResultView { notices, warnings, .. } = &mut ended.view;
             notices.extend(warnings.extract_if(.., |warning| is_warning_of_expiry(warning)));
         }
@@ -199,7 +202,7 @@ impl Deploy {
             None => Ok(()),
         };
         if let Some(error) = ended.error {
-            // What became of each stack stands before the reason, which is the last thing that people see.
+            // The outcome of each stack is printed first, so that the error is the last thing on the screen.
             terminal.note(show::summary(&ended.view, terminal).trim_end());
             let run = ended.result["run"]["name"].as_str().unwrap_or_default();
             return Err(Box::pin(after_rollback(&request.client, run, error, terminal)).await);
@@ -208,12 +211,12 @@ impl Deploy {
         written.map(|()| Some((request.client, ended.view)))
     }
 
-    /// An empty name sets the file of `cdk.json` aside.
+    /// Returns the path of `--outputs-file`. An empty path cancels the setting in `cdk.json`.
     pub fn outputs_file(&self) -> Option<&Path> {
         self.outputs_file.as_deref().filter(|name| !name.is_empty()).map(Path::new)
     }
 
-    /// Returns `None` for an app without stacks, if that is to be no error.
+    /// Synthesizes the app, and returns the request. Returns `None` for an app without stacks if `--ignore-no-stacks` is given.
     async fn request_of_app(
         &self,
         standby: &Standby,
@@ -224,7 +227,7 @@ impl Deploy {
         let before = app.synthesized_at();
         let request = self.planning.request_with(standby, config, terminal).await;
 
-        // `cdk synth` fails for such an app, so only the assembly tells it from a broken one.
+        // `cdk synth` fails for an app without stacks, so only a fresh assembly distinguishes that from a broken app.
         let is_current = app.source.is_none() || app.synthesized_at() != before;
         if self.ignore_no_stacks
             && is_current
@@ -240,8 +243,8 @@ impl Deploy {
         request.map(Some)
     }
 
-    /// Adds how the plan is carried out, and returns who approves it.
-    fn complete(&self, request: &mut Request, config: &Config) -> Approver {
+    /// Adds the execution options, such as rollback and concurrency, to the request. Returns the settings for approvals.
+    fn apply_execution_options(&self, request: &mut Request, config: &Config) -> Approver {
         request.no_early_creates = self.no_early_creates;
         let options = &mut request.input.options;
         options.rollback = !self.no_rollback;
@@ -249,24 +252,24 @@ impl Deploy {
         options.stack_concurrency = self.stack_concurrency;
         options.lock_timeout =
             LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
-        // As for a destroy, a general setting for approvals does not cover the end of a stack.
-        let of_prune = self.planning.prune.then_some(Approval::Destructive);
-        let counts = |approval: &Approval| {
-            of_prune.is_none()
+        // `--prune` destroys stacks. As for `destroy`, a lax approval level from `cdk.json` or a variable does not approve that.
+        let level_for_prune = self.planning.prune.then_some(Approval::Destructive);
+        let applies = |approval: &Approval| {
+            level_for_prune.is_none()
                 || *approval == Approval::AnyChange
                 || config.is_on_command_line("require-approval")
         };
         Approver {
-            approval: self.require_approval.filter(counts).or(of_prune),
+            approval: self.require_approval.filter(applies).or(level_for_prune),
             is_agreed: self.yes,
             is_installation_proven: false,
         }
     }
 }
 
-/// Follows the rollback that an alarm has started, if there is one. Returns the error of the deploy with the end of that.
+/// Follows the rollback that an alarm has started, if there is one, and adds its outcome to the error of the deploy.
 ///
-/// Only an earlier installation rolls back in a run of its own. Otherwise the error says already how the rollback has ended.
+/// Only earlier versions of cdkd roll back in a separate run. In later ones, the error already has the outcome.
 async fn after_rollback(client: &Client, run: &str, error: Error, terminal: &Terminal) -> Error {
     let Some(execution) = error.details.get("rollback").and_then(|rollback| rollback.as_str()) else {
         return error;

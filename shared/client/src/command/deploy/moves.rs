@@ -1,4 +1,6 @@
-//! Reads the values of `--moves`.
+//! Reads `--moves`, with which a renamed resource is kept instead of replaced.
+//!
+//! Each value is `auto`, which moves all identical resources, or the path of a mapping file in the format of `cdk refactor`.
 
 use std::path::Path;
 
@@ -7,7 +9,7 @@ use cdkd_core::input::moves::MoveResources;
 
 use crate::app::settings::{read_json, unusable};
 
-/// Combines the values of `--moves`.
+/// Merges all values of `--moves` into one field for the input of a deploy. Returns `None` if they ask for no moves.
 pub fn read(given: &[String]) -> Result<Option<MoveResources>> {
     let mut all =
         MoveResources { auto: given.iter().any(|value| value == "auto"), ..MoveResources::default() };

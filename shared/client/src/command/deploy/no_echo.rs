@@ -1,4 +1,7 @@
-//! Refuses the value of a `NoEcho` parameter before it is sent. Step Functions would keep it in the history of the execution.
+//! Refuses a plaintext value for a `NoEcho` parameter before it is sent to AWS.
+//!
+//! Parameter values are part of the input of an execution, which Step Functions keeps in its history. So a secret has to be given as a
+//! dynamic reference. `deploy`, `rollback` and `adopt` each check against the templates that they are going to use.
 
 use cdkd_client::{Client, Error, Result};
 
@@ -13,11 +16,12 @@ use serde_json::Value;
 use crate::app::App;
 use crate::deploy::region_runs::NamedStacks;
 
-/// The arguments of `--parameters`, each with its `STACK:NAME`. The stack `*` stands for all.
+/// The arguments of `--parameters`, as pairs of `STACK:NAME` and value. The stack `*` means all stacks.
 pub struct GivenParameters<'p>(pub &'p [(String, String)]);
 
 impl GivenParameters<'_> {
-    /// Checks them against all stacks of an app, because the input has them all. The run says what is wrong with an assembly.
+    /// Checks the values against all stacks of an app, because the input carries them even for unselected stacks. Errors in the assembly
+    /// are left for the run to report.
     pub fn check_app(&self, app: &App, zip: Option<&[u8]>) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
@@ -28,19 +32,23 @@ impl GivenParameters<'_> {
                 [&stack.artifact.name, &stack.artifact.id, &stack.artifact.display_name].map(String::clone)
             };
             for stack in &assembly.stacks {
-                // A misspelled stack does not make the value less secret.
-                let is_meant = |given: &str| {
+                // A value for an unknown stack is checked against every stack, because a typo does not make it less secret.
+                let applies_to_stack = |given: &str| {
                     let has_name = |stack: &AssemblyStack| names(stack).iter().any(|name| name == given);
                     has_name(stack) || !assembly.stacks.iter().any(has_name)
                 };
-                self.check(&stack.artifact.name, &parse(documents(&stack.artifact.template)), is_meant)?;
+                self.check(
+                    &stack.artifact.name,
+                    &parse(documents(&stack.artifact.template)),
+                    applies_to_stack,
+                )?;
             }
             Ok(())
         });
         checked.unwrap_or(Ok(()))
     }
 
-    /// Checks them against the templates that cdkd has deployed. No names, and a pattern, stand for all stacks.
+    /// Checks the values against the templates that cdkd has deployed. All stacks are checked if `names` is empty or has a pattern.
     pub async fn check_deployed(&self, client: &Client, names: &[String]) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
@@ -67,7 +75,7 @@ impl GivenParameters<'_> {
         let region = named.region.as_deref().unwrap_or(client.region.as_str());
         for key in named.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
             let name = key.stack.as_str();
-            // The run says what is wrong with a stack.
+            // If the template cannot be read, the run reports that.
             if let Ok(Some(template)) = client.template_in_cloudformation(&key).await {
                 self.check(name, &template, |given| {
                     given == name || !named.stacks.iter().any(|other| other == given)
@@ -77,10 +85,10 @@ impl GivenParameters<'_> {
         Ok(())
     }
 
-    fn check(&self, stack: &str, template: &Value, is_meant: impl Fn(&str) -> bool) -> Result<()> {
+    fn check(&self, stack: &str, template: &Value, applies_to_stack: impl Fn(&str) -> bool) -> Result<()> {
         for (key, value) in self.0 {
             let name = match key.rsplit_once(':') {
-                Some((given, _)) if given != "*" && !is_meant(given) => continue,
+                Some((given, _)) if given != "*" && !applies_to_stack(given) => continue,
                 Some((_, name)) => name,
                 None => key,
             };
@@ -95,7 +103,7 @@ impl GivenParameters<'_> {
         let secret = format!("{stack}/{name}");
         let reference = format!("{{{{resolve:secretsmanager:{secret}}}}}");
 
-        // Other values may be secrets too, of this stack or of another.
+        // The hint repeats the user's command, so every value in it that may be a secret is replaced.
         let mut words = Vec::new();
         for word in std::env::args_os().skip(1) {
             let word = word.to_string_lossy();

@@ -1,4 +1,7 @@
-//! Writes the file of `--outputs-file`. As that of CDK, it has the values of the credentials that records and results hide.
+//! Writes the file of `--outputs-file` after a deploy.
+//!
+//! cdkd never stores secrets, so in the result of a run an output may have a mask or a reference in place of a credential. The CDK CLI
+//! writes the real value to this file. So these values are read here with the caller's credentials, and only the owner may read the file.
 
 use std::path::Path;
 
@@ -29,13 +32,14 @@ pub async fn write(
     private::write(file, &format!("{:#}\n", outputs_of_stacks(&result)))
 }
 
+/// Replaces hidden values in the outputs of a stack by the real ones. Warns about each value that cannot be read.
 async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Client, terminal: &Terminal) {
     let is_hidden =
         |value: &Value| value.as_str().is_some_and(|text| text.contains(MASK) || text.contains(PREFIX));
     if !outputs.values().any(is_hidden) {
         return;
     }
-    // Only the record says what a mask stands for.
+    // The state record has a note for each output that says which secret is behind a mask.
     let notes = client.record(key).await.map(|record| record.output_texts());
 
     for (name, value) in outputs.iter_mut().filter(|(_, value)| is_hidden(value)) {
@@ -57,6 +61,7 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
     }
 }
 
+/// Resolves the secrets in a text that AWS has generated, or that cdkd itself has stored.
 async fn plaintext(text: &Text, key: &RecordKey, client: &Client) -> Result<String> {
     let mut plain = String::new();
     for piece in text.pieces() {

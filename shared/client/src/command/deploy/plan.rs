@@ -1,4 +1,7 @@
-//! `plan`, which is also called `diff`.
+//! `plan`, also called `diff`, shows what a deploy would change.
+//!
+//! The command uploads the app and starts a dry run in AWS. It prints the resulting plan as text, JSON, Markdown or HTML. The dry run also
+//! saves the plan, so that `deploy --plan ID` can deploy exactly these changes.
 
 use std::path::PathBuf;
 
@@ -43,7 +46,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Makes the plan. Returns `None` if only commands are printed.
+    /// Makes the plan. Returns `None` with `--print`, which only prints AWS CLI commands.
     async fn make(&self, config: &Config, terminal: &Terminal) -> Result<Option<Ended>> {
         let mut request = Box::pin(self.planning.request(config, terminal)).await?;
         request.input.options.dry_run = true;
@@ -63,17 +66,19 @@ impl Plan {
         }
         // With `--ci`, the progress would end up in the comment.
         let terminal = &if self.markdown { terminal.keeping_results_apart() } else { terminal.clone() };
-        let explain = |error: &Error| {
+        let print_failure_comment = |error: &Error| {
             if self.markdown {
                 terminal.print(&failure_as_markdown(&relay::with_compiler_errors(error)));
             }
         };
-        let Some(ended) = self.make(config, terminal).await.inspect_err(explain)? else { return Ok(()) };
+        let Some(ended) = self.make(config, terminal).await.inspect_err(print_failure_comment)? else {
+            return Ok(());
+        };
         let shown = ended.shown();
         let remarks = ended.remarks(terminal);
         match &ended.error {
-            Some(error) if shown.is_empty() => explain(error),
-            // The plan of a run that fails because of changes is in its documents all the same.
+            Some(error) if shown.is_empty() => print_failure_comment(error),
+            // A run that fails because of `--fail` still has a plan to print.
             _ => {
                 if self.markdown {
                     terminal.print(&markdown(shown, remarks));
@@ -100,11 +105,11 @@ impl Plan {
         if let Some(file) = self.id_file
             && !shown.is_empty()
         {
-            let has_none = || {
+            let cannot_save_plans = || {
                 Error::with_code(Code::InvalidInput, "the installed version of cdkd cannot save plans")
                     .hint(format!("upgrade the installation with {}", NextCommand::upgrade()))
             };
-            write(&file, &format!("{}\n", ended.plan_id().ok_or_else(has_none)?))?;
+            write(&file, &format!("{}\n", ended.plan_id().ok_or_else(cannot_save_plans)?))?;
         }
         let fail_on = self.fail_on.or((self.fail && self.security_only).then_some(Approval::Broadening));
         let reason = approval::reason(shown, fail_on.unwrap_or_default());

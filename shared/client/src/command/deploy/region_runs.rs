@@ -1,12 +1,13 @@
-//! Splits the stacks of a destroy into runs of one region each.
+//! Splits stacks in several regions into runs of one region each, for `destroy`, `release` and `adopt`.
 //!
-//! A run takes names, and at most one region. That is not enough for stacks in several regions if a name is deployed in more than one.
+//! The input of a run has stack names and at most one region. So one run cannot address `Api` in eu-west-1 and `Web` in us-east-1 if either
+//! name also exists in another region.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cdkd_core::name::RecordKey;
 
-/// Stacks, each with those on which it depends.
+/// Maps each stack to the stacks on which it depends.
 pub type Dependencies = BTreeMap<RecordKey, BTreeSet<RecordKey>>;
 
 /// The stacks of one run, as its input names them.
@@ -28,7 +29,7 @@ impl NamedStacks {
     }
 }
 
-/// Returns the runs in their order. No stack is in an earlier run than one that depends on it.
+/// Returns the runs in the order for a destroy: a stack is never in an earlier run than a stack that depends on it.
 pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
     let mut runs = Vec::new();
     while let Some(first) = remaining.keys().next() {
@@ -37,6 +38,7 @@ pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
         let mut run: BTreeSet<RecordKey> =
             remaining.keys().filter(|key| key.region == region).cloned().collect();
         let whole_region = run.clone();
+        // A stack has to wait for a later run if a stack outside of this run still depends on it.
         let has_to_wait = |key: &RecordKey, run: &BTreeSet<RecordKey>| {
             remaining.iter().any(|(other, needs)| !run.contains(other) && needs.contains(key))
         };
@@ -52,6 +54,7 @@ pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
     runs
 }
 
+/// Whether any stack depends on this one.
 fn is_needed(key: &RecordKey, all: &Dependencies) -> bool {
     all.values().any(|needs| needs.contains(key))
 }

@@ -1,4 +1,7 @@
-//! Turns the arguments of `deploy`, `plan`, `import` and `publish-assets` into an upload and the input of a run.
+//! Turns the arguments of `deploy`, `plan`, `import` and `publish-assets` into a [`Request`]: a signed-in client, a synthesized assembly to
+//! upload, and the input of a *run*, which is an execution of one of cdkd's state machines.
+//!
+//! The request then uploads the assembly, starts the run, and follows it to its end. Stacks in other accounts are handled by `accounts`.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -38,8 +41,9 @@ use crate::screen::follow::{Ended, follow};
 use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
 
-/// Where those upload who may only plan. A deploy takes an upload from there only by the id of its plan.
-const ONLY_PLANS: &str = "plans/";
+/// The prefix in the uploads bucket for callers who may only plan. A deploy accepts an upload from there only through the id of its saved
+/// plan.
+const PLAN_UPLOAD_PREFIX: &str = "plans/";
 
 /// The stacks of a run, and where their assets go.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
@@ -147,7 +151,7 @@ fn role_path(text: &str) -> std::result::Result<String, String> {
         .ok_or_else(|| "an IAM path begins and ends with a slash, such as `/platform/`".to_owned())
 }
 
-/// An empty text is no tag, but takes the place of those in `cdk.json`.
+/// Parses `--tags`. An empty value adds no tag, but cancels the tags in `cdk.json`.
 fn tag(text: &str) -> std::result::Result<(String, String), String> {
     if text.is_empty() { Ok(Default::default()) } else { assignment(text) }
 }
@@ -176,15 +180,15 @@ pub struct Request {
     pub no_early_creates: bool,
     /// See [`DeployRequest::import_existing_resources`].
     imports_existing: bool,
-    /// There is none if the input names a plan.
+    /// The app, or `None` if the input names a saved plan.
     pub app: Option<App>,
     /// What still has to be uploaded.
     upload: Option<Upload>,
     /// Keeps other commands from synthesizing into the assembly until it is uploaded.
     lock: Option<AssemblyLock>,
-    /// The clients of all accounts, unless only the account of `client` is concerned.
+    /// A client for each account, or `None` if all stacks are in the account of `client`.
     installations: Option<Installations>,
-    /// The stacks that each of these accounts has to plan.
+    /// The stacks of each account, if there are several accounts.
     runs: Vec<AccountRun>,
 }
 
@@ -194,16 +198,18 @@ pub enum Upload {
 }
 
 impl Upload {
-    /// Uploads the app, and returns its address.
+    /// Uploads the assembly, and returns its S3 address.
     pub async fn send(&self, client: &Client, only_plans: bool, terminal: &Terminal) -> Result<String> {
         terminal.status("uploading the cloud assembly");
         let meter = terminal.meter();
-        let below = async |prefix: &str| match self {
+        let upload_with_prefix = async |prefix: &str| match self {
             Self::Folder(assembly) => client.upload_below(prefix, assembly, &meter).await,
             Self::Zip(zip) => client.upload_zip_below(prefix, zip.clone(), &meter).await,
         };
-        let address = match below("").await {
-            Err(error) if only_plans && error.is(Code::AccessDenied) => below(ONLY_PLANS).await?,
+        let address = match upload_with_prefix("").await {
+            Err(error) if only_plans && error.is(Code::AccessDenied) => {
+                upload_with_prefix(PLAN_UPLOAD_PREFIX).await?
+            }
             other => other?,
         };
         terminal.detail(&format!("the assembly is {address}"));
@@ -212,7 +218,7 @@ impl Upload {
 }
 
 impl StackSelection {
-    /// Synthesizes and reads the app, and completes an input with it.
+    /// Synthesizes the app, signs in, and adds the selected stacks to `input`.
     pub async fn request(
         &self,
         mut input: StartDeploy,
@@ -223,7 +229,7 @@ impl StackSelection {
         let app = config.app()?;
         assembly_lock::remove_stale(&app.assembly);
 
-        // The sign-in runs beside the app, unless both might ask a question at the same time.
+        // The sign-in runs in parallel with the app, unless both might prompt the user at the same time.
         let signed_in = OnceLock::new();
         if app.source.is_none() || sign_in_may_prompt() {
             let client = sign_in(config.region.as_deref(), config).await;
@@ -295,7 +301,7 @@ impl StackSelection {
             patterns::for_input(assembly, &words, &client.account)
         });
         match names {
-            // The run says what is wrong with an assembly.
+            // Errors in the assembly are left for the run to report.
             Err(_) if !self.all => Ok(app.stacks.clone()),
             names => names?,
         }
@@ -324,7 +330,7 @@ impl PlanArguments {
         self.request_with(&Standby::default(), config, terminal).await
     }
 
-    /// Does the same as [`Self::request`], with a synthesis that may have been started already.
+    /// Like [`Self::request`], but can use a synthesis that `watch` has started in advance.
     pub async fn request_with(
         &self,
         standby: &Standby,
@@ -375,7 +381,7 @@ impl PlanArguments {
         Ok((!given.is_empty()).then_some(triggers))
     }
 
-    /// Extends a request to the other accounts that its stacks or its plan concern, and makes sure that all can be reached.
+    /// Connects to the other accounts that the request's stacks or saved plan include, and fails if one cannot be reached.
     pub async fn reach_accounts(&self, request: &mut Request, terminal: &Terminal) -> Result<()> {
         let found = match &request.input.plan_id {
             Some(id) => AccountPlan::parse(id)?.map(|plans| Accounts {
@@ -440,7 +446,7 @@ impl PlanArguments {
     }
 }
 
-/// Returns what an input says about the stacks that it selects.
+/// Returns the fields of an input that decide which stacks of the assembly are selected.
 pub fn selection(input: &StartDeploy, client: &Client) -> Result<assembly::Request> {
     Ok(assembly::Request {
         stacks: input.stacks.clone(),
@@ -547,7 +553,7 @@ impl Request {
 
     /// Returns the input without the fields that only a deploy reads.
     fn planned_input(&self) -> DeployRequest {
-        // A saved plan has the field already.
+        // A saved plan already includes this option.
         let import_existing_resources = self.imports_existing && self.input.plan_id.is_none();
         DeployRequest { import_existing_resources, ..self.input.clone().into() }
     }
@@ -582,7 +588,8 @@ impl Request {
             .await
     }
 
-    /// Deploys without a saved plan. `input` is the [whole input](Self::whole_input) with further guards.
+    /// Deploys without a saved plan. `input` is the [whole input](Self::whole_input) plus guards: conditions, such as an approval level,
+    /// under which the run refuses its own plan.
     pub async fn deploy_guarded(&mut self, mut input: DeployRequest, terminal: &Terminal) -> Result<Ended> {
         let mut ended = if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
             Box::pin(installations.deploy_guarded(&self.runs, &input, upload, terminal)).await?

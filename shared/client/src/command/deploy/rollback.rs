@@ -1,4 +1,7 @@
-//! `rollback`.
+//! `rollback` returns stacks to an earlier deploy.
+//!
+//! cdkd keeps the templates of earlier deploys, so a rollback is a deploy with `rollbackTo` in its input, and needs no source code. This
+//! file decides which deploy the user means, gets the rollback approved, and improves the hint if other stacks are in the way.
 
 use std::path::Path;
 
@@ -83,7 +86,7 @@ pub struct Rollback {
 }
 
 impl Rollback {
-    /// Rolls these stacks back to how they were before a run. It asks only about what it deletes.
+    /// Rolls these stacks back to their state before a run, for `cancel`. Only destructive changes need an approval.
     pub async fn before_run(
         client: &Client,
         stacks: &[RecordKey],
@@ -97,14 +100,14 @@ impl Rollback {
             ..Self::default()
         };
         let input = rollback.input(region_runs::NamedStacks::from_keys(stacks))?;
-        Box::pin(rollback.go_back(Request::new(client.clone(), input), config, terminal)).await
+        Box::pin(rollback.execute(Request::new(client.clone(), input), config, terminal)).await
     }
 
     fn input(&self, named: region_runs::NamedStacks) -> Result<StartDeploy> {
-        let of_settings = || Settings::read_folder(Path::new("."))?.app_name();
+        let app_name_from_settings = || Settings::read_folder(Path::new("."))?.app_name();
         let mut input = StartDeploy {
             rollback_to: Some(self.to.clone().unwrap_or_else(|| PREVIOUS.to_owned())),
-            app_name: self.app_name.clone().map_or_else(of_settings, |name| Ok(Some(name)))?,
+            app_name: self.app_name.clone().map_or_else(app_name_from_settings, |name| Ok(Some(name)))?,
             stacks: named.stacks,
             region: named.region,
             parameters: by_name(&self.parameters),
@@ -128,7 +131,8 @@ impl Rollback {
         Ok(input)
     }
 
-    /// Returns the deploy that is meant in the folder of an app whose name does not say enough. Only its stacks tell which deploys are its own.
+    /// Returns the value of `rollbackTo` for the app in this folder, when the app's name does not identify its deploys. They are then found
+    /// through the app's stacks.
     async fn target_of_app(&self, deployed: Deployed<'_>) -> Result<String> {
         let Deployed { client, config, terminal } = deployed;
         let assembly = match deployed.app()? {
@@ -172,7 +176,7 @@ impl Rollback {
 
         let mut input = self.input(deployed.names().await?)?;
         let has_app = self.app_name.is_none() && is_app(Path::new(".")) || config.names_app();
-        // One name may stand for the same app in several regions, or with several contexts.
+        // One app name may cover deploys to several regions, or with several contexts.
         let has_other_region = config.region.is_some() && config.only_region().is_none();
         let needs_stacks = input.app_name.is_none() || has_other_region || config.names_app();
         if needs_stacks && self.stacks.is_empty() && has_app {
@@ -189,13 +193,13 @@ impl Rollback {
 
         GivenParameters(&self.parameters).check_deployed(&client, &input.stacks).await?;
         let request = Request::new(client.clone(), input.clone());
-        match Box::pin(self.go_back(request, config, terminal)).await {
-            Err(error) => Err(Box::pin(self.with_other_rollback(error, &client, &input, terminal)).await),
+        match Box::pin(self.execute(request, config, terminal)).await {
+            Err(error) => Err(Box::pin(self.with_rollback_hint(error, &client, &input, terminal)).await),
             done => done,
         }
     }
 
-    async fn go_back(&self, mut request: Request, config: &Config, terminal: &Terminal) -> Result<()> {
+    async fn execute(&self, mut request: Request, config: &Config, terminal: &Terminal) -> Result<()> {
         let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
         let approver = Approver {
             approval: self.require_approval.or(Some(default)),
@@ -219,7 +223,7 @@ impl Rollback {
         }
         let mut ended = Box::pin(deploy(&mut request, approver, terminal)).await?;
         if let Some(error) = ended.error {
-            // They say what the rollback does, and it has not done that.
+            // The notices describe what the rollback would do, and it has failed to do that.
             ended.view.notices.clear();
             terminal.note(show::summary(&ended.view, terminal).trim_end());
             return Err(error);
@@ -229,7 +233,8 @@ impl Rollback {
     }
 }
 
-/// Refuses to roll back the last deploy under a name if it has no stack of the app. A variable may have turned the app into a preview.
+/// Fails if the last deploy under an app name includes no stack of the app in this folder. For example, an environment variable may have
+/// given the stacks the names of a preview.
 async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Result<()> {
     let Deployed { client, config, .. } = deployed;
     // A rollback has to work without the source code.
@@ -250,9 +255,9 @@ async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Resu
 }
 
 impl Rollback {
-    /// Says how to go on if the earlier version of a stack does not fit the other stacks. The usual hints of these errors are about
-    /// changing the app.
-    async fn with_other_rollback(
+    /// Improves the hint of a rollback that failed because the earlier version of a stack does not fit the other stacks. The usual hints of
+    /// these errors advise changing the app, which does not help here.
+    async fn with_rollback_hint(
         &self,
         error: Error,
         client: &Client,
@@ -279,7 +284,7 @@ impl Rollback {
                 self.with_same_flags(wider.command)
             );
 
-            // Without a stack to blame, it is only a guess that the others are the cause.
+            // If the error names no other stack, it is only a guess that the left-out stacks are the cause.
             if stacks_in_the_way(&error).next().is_none() {
                 return error
                     .hint(format!("this rollback leaves out {added}, which changed too; {together}"));
@@ -300,7 +305,7 @@ impl Rollback {
         ))
     }
 
-    /// Gives the rollback of more stacks the guards and the choices of this one. `--yes` has agreed only to the stacks that were named.
+    /// Adds this command's flags to the suggested rollback of more stacks. `--yes` is left out, because it approved only the named stacks.
     fn with_same_flags(&self, mut command: NextCommand) -> NextCommand {
         for (is_given, flag) in [
             (self.dry_run, "--dry-run"),

@@ -1,7 +1,8 @@
-//! Keeps the rule `SavedPlanStacks` from the side of the command.
+//! The client's side of the rule `SavedPlanStacks`, a parameter of the installation. It lists stacks that may only be changed through a
+//! plan that was saved and reviewed first.
 //!
-//! The installation takes the id of any saved plan as an approval. So the command names an id only if a person has seen and confirmed
-//! that plan, or if the caller has given the id.
+//! The installation treats the id of any saved plan as an approval. So `cdkdctl` sends an id only if a person has seen and confirmed that
+//! plan, or if the caller has passed the id with `--plan`.
 
 use cdkd_client::Error;
 use cdkd_core::run::guards::rules::saved_plan_rule_in_words;
@@ -11,10 +12,10 @@ use cdkd_core::{Code, NextCommand};
 use crate::screen::follow::Ended;
 use crate::screen::terminal::Terminal;
 
-/// What the notice of an earlier installation says, whose views lack `needsSavedPlan`.
+/// Earlier versions of cdkd report the rule only in a notice with these words, and not in the field `needsSavedPlan`.
 const NOTICE: &str = "only by a saved plan";
 
-/// Returns the sentence that says which stacks of a plan need a saved one, if any does.
+/// Returns a sentence that names the changed stacks to which the rule applies, or `None` if there are none.
 pub fn reason(planned: &Ended) -> Option<String> {
     let is_concerned =
         |plan: &&StackView| plan.needs_saved_plan && (plan.changes || !plan.resources.is_empty());
@@ -36,12 +37,12 @@ pub fn is_demanded_by(error: &Error) -> bool {
     error.is(Code::RefusedByRule) && error.details.get("rule").is_some_and(|rule| rule == "savedPlan")
 }
 
-/// Whether a person can confirm a plan. `--yes` says that nobody is to be asked, and agrees to no plan in particular.
+/// Whether a person can be asked to confirm a plan. `--yes` (`is_agreed`) forbids questions, and does not approve any particular plan.
 pub fn can_be_confirmed(is_agreed: bool, terminal: &Terminal) -> bool {
     terminal.can_ask() && !is_agreed
 }
 
-/// Returns the error for a plan that was printed, and that nobody has confirmed. `command` carries it out once it has the id.
+/// Returns the error for a plan that was printed but not confirmed. The hint is `command` with the id of the plan added.
 pub fn refusal(reason: &str, command: NextCommand, plan_id: Option<&str>) -> Error {
     let error = cdkd_core::Error::new(Code::RefusedByRule, reason).detail("rule", "savedPlan");
     let Some(id) = plan_id else {

@@ -1,4 +1,6 @@
-//! `watch` deploys an app whenever its files change, and shows the logs of its functions in between.
+//! `watch` deploys an app whenever its files change, and shows the logs of its Lambda functions in between.
+//!
+//! A failed deploy is printed and does not end the loop. While it waits, the command already starts the next synthesis (see [`Standby`]).
 
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +18,7 @@ use crate::screen::interrupt::Interrupts;
 use crate::screen::terminal::{Color, Terminal};
 
 /// The time between two polls of the logs.
-const LOGS: Duration = Duration::from_secs(2);
+const LOG_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until Ctrl-C or an error ends it. One deploy runs at a time, and the next one has everything that was saved meanwhile.
 pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Result<()> {
@@ -33,12 +35,12 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
     let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &written)?);
     let mut logs = Logs { functions: FunctionLogs::since(now().as_millis()), client: None, failure: None };
     let standby = Standby::default();
-    let mut earlier = None;
+    let mut last_client = None;
     loop {
         let mut to_follow = None;
-        match Box::pin(deploy.once(&standby, earlier.as_ref(), config, terminal)).await {
+        match Box::pin(deploy.once(&standby, last_client.as_ref(), config, terminal)).await {
             Ok(Some((client, result))) => {
-                earlier = Some(client.clone());
+                last_client = Some(client.clone());
                 to_follow = (!deploy.no_logs).then_some((client, result));
             }
             Ok(None) => {}
@@ -52,7 +54,7 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         let interrupts = Interrupts::catch();
         // The settings are read again, because the user may have changed the command of the app.
         if let Ok(app) = config.app() {
-            standby.prepare(&Runner { app: &app, config, client: &|| earlier.clone() });
+            standby.prepare(&Runner { app: &app, config, client: &|| last_client.clone() });
         }
         let waiting = async {
             // The functions are looked up while the next synthesis is being prepared.
@@ -81,18 +83,18 @@ async fn next_change(
     terminal: &Terminal,
 ) -> Result<String> {
     loop {
-        match tokio::time::timeout(LOGS, changes.next(idle_since)).await {
+        match tokio::time::timeout(LOG_POLL_INTERVAL, changes.next(idle_since)).await {
             Ok(file) => return file,
             Err(_) => logs.show(terminal).await,
         }
     }
 }
 
-/// Logs that cannot be read do not end the command.
+/// Follows the logs of the deployed functions. A failure to read them does not end the command.
 struct Logs {
     functions: FunctionLogs,
     client: Option<Client>,
-    /// The code of the last failure, so that one which lasts is shown once.
+    /// The code of the last failure, so that a lasting failure is shown only once.
     failure: Option<String>,
 }
 

@@ -1,4 +1,7 @@
-//! Finds the files of an app that `watch` looks at, as the key `watch` of `cdk.json` says.
+//! Finds the files that `watch` observes, from the patterns `watch.include` and `watch.exclude` in `cdk.json`.
+//!
+//! [`WatchedFiles::snapshot`] records the size, time and checksum of each file. `file_changes` compares such snapshots to decide when to
+//! deploy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -37,7 +40,7 @@ fn list(patterns: Option<Patterns>) -> Vec<String> {
     }
 }
 
-/// A pattern, split where its wildcards begin.
+/// A pattern, split where its wildcards begin. For `src/**/*.ts`, `base` is the folder `src`.
 #[derive(Debug)]
 struct Pattern {
     base: PathBuf,
@@ -70,12 +73,12 @@ impl Pattern {
         Ok(Self { base: normalized(&app.join(base)), glob: Some(glob.compile_matcher()) })
     }
 
-    /// An exclusion that begins with `**/` also applies outside of the app.
+    /// Parses a pattern of `exclude`. One like `**/node_modules` also applies to included folders outside of the app.
     fn parse_exclusion(text: &str, app: &Path) -> Result<Self> {
         let pattern = Self::parse(text, app)?;
         let Some(root) = app.ancestors().last() else { return Ok(pattern) };
 
-        // Folders above the app must not match, so this holds only if the rest of the pattern is one name.
+        // Only a pattern for a single name is anchored at the root. A longer one could match the folders above the app.
         let is_name =
             text.strip_prefix("**/").is_some_and(|rest| !rest.trim_end_matches("/**").contains('/'));
         if is_name { Self::parse(text.trim_end_matches("/**"), root) } else { Ok(pattern) }
@@ -112,7 +115,7 @@ pub struct FileState {
 }
 
 impl FileState {
-    /// Reads the content only if the file has been written since the `earlier` look.
+    /// Returns the state of a file. The checksum is reused from `earlier` if the time and the size are unchanged.
     fn read(path: &Path, earlier: Option<&Self>) -> Option<Self> {
         let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
         let modified = metadata.modified().ok();
@@ -148,14 +151,14 @@ pub struct WatchedFiles {
 }
 
 impl WatchedFiles {
-    /// `written` are the files and folders that a deploy writes. They would start the next one.
+    /// `written` are the files and folders that a deploy writes. They are excluded, because they would trigger the next deploy.
     pub fn new(settings: &Settings, written: &[&Path]) -> Result<Self> {
         let form = "an object with the patterns `include` and `exclude`";
         let setting: Setting = settings.get("watch", form)?.unwrap_or_default();
-        let full = |path: &Path| {
+        let absolute_path = |path: &Path| {
             absolute(path).map(|path| normalized(&path)).map_err(|error| unusable(path, &error))
         };
-        let app = full(&settings.folder)?;
+        let app = absolute_path(&settings.folder)?;
 
         let mut include = Vec::new();
         for text in list(setting.include) {
@@ -170,13 +173,13 @@ impl WatchedFiles {
             exclude.push(Pattern::parse_exclusion(text, &app)?);
         }
         for path in written {
-            exclude.push(Pattern { base: full(path)?, glob: None });
+            exclude.push(Pattern { base: absolute_path(path)?, glob: None });
         }
 
         Ok(Self { app, include, exclude })
     }
 
-    /// Looks at all files. One that vanishes meanwhile is left out.
+    /// Records the state of all watched files. A file that vanishes meanwhile is left out.
     pub fn snapshot(&self, earlier: &Snapshot) -> Snapshot {
         let mut snapshot = Snapshot::default();
         for pattern in &self.include {

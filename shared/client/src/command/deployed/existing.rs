@@ -1,4 +1,7 @@
-//! Finds the stacks of a command that needs them to exist, such as `destroy`. A pattern never stands for a stack of another app here.
+//! Resolves the arguments of `destroy`, `drift`, `release` and similar commands to stacks that exist.
+//!
+//! These commands can do harm, so a pattern such as `'Dev/*'` only matches stacks of the current app, never those of another app. A stack
+//! is *on record* if the state bucket has a state record for it.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +11,7 @@ use cdkd_core::assembly::stacks::select::stack_not_found;
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 
-use super::{Deployed, Meaning, is_plain, needs_no_app, refuse_namesakes};
+use super::{Deployed, Lookup, is_plain, refuse_namesakes, with_hint_to_use_names};
 use crate::app::App;
 use crate::app::patterns;
 use crate::app::patterns::Wildcards;
@@ -17,31 +20,34 @@ use crate::deploy::list::top_level;
 use crate::deploy::region_runs;
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
 
-/// Which stacks count as existing.
+/// Which stacks are treated as existing.
 #[derive(Clone, Copy)]
 pub enum Stacks {
+    /// The stacks that have a state record.
     OnRecord,
-    /// Also those that deploys in line are going to create.
+    /// Also the stacks that queued deploys (`--wait-in-line`) are going to create.
     AlsoAwaited,
-    /// Also those that a release has taken off the record. They are among the missing ones.
+    /// Also the stacks whose record an earlier `release` has removed. They are returned in the list `missing`.
     AlsoReleased,
 }
 
+/// The result of resolving the arguments.
 pub enum Existing {
-    /// No app knows the names, so the run looks them up.
+    /// No app knows the names, so they are passed to the run as names in AWS.
     Named(NamedStacks),
-    /// The app has failed or is not the one that is deployed, so nobody knows whether it means these stacks by the names.
+    /// Like `Named`, but the app failed to synthesize or differs from the deployed one. It might mean other stacks by these names.
     Guessed(NamedStacks),
     Found {
         stacks: Dependencies,
-        /// The stacks of the app that are meant, and that cdkd does not have.
+        /// The selected stacks of the app that cdkd does not have.
         missing: Vec<RecordKey>,
+        /// All stacks that have a state record, selected or not.
         on_record: BTreeSet<RecordKey>,
     },
 }
 
 impl Existing {
-    /// Returns the runs that destroy the stacks. There are several only if one run could not tell in which region a name is meant.
+    /// Returns the runs that destroy the stacks. There is more than one only if a name exists in several regions.
     pub fn runs(self) -> Vec<NamedStacks> {
         let (stacks, on_record) = match self {
             Self::Named(named) | Self::Guessed(named) => return vec![named],
@@ -58,7 +64,7 @@ impl Existing {
 }
 
 impl Deployed<'_> {
-    /// Returns the names of the stacks, and their region if they have one in common. Without arguments, there are no names.
+    /// Returns the names of the selected stacks, and their region if they share one. Without arguments, the list is empty.
     pub async fn find(&self) -> Result<NamedStacks> {
         if self.config.stacks.is_empty() && self.config.app_path.is_none() {
             return Ok(self.as_named(&[]));
@@ -66,7 +72,7 @@ impl Deployed<'_> {
 
         match Box::pin(self.existing(false, Stacks::OnRecord)).await? {
             Existing::Named(named) | Existing::Guessed(named) => Ok(named),
-            // A plain name stays, so that the command says that this stack is missing.
+            // A missing stack that the user has named exactly stays in the list, so that the command reports it as missing.
             Existing::Found { mut stacks, missing, on_record } => {
                 if self.config.stacks.iter().all(|word| is_plain(word)) {
                     stacks.extend(missing.into_iter().map(|key| (key, BTreeSet::new())));
@@ -84,15 +90,15 @@ impl Deployed<'_> {
         }
     }
 
-    /// Finds the stacks that the arguments name, or with `all` those outside of stages.
+    /// Finds the stacks that the arguments select, or with `all` every stack outside of stages.
     pub async fn existing(&self, all: bool, among: Stacks) -> Result<Existing> {
         let (app, assembly) = match self.app()? {
             Ok(listed) => listed,
-            Err(error) if all => return Err(needs_no_app(error)),
+            Err(error) if all => return Err(with_hint_to_use_names(error)),
             Err(error) => {
                 self.refuse_paths_of_other_stacks(&error).await?;
                 let has_app = !error.is(Code::AppNotFound);
-                let named = self.without_app(among).await.ok_or_else(|| needs_no_app(error))?;
+                let named = self.without_app(among).await.ok_or_else(|| with_hint_to_use_names(error))?;
                 return Ok(if has_app { Existing::Guessed(named) } else { Existing::Named(named) });
             }
         };
@@ -102,24 +108,25 @@ impl Deployed<'_> {
         } else {
             named_or_only(&app, &assembly, self.config)?
         };
-        let Meaning { in_app: mut stacks, others } = self.meaning(&assembly, &words, Wildcards::OnlyPaths)?;
+        let Lookup { in_app: mut stacks, others } = self.look_up(&assembly, &words, Wildcards::OnlyPaths)?;
         if let Some(word) = others.iter().find(|word| !is_plain(word)) {
             return Err(Box::pin(self.not_in_app(&assembly, word)).await);
         }
         if stacks.is_empty() {
-            // A stack that has only left its app is no guess. One that a preview has renamed looks the same, but for the new stack.
+            // No word matches the app. If the app's own stacks are all deployed, the named stack has simply been removed from the app.
+            // Otherwise the app may be running with other stack names, as in a preview, and the name is only a guess.
             let named = self.as_named(&others);
             let is_deployed = Box::pin(self.is_deployed(&assembly)).await;
             return Ok(if is_deployed { Existing::Named(named) } else { Existing::Guessed(named) });
         }
 
-        // The line is read first, because a run leaves it only after it has locked its stacks.
+        // The queue is read before the records, because a run leaves the queue only after it has locked its stacks.
         let awaited = match among {
             Stacks::OnRecord | Stacks::AlsoReleased => BTreeSet::new(),
             Stacks::AlsoAwaited => self.client.awaited_stacks().await?,
         };
         let on_record = self.on_record(&stacks).await?;
-        self.point_to_namesakes(&stacks, &on_record);
+        self.warn_of_namesakes(&stacks, &on_record);
 
         let unlisted = stacks.keys().filter(|key| !on_record.contains(key) && !awaited.contains(key));
         let mut missing = self.client.without_any_record(unlisted.cloned().collect()).await?;
@@ -143,12 +150,13 @@ impl Deployed<'_> {
         Ok(Existing::Found { stacks, missing, on_record })
     }
 
-    /// Returns the error for a construct path or a pattern that the app lacks. The stack may have left the app, and still be deployed.
+    /// Returns the error for a construct path or pattern that the app does not have. If a stack of that name is still deployed, the hint
+    /// names it.
     async fn not_in_app(&self, assembly: &Assembly, word: &str) -> Error {
         let error = Error::from(stack_not_found(assembly, word));
         let name = word.replace('/', "-");
         if !is_plain(&name) || self.client.find_stack(&name, self.config.only_region()).await.is_err() {
-            return needs_no_app(error);
+            return with_hint_to_use_names(error);
         }
 
         let typed: Vec<String> =
@@ -160,15 +168,15 @@ impl Deployed<'_> {
         ))
     }
 
-    /// Whether cdkd has each stack that the app has in this account.
+    /// Whether all stacks that the app has in this account are deployed.
     async fn is_deployed(&self, assembly: &Assembly) -> bool {
-        let of_app = self.keys(assembly, &(0..assembly.stacks.len()).collect());
-        let on_record = self.on_record(&of_app).await;
-        on_record.is_ok_and(|on_record| of_app.keys().all(|key| on_record.contains(key)))
+        let app_stacks = self.keys(assembly, &(0..assembly.stacks.len()).collect());
+        let on_record = self.on_record(&app_stacks).await;
+        on_record.is_ok_and(|on_record| app_stacks.keys().all(|key| on_record.contains(key)))
     }
 }
 
-/// Returns the words of the command. As in CDK, an app with one stack outside of stages needs none.
+/// Returns the stack arguments. As in the CDK CLI, none is needed if the app has exactly one stack outside of stages.
 fn named_or_only(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<String>> {
     if !app.stacks.is_empty() && !app.is_whole_stage {
         return Ok(app.stacks.clone());

@@ -1,7 +1,8 @@
-//! Finds the deployed stacks that the arguments of a command stand for.
+//! Resolves the stack arguments of commands such as `destroy`, `outputs` and `history` to deployed stacks.
 //!
-//! In the folder of an app, a name means first what it means in the app, with the account and the region that the app gives it. A name
-//! that the app lacks is that of a stack in AWS, and so is any name if the app cannot run.
+//! In the folder of an app, an argument (a *word*) is first looked up in the app: `Dev/Api` becomes the stack `Dev-Api`, in the account and
+//! region that the app gives it. If the app does not know the word, or cannot be synthesized, the word is taken as a stack name in AWS. A
+//! *namesake* is a stack with the same name in another region, which a command must not touch by accident.
 
 mod existing;
 mod released;
@@ -28,6 +29,7 @@ use crate::deploy::region_runs;
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
 use crate::screen::terminal::Terminal;
 
+/// Looks up the stack arguments in `config`. The submodules add the lookups for particular commands.
 #[derive(Clone, Copy)]
 pub struct Deployed<'a> {
     pub client: &'a Client,
@@ -35,16 +37,16 @@ pub struct Deployed<'a> {
     pub terminal: &'a Terminal,
 }
 
-/// What some words stand for.
-struct Meaning {
-    /// The stacks of the app, deployed or not.
+/// The result of looking up words in the app.
+struct Lookup {
+    /// The matching stacks of the app, deployed or not.
     in_app: Dependencies,
     /// The words that the app does not know.
     others: Vec<String>,
 }
 
 impl Deployed<'_> {
-    /// Runs the app. The inner error says why the names have to do without it.
+    /// Synthesizes the app to list its stacks. The inner error means that the command can go on without the app. The outer error is fatal.
     pub fn app(&self) -> Result<Result<(App, Assembly)>> {
         let config = self.config;
         let listed = config.app().and_then(|mut app| {
@@ -54,10 +56,10 @@ impl Deployed<'_> {
         });
         let Err(error) = &listed else { return Ok(listed) };
 
-        // Whoever names an app or its context means the stacks of that one.
+        // A user who has chosen an app or its context means the stacks of that app, so there is no fallback to names in AWS.
         let is_named = config.names_app();
         if is_named || config.stacks.iter().any(|word| patterns::is_exclusion(word)) {
-            return Err(needs_no_app(error.clone()));
+            return Err(with_hint_to_use_names(error.clone()));
         }
         if !error.is(Code::AppNotFound) && !config.stacks.is_empty() {
             self.terminal.warn(&format!(
@@ -68,7 +70,7 @@ impl Deployed<'_> {
         Ok(listed)
     }
 
-    /// Returns names and patterns of stacks in AWS, for a command that also takes stacks without a record.
+    /// Resolves the arguments to names and patterns of stacks in AWS, for a command that also accepts stacks without a state record.
     pub async fn names(&self) -> Result<NamedStacks> {
         let words = &self.config.stacks;
         if words.is_empty() {
@@ -81,13 +83,13 @@ impl Deployed<'_> {
                 return Ok(self.as_named(words));
             }
         };
-        let Meaning { mut in_app, others } = self.meaning(&assembly, words, Wildcards::AlsoNames)?;
+        let Lookup { mut in_app, others } = self.look_up(&assembly, words, Wildcards::AlsoNames)?;
         if in_app.is_empty() {
             return Ok(self.as_named(&others));
         }
 
         let on_record = self.on_record(&in_app).await?;
-        self.point_to_namesakes(&in_app, &on_record);
+        self.warn_of_namesakes(&in_app, &on_record);
         if words.iter().all(|word| is_pattern(word)) && in_app.keys().any(|key| on_record.contains(key)) {
             in_app.retain(|key, _| on_record.contains(key));
         }
@@ -114,7 +116,7 @@ impl Deployed<'_> {
         }
     }
 
-    /// Takes words as names in AWS. A construct path stands for the name that CDK gives to it by default.
+    /// Treats words as stack names in AWS. A construct path such as `Dev/Api` becomes CDK's default name for it, `Dev-Api`.
     fn as_named(&self, words: &[String]) -> NamedStacks {
         let region = if words.is_empty() { self.config.only_region() } else { self.config.region.as_deref() };
         NamedStacks {
@@ -123,13 +125,13 @@ impl Deployed<'_> {
         }
     }
 
-    /// Looks words up in the app. Fails if one of them stands only for stacks that this command cannot reach.
-    fn meaning(&self, assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Meaning> {
+    /// Looks words up in the app. Fails if a word matches only stacks that this command cannot reach.
+    fn look_up(&self, assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Lookup> {
         for word in words.iter().filter(|word| !patterns::is_exclusion(word)) {
             let found = patterns::matches(assembly, std::slice::from_ref(word), wildcards)?.stacks;
             let obstacles: Option<Vec<Error>> =
-                patterns::at(assembly, &found).map(|stack| self.reach(stack).err()).collect();
-            // `--region` may well leave out some of the stacks that are named.
+                patterns::at(assembly, &found).map(|stack| self.reachable_key(stack).err()).collect();
+            // Only another account is an error here, because `--region` may legitimately exclude some of the named stacks.
             if let Some(error) = obstacles.into_iter().flatten().find(|error| error.is(Code::WrongAccount)) {
                 return Err(error);
             }
@@ -137,7 +139,8 @@ impl Deployed<'_> {
 
         let found = patterns::matches(assembly, words, wildcards)?;
         let in_app = self.keys(assembly, &found.stacks);
-        let mut obstacles = patterns::at(assembly, &found.stacks).filter_map(|stack| self.reach(stack).err());
+        let mut obstacles =
+            patterns::at(assembly, &found.stacks).filter_map(|stack| self.reachable_key(stack).err());
         if in_app.is_empty() && found.unknown.is_empty() {
             return Err(obstacles
                 .next()
@@ -146,11 +149,11 @@ impl Deployed<'_> {
         for obstacle in obstacles {
             self.terminal.warn(&format!("{}, so it is left out", obstacle.message));
         }
-        Ok(Meaning { in_app, others: found.unknown })
+        Ok(Lookup { in_app, others: found.unknown })
     }
 
-    /// Returns the key of a stack of the app, unless that is in another account, or `--region` leaves it out.
-    fn reach(&self, stack: &AssemblyStack) -> Result<RecordKey> {
+    /// Returns the record key of a stack of the app. Fails if the stack is in another account, or if `--region` excludes it.
+    fn reachable_key(&self, stack: &AssemblyStack) -> Result<RecordKey> {
         const NAMESAKE: &str =
             "to select a different stack with that name, run the command outside of the app's folder";
         let path = &stack.artifact.display_name;
@@ -178,9 +181,9 @@ impl Deployed<'_> {
         }
     }
 
-    /// Returns the keys of those of some stacks that can be [reached](Self::reach), each with those that it needs.
+    /// Returns the keys of the [reachable](Self::reachable_key) stacks among `indices`, each with the stacks on which it depends.
     pub fn keys(&self, assembly: &Assembly, indices: &Indices) -> Dependencies {
-        let key_of = |index: &usize| self.reach(assembly.stacks.get(*index)?).ok();
+        let key_of = |index: &usize| self.reachable_key(assembly.stacks.get(*index)?).ok();
 
         let mut dependencies = Dependencies::new();
         for index in indices {
@@ -192,22 +195,24 @@ impl Deployed<'_> {
         dependencies
     }
 
-    /// Lists the stacks that have a record. For a caller who may only start runs, the run has to find out.
-    async fn on_record(&self, meant: &Dependencies) -> Result<BTreeSet<RecordKey>> {
+    /// Lists the stacks that have a state record. If the caller may not list them, the selected stacks are assumed to exist, and the run
+    /// checks.
+    async fn on_record(&self, selected: &Dependencies) -> Result<BTreeSet<RecordKey>> {
         match self.client.stacks().await {
             Err(error)
-                if error.is(Code::AccessDenied) && NamedStacks::from_keys(meant.keys()).region.is_some() =>
+                if error.is(Code::AccessDenied)
+                    && NamedStacks::from_keys(selected.keys()).region.is_some() =>
             {
-                Ok(meant.keys().cloned().collect())
+                Ok(selected.keys().cloned().collect())
             }
             stacks => Ok(stacks?.into_iter().map(|stack| stack.key).collect()),
         }
     }
 
-    /// Says where else a stack is deployed that is missing in its region.
-    fn point_to_namesakes(&self, meant: &Dependencies, on_record: &BTreeSet<RecordKey>) {
-        for missing in meant.keys().filter(|key| !on_record.contains(key)) {
-            for other in namesakes(meant, on_record).filter(|other| other.stack == missing.stack) {
+    /// Warns if a selected stack is not deployed in its region, but a stack of the same name is deployed in another.
+    fn warn_of_namesakes(&self, selected: &Dependencies, on_record: &BTreeSet<RecordKey>) {
+        for missing in selected.keys().filter(|key| !on_record.contains(key)) {
+            for other in namesakes(selected, on_record).filter(|other| other.stack == missing.stack) {
                 self.terminal.warn(&format!(
                     "the app has `{}` in {}, so the stack with the same name in {} is not selected; `--region` sets the region \
                      of stacks that specify none",
@@ -217,7 +222,7 @@ impl Deployed<'_> {
         }
     }
 
-    /// Returns the runs that adopt the stacks, one for each region, and their app if they were found in one.
+    /// Resolves the arguments of `adopt`. Returns the stacks grouped into one run per region, and their app if there is one.
     pub async fn in_cloudformation(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
         let client = self.client;
         let words = &self.config.stacks;
@@ -227,8 +232,8 @@ impl Deployed<'_> {
             listed => listed?,
         };
 
-        let Meaning { in_app: mut stacks, others } =
-            self.meaning(&assembly, &app.stacks, Wildcards::AlsoNames)?;
+        let Lookup { in_app: mut stacks, others } =
+            self.look_up(&assembly, &app.stacks, Wildcards::AlsoNames)?;
         for name in &others {
             if !is_plain(name) {
                 return Err(stack_not_found(&assembly, name).into());
@@ -265,23 +270,23 @@ fn is_plain(word: &str) -> bool {
     !is_pattern(word) && !word.contains('/')
 }
 
-/// Returns the stacks that are not meant, but have the name of one that is.
+/// Returns the deployed stacks that are not selected, but have the same name as a selected stack.
 fn namesakes<'k>(
-    meant: &Dependencies,
+    selected: &Dependencies,
     on_record: &'k BTreeSet<RecordKey>,
 ) -> impl Iterator<Item = &'k RecordKey> {
     on_record
         .iter()
-        .filter(|other| !meant.contains_key(other) && meant.keys().any(|key| key.stack == other.stack))
+        .filter(|other| !selected.contains_key(other) && selected.keys().any(|key| key.stack == other.stack))
 }
 
-/// Refuses names without a region that would also stand for other stacks than those that are meant.
+/// Fails if the names have no common region, and would therefore also match stacks that are not selected.
 fn refuse_namesakes(
     named: NamedStacks,
-    meant: &Dependencies,
+    selected: &Dependencies,
     on_record: &BTreeSet<RecordKey>,
 ) -> Result<NamedStacks> {
-    match namesakes(meant, on_record).next() {
+    match namesakes(selected, on_record).next() {
         Some(other) if named.region.is_none() => {
             let message = format!(
                 "the selected stacks are not all in one known region, and the command could also affect {other}, which only \
@@ -294,8 +299,8 @@ fn refuse_namesakes(
     }
 }
 
-/// Adds the way to deployed stacks that is left if their app is missing or broken.
-fn needs_no_app(error: Error) -> Error {
+/// Adds the hint that deployed stacks can be named without the app, for an error about a missing or broken app.
+fn with_hint_to_use_names(error: Error) -> Error {
     let other_way = format!(
         "you can also use the stack names that {} lists, which work without the app",
         NextCommand::status()
@@ -304,14 +309,14 @@ fn needs_no_app(error: Error) -> Error {
     error.hint(hint)
 }
 
-/// Reads the resources of those of some stacks that can be read.
+/// Reads the resources of some stacks, and skips each stack that cannot be read.
 pub async fn resources_of(client: &Client, stacks: &[String], region: Option<&str>) -> Vec<DeployedResource> {
     let read = |stack| async move { client.resources(&client.find_stack(stack, region).await?).await };
     let all: Vec<_> = stream::iter(stacks.iter().map(String::as_str)).map(read).buffered(8).collect().await;
     all.into_iter().flatten().flatten().collect()
 }
 
-/// Replaces the construct paths among some names by the logical ids of their resources.
+/// Replaces each construct path in `names` by the logical id of its resource.
 pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<Vec<String>> {
     let logical_id =
         |name: &String| match resources.iter().find(|resource| resource.path.as_ref() == Some(name)) {

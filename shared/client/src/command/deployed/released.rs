@@ -1,4 +1,7 @@
-//! Finds the stacks of `release`. The same words still stand for them when an earlier try has taken them off the record.
+//! Resolves the stack arguments of `release`, which returns stacks to CloudFormation.
+//!
+//! A release deletes cdkd's state record of a stack before its last step. If it fails after that, the user repeats the same command. So the
+//! arguments must also find stacks that have no record any more.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +20,7 @@ impl Deployed<'_> {
             Existing::Found { stacks, missing, .. } => (stacks, missing),
         };
 
-        // A pattern may also match stacks that were never deployed, or that cdkd has never had.
+        // A missing stack is kept if it was named exactly, or was released earlier. A pattern may also match stacks that cdkd never had.
         let are_named = self.config.stacks.iter().all(|word| is_plain(word));
         for key in missing {
             if are_named
@@ -35,6 +38,7 @@ impl Deployed<'_> {
         Ok(stacks)
     }
 
+    /// Finds the region of each name: from its state record, from an earlier release, or else the client's region.
     async fn with_regions(self, named: NamedStacks) -> Result<Dependencies> {
         let client = self.client;
         let mut stacks = Dependencies::new();
@@ -53,7 +57,7 @@ impl Deployed<'_> {
         Ok(stacks)
     }
 
-    /// Looks for a stack without a record among the released ones, if those count.
+    /// Looks for a stack without a record among the released stacks, if `among` includes them.
     pub(super) async fn released(&self, name: &str, among: Stacks) -> Result<Option<RecordKey>> {
         match among {
             Stacks::AlsoReleased => self.client.find_released(name, self.config.region.as_deref()).await,

@@ -1,4 +1,7 @@
-//! Finds the stacks of a command that only reads. It can do no harm to another app, so its patterns need no app.
+//! Resolves the stack arguments of read-only commands such as `status` and `history`.
+//!
+//! Commands that change stacks accept patterns only within an app. Reading cannot harm another app, so outside of an app's folder a pattern
+//! such as `'Prod-*'` is matched against all deployed stacks.
 
 use cdkd_client::{Error, Result};
 use cdkd_core::assembly::stacks::glob::glob_matches;
@@ -9,7 +12,7 @@ use super::Deployed;
 use crate::app::patterns::{glob, is_exclusion, is_pattern};
 use crate::deploy::region_runs::NamedStacks;
 
-/// Names and patterns of stacks in AWS. Without any, it has all stacks.
+/// Names and patterns of stacks in AWS, with an optional region. An empty filter matches all stacks.
 pub struct StackFilter(NamedStacks);
 
 impl StackFilter {
@@ -17,7 +20,7 @@ impl StackFilter {
         let NamedStacks { stacks: words, region } = &self.0;
         let name = key.stack.as_str();
         let matches = |word: &str| {
-            // In the name of a stack, a dash stands for the slash of its path, so the two wildcards mean the same.
+            // Stack names have dashes where construct paths have slashes, so `**` means the same as `*`.
             let word = word.replace("**", "*");
             glob(&word).map_or_else(|| glob_matches(&word, name), |glob| glob.is_match(name))
         };
@@ -32,7 +35,7 @@ impl StackFilter {
         &self.0.stacks
     }
 
-    /// Returns the error for a filter that has no deployed stack.
+    /// Returns the error for a filter that matches no deployed stack.
     pub fn nothing_found(&self) -> Error {
         let message = format!("no deployed stack matches `{}`", self.words().join(" "));
         Error::with_code(Code::StackNotFound, message)
@@ -48,7 +51,7 @@ impl Deployed<'_> {
         Ok(StackFilter(Box::pin(self.names()).await?))
     }
 
-    /// Does the same as [`Self::find`]. Outside of the folder of an app, a pattern stands for the deployed stacks that it matches.
+    /// Like [`Self::find`], but outside of an app's folder a pattern selects all deployed stacks that it matches.
     pub async fn find_to_read(&self) -> Result<NamedStacks> {
         if !self.has_patterns_without_app() {
             return Box::pin(self.find()).await;
@@ -56,7 +59,7 @@ impl Deployed<'_> {
         Ok(NamedStacks::from_keys(&self.matching_keys().await?))
     }
 
-    /// Does the same as [`Self::names`], with the patterns of [`Self::find_to_read`].
+    /// Like [`Self::names`], but treats patterns as [`Self::find_to_read`] does.
     pub async fn names_to_read(&self) -> Result<NamedStacks> {
         if !self.has_patterns_without_app() {
             return Box::pin(self.names()).await;

@@ -1,4 +1,7 @@
-//! Finds stacks if there is no app, or if it cannot run. The deployed resources then tell which construct path a stack has.
+//! Resolves stack arguments when there is no app, or when the app fails to synthesize.
+//!
+//! Only the app knows for sure which stack a construct path such as `Dev/Api` means. Without it, the path is turned into CDK's default
+//! name, `Dev-Api`, and checked against the construct paths of that stack's deployed resources.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +16,8 @@ use crate::deploy::region_runs::NamedStacks;
 const STACKS_AT_A_TIME: usize = 8;
 
 impl Deployed<'_> {
-    /// Finds stacks under the names that CDK gives to their construct paths. A name counts only if the deployed resources confirm
-    /// the path, because the command may destroy the stack.
+    /// Finds the stacks by their default names. Returns `None` unless the deployed resources confirm each construct path, because the
+    /// command may destroy the stack.
     pub(super) async fn without_app(&self, among: Stacks) -> Option<NamedStacks> {
         let words = &self.config.stacks;
         if !words.is_empty() && words.iter().all(|word| is_plain(word)) {
@@ -23,7 +26,7 @@ impl Deployed<'_> {
 
         let mut keys = BTreeSet::new();
         for name in words {
-            // A pattern could match the stacks of other apps.
+            // A pattern is no valid name, and is refused here, because it could match the stacks of other apps.
             let name_in_aws: StackName = name.replace('/', "-").parse().ok()?;
             let found = async {
                 let key = self.client.find_stack(name_in_aws.as_str(), self.config.region.as_deref()).await?;
@@ -37,7 +40,7 @@ impl Deployed<'_> {
                 continue;
             }
             let (resources, key) = match found {
-                // A destroy that has failed half way is repeated with the same paths.
+                // A missing stack is skipped, so that a destroy that failed half way can be repeated with the same paths.
                 Err(error) if error.is(Code::StackNotFound) && name.contains('/') => {
                     self.terminal.announce(&format!("`{name}` is left out, because {}", error.message));
                     continue;
@@ -53,8 +56,8 @@ impl Deployed<'_> {
         (!keys.is_empty()).then(|| NamedStacks::from_keys(&keys))
     }
 
-    /// Returns a name of the command that may be the construct path of its stack. With other variables, the app may have meant another
-    /// stack by it, such as a preview. Only resources with other paths rule that out.
+    /// Returns an argument that may be a construct path and not only a stack name. With other environment variables, the app could map that
+    /// path to another stack, such as a preview. Only resources with different construct paths rule that out.
     pub async fn possible_construct_path(&self) -> Option<&str> {
         for name in &self.config.stacks {
             let found = async {
@@ -75,16 +78,16 @@ impl Deployed<'_> {
         None
     }
 
-    /// Refuses a name that is also the construct path of a stack with another name, as that of production is in its previews.
-    /// Only the app could tell which one is meant, and nobody reads the warning of a command that is confirmed in advance.
-    pub(super) async fn refuse_paths_of_other_stacks(&self, of_app: &Error) -> Result<()> {
+    /// Refuses a name that is also the construct path of a differently named stack. For example, `Api` may be the production stack, and
+    /// also the path of the preview `Api-pr7`. Only the app could tell which one is meant, and with `--yes` nobody would read a warning.
+    pub(super) async fn refuse_paths_of_other_stacks(&self, app_error: &Error) -> Result<()> {
         let names: Vec<&String> = self.config.stacks.iter().filter(|word| is_plain(word)).collect();
-        if names.is_empty() || of_app.is(Code::AppNotFound) || !self.config.is_confirmed_in_advance() {
+        if names.is_empty() || app_error.is(Code::AppNotFound) || !self.config.is_confirmed_in_advance() {
             return Ok(());
         }
 
         let stacks = match self.client.stacks().await {
-            // A caller who may only start runs sees no stacks.
+            // A caller who may only start runs cannot list the stacks.
             Err(error) if error.is(Code::AccessDenied) => return Ok(()),
             stacks => stacks?,
         };

@@ -1,4 +1,7 @@
-//! `explain` prints the page of the manual about an error.
+//! `explain` prints the manual's page about an error code, such as `StackLocked`.
+//!
+//! The pages in `docs/reference/errors` are compiled into the program, so the command works offline. At the end of this file, the core
+//! passes all error codes to the macro `pages`, so a code without a page does not compile.
 
 use cdkd_client::{Error, Result};
 use cdkd_core::Code;

@@ -1,4 +1,7 @@
-//! `history`.
+//! `history` lists the deploys of stacks: when they ran, who started them, from which commit, and what they changed.
+//!
+//! Its run ids are what `rollback --to` takes. The starter and the commit are *claimed*: they come from the input of the run, and cdkd
+//! cannot verify them.
 
 use std::collections::BTreeSet;
 
@@ -17,9 +20,10 @@ use crate::deployed::Deployed;
 use crate::screen::terminal::{Terminal, date};
 use crate::screen::{print, show};
 
-/// How many changes of an entry are named, and how many characters of a commit are shown.
-const NAMED: usize = 3;
-const COMMIT: usize = 8;
+/// How many changes of an entry are listed.
+const MAX_LISTED_CHANGES: usize = 3;
+/// How many characters of a commit are shown.
+const COMMIT_LENGTH: usize = 8;
 
 const COLUMNS: [&str; 7] = ["time", "run", "stack", "region", "by (claimed)", "commit (claimed)", "action"];
 
@@ -65,7 +69,7 @@ impl History {
             terminal.note("no stack has a history yet; each deploy adds an entry");
         } else {
             let head = COLUMNS.into_iter().chain(["planned changes"]).map(str::to_owned).collect();
-            // An entry has only logical ids. The resources that are still deployed have their construct paths.
+            // An entry has only logical ids. For resources that are still deployed, the construct path is shown instead.
             let stacks: BTreeSet<&RecordKey> = items.iter().map(|item| &item.stack).collect();
             let found: Vec<_> =
                 stream::iter(stacks).map(|stack| client.resources(stack)).buffered(8).collect().await;
@@ -77,6 +81,7 @@ impl History {
     }
 }
 
+/// Prints the deploys of stacks that were destroyed or released since.
 fn print_former(deploys: &[FormerDeploy], config: &Config, terminal: &Terminal) {
     if config.json {
         let as_json = |FormerDeploy { stack, run, at, kind, app, claims, .. }: &FormerDeploy| {
@@ -95,7 +100,7 @@ fn print_former(deploys: &[FormerDeploy], config: &Config, terminal: &Terminal) 
             stack.stack.to_string(),
             stack.region.to_string(),
             one_line(&claims.started_by).into(),
-            one_line(&claims.commit).chars().take(COMMIT).collect(),
+            one_line(&claims.commit).chars().take(COMMIT_LENGTH).collect(),
             kind.to_string(),
         ]
     });
@@ -131,20 +136,20 @@ fn row(
         stack.stack.to_string(),
         stack.region.to_string(),
         one_line(&entry.claims.started_by).into(),
-        one_line(&entry.claims.commit).chars().take(COMMIT).collect(),
+        one_line(&entry.claims.commit).chars().take(COMMIT_LENGTH).collect(),
         format!("{}{status}", key.occasion),
-        changes(entry, name_of, if is_verbose { usize::MAX } else { NAMED }),
+        changes(entry, name_of, if is_verbose { usize::MAX } else { MAX_LISTED_CHANGES }),
     ]
 }
 
-fn changes(entry: &Entry, name_of: impl Fn(&str) -> String, most: usize) -> String {
+fn changes(entry: &Entry, name_of: impl Fn(&str) -> String, limit: usize) -> String {
     let moves = entry.moves.iter().map(|moved| format!("move {} to {}", moved.from, moved.to));
     let steps = entry
         .changes
         .iter()
         .map(|change| format!("{} {}", show::plain(&json!(change.operation)), name_of(&change.logical_id)));
     let mut all: Vec<String> = moves.chain(steps).collect();
-    let more = all.split_off(most.min(all.len())).len();
+    let more = all.split_off(limit.min(all.len())).len();
     all.extend((more > 0).then(|| format!("and {more} more")));
     if all.is_empty() { "no resource changes".to_owned() } else { all.join(", ") }
 }

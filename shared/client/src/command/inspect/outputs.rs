@@ -1,4 +1,5 @@
-//! `outputs`.
+//! `outputs` prints the outputs of deployed stacks from their state records: as text, as JSON, or with `--env` as shell commands such as
+//! `export API_URL=…`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::screen::print;
 use crate::screen::show::{output_lines, plain};
 use crate::screen::terminal::Terminal;
 
-/// The variables on which a shell, or every program that it starts, relies. Those that end with `_` are prefixes.
+/// Variables on which shells and their programs rely, so `--env` must not set them. A name that ends with `_` is a prefix.
 const RESERVED: &str = "BASH BASH_ CDPATH DYLD_ EDITOR ENV EUID HISTCMD HOME HOSTNAME IFS LANG LC_ LD_ LINENO LOGNAME MAILCHECK MAILPATH \
     NODE_OPTIONS NODE_PATH OLDPWD OPTIND PAGER PATH PPID PROMPT_COMMAND PS0 PS1 PS2 PS4 PWD RANDOM SECONDS SHELL SHELLOPTS SRANDOM TERM \
     TMPDIR TZ UID USER ZDOTDIR";
@@ -49,15 +50,18 @@ impl Outputs {
                 continue;
             }
             let key = client.find_stack(stack, region.as_deref()).await?;
-            // The form of the result must not depend on how many stacks a pattern finds.
-            let before = if is_pattern(&self.stack) { format!("{stack}.") } else { String::new() };
-            let mut own = client.record(&key).await?.outputs_of_template();
-            reveal(own.values_mut(), &key.region, &client, terminal).await;
-            outputs.extend(own.into_iter().map(|(name, value)| (format!("{before}{name}"), value)));
+            // With a pattern, each output gets its stack's name as a prefix, even if only one stack matches. So scripts see a stable
+            // format.
+            let name_prefix = if is_pattern(&self.stack) { format!("{stack}.") } else { String::new() };
+            let mut stack_outputs = client.record(&key).await?.outputs_of_template();
+            reveal(stack_outputs.values_mut(), &key.region, &client, terminal).await;
+            outputs.extend(
+                stack_outputs.into_iter().map(|(name, value)| (format!("{name_prefix}{name}"), value)),
+            );
         }
         let lines = match (config.json && !config.print, self.env) {
             (true, _) => vec![format!("{:#}", Value::Object(outputs))],
-            (false, true) => exports(&outputs, &self.prefix)?,
+            (false, true) => export_commands(&outputs, &self.prefix)?,
             (false, false) => output_lines(outputs.iter(), terminal).collect(),
         };
         for line in lines {
@@ -67,7 +71,7 @@ impl Outputs {
     }
 }
 
-/// Reads the attributes in some outputs that are hidden only because an adoption could not tell whether they are secrets.
+/// Fills in the values that are hidden only as a precaution: when it adopted the stack, cdkd could not tell whether they are secrets.
 async fn reveal(
     outputs: impl Iterator<Item = &mut Value>,
     region: &Region,
@@ -88,12 +92,12 @@ async fn reveal(
     }
 }
 
-/// Returns the commands that set a variable for each output. Refuses all of them if one would do harm.
-fn exports(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
+/// Returns an `export` command for each output. Fails if any name is invalid, reserved or used twice.
+fn export_commands(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
     let mut taken = BTreeMap::new();
     let mut lines = Vec::new();
     for (output, value) in outputs {
-        let name = format!("{prefix}{}", variable(output));
+        let name = format!("{prefix}{}", variable_name(output));
         let refused = |why: &str, hint: &str| {
             Err(Error::with_code(
                 Code::InvalidInput,
@@ -123,7 +127,7 @@ fn exports(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
 }
 
 /// Returns the name of the variable for an output, such as `API_URL` for `ApiUrl`.
-fn variable(output: &str) -> String {
+fn variable_name(output: &str) -> String {
     let letters: Vec<char> = output.chars().collect();
     let mut name = String::new();
     for (position, letter) in letters.iter().enumerate() {
@@ -156,14 +160,14 @@ mod tests {
             ("ARN", "ARN"),
         ];
         for (output, expected) in table {
-            assert_eq!(variable(output), expected);
+            assert_eq!(variable_name(output), expected);
         }
     }
 
     #[test]
     fn no_variable_does_harm() {
         let lines = |names: &[&str], prefix: &str| {
-            exports(&names.iter().map(|&name| (name.to_owned(), "a\x1b'b".into())).collect(), prefix)
+            export_commands(&names.iter().map(|&name| (name.to_owned(), "a\x1b'b".into())).collect(), prefix)
         };
         for (names, why) in [
             (&["Path"][..], "the shell itself uses"),

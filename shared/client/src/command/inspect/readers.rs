@@ -1,4 +1,7 @@
-//! Finds the stacks that read outputs with `Fn::GetStackOutput`, in the graph of all references.
+//! Finds the *readers* of a stack: other stacks that use its outputs through `Fn::GetStackOutput`.
+//!
+//! Unlike an import, such a read does not protect the output, so it can become stale or go missing. `uses`, `status` and `destroy` report
+//! that. The data comes from the JSON graph of all references between stacks.
 
 use cdkd_client::{Client, Result};
 use cdkd_core::name::RecordKey;
@@ -20,7 +23,7 @@ struct ReadingStack {
     output_reads: Vec<OutputRead>,
 }
 
-/// An output that a stack reads. Its source is as the record of the reader spells it, which may be no valid name.
+/// An output that a stack reads. `stack` and `region` name its producer as the reader's state record spells them, so they may be invalid.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct OutputRead {
     pub output: String,
@@ -29,7 +32,7 @@ pub struct OutputRead {
     /// Whether the reader was deployed with an earlier value.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stale: bool,
-    /// Whether the source or its output is gone, or a first deploy has ended before it published the output.
+    /// Whether the producer or its output is gone, or its first deploy ended before it published the output.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
 }
@@ -61,11 +64,13 @@ impl OutputReads {
         self.all().next().is_none()
     }
 
-    /// Returns the reads of the outputs of a stack and of its nested stacks, each with its reader. A stack is no reader of itself.
+    /// Returns the reads of the outputs of a stack and of its nested stacks, each with its reader. Reads within the same root stack are
+    /// left out.
     pub fn for_producer<'r>(
         &'r self,
         producer: &'r RecordKey,
     ) -> impl Iterator<Item = (&'r RecordKey, &'r OutputRead)> {
+        // `lock_of` returns the root stack, which holds the lock for its nested stacks.
         self.all().filter(move |(reader, read)| {
             let source = RecordKey::parse(&read.stack, &read.region);
             source.is_ok_and(|source| source == *producer || lock_of(&source) == *producer)
@@ -73,10 +78,10 @@ impl OutputReads {
         })
     }
 
-    /// Returns the reads of a stack and of its nested stacks whose values are old or gone.
+    /// Returns the reads by a stack and its nested stacks whose values are stale or missing.
     pub fn outdated_in(&self, root: &RecordKey) -> Vec<&OutputRead> {
-        let own = self.all().filter(|(reader, _)| lock_of(reader) == *root);
-        own.map(|(_, read)| read).filter(|read| read.problem().is_some()).collect()
+        let reads_by_stack = self.all().filter(|(reader, _)| lock_of(reader) == *root);
+        reads_by_stack.map(|(_, read)| read).filter(|read| read.problem().is_some()).collect()
     }
 
     fn all(&self) -> impl Iterator<Item = (&RecordKey, &OutputRead)> {

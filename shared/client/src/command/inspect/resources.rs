@@ -1,4 +1,6 @@
-//! `resources`.
+//! `resources` lists the resources of a deployed stack, with their physical ids and links to the AWS console.
+//!
+//! If the argument is not a stack, it is taken as a physical id or ARN, and searched for in all stacks.
 
 use cdkd_client::{DeployedResource, Error, Result};
 use cdkd_core::name::StackName;
@@ -37,8 +39,8 @@ impl Resources {
         let deployed = Deployed { client: &client, config, terminal };
         let region = config.only_region();
 
-        let of_stack = async {
-            // An ARN may have a wildcard too.
+        let resources_of_stack = async {
+            // An ARN may contain a wildcard too, but is not a pattern of stacks.
             if is_pattern(&name) && !name.contains(':') {
                 let mut resources = Vec::new();
                 for key in deployed.matching_keys().await? {
@@ -46,17 +48,18 @@ impl Resources {
                 }
                 return Ok(resources);
             }
+            // This error is never shown. It only leads to the search for a physical id below.
             name.parse::<StackName>().map_err(|_| Error::with_code(Code::StackNotFound, ""))?;
             let (stack, region) = deployed.name().await?;
             let stack: StackName = stack.parse()?;
             client.resources(&client.find_stack(stack.root().as_str(), region.as_deref()).await?).await
         };
-        let (mut resources, mut is_search) = match of_stack.await {
+        let (mut resources, mut spans_stacks) = match resources_of_stack.await {
             Err(error) if error.is(Code::StackNotFound) => (client.find_resources(&name).await?, true),
             resources => (resources?, is_pattern(&name)),
         };
-        // A physical id may look like the construct path of a stack, and needs no synthesis.
-        if is_search
+        // A word with a slash may be a physical id or a construct path. The id was tried first, because that needs no synthesis.
+        if spans_stacks
             && resources.is_empty()
             && name.contains('/')
             && !name.contains(':')
@@ -67,12 +70,12 @@ impl Resources {
                 found => found?,
             };
             resources = resources_of(&client, &stacks, region.as_deref()).await;
-            is_search = stacks.len() > 1;
+            spans_stacks = stacks.len() > 1;
         }
         resources.retain(|resource| {
             region.is_none_or(|region| resource.stack.region.as_str().eq_ignore_ascii_case(region))
         });
-        if is_search && resources.is_empty() {
+        if spans_stacks && resources.is_empty() {
             let message = format!(
                 "`{name}` is neither a deployed stack nor the physical id or the ARN of a resource in one"
             );
@@ -90,7 +93,7 @@ impl Resources {
                 resource.state.type_name().to_string(),
             ];
             head.extend(terminal.is_verbose().then(|| resource.logical_id.clone()));
-            head.extend(is_search.then(|| format!("in {}", resource.stack)));
+            head.extend(spans_stacks.then(|| format!("in {}", resource.stack)));
             head.extend(resource.is_pending_delete.then(|| "waits to be deleted".to_owned()));
             terminal.print(&format!("{}\n  {}", head.join("  "), one_line(resource.state.id())));
             if let Some(link) = resource.link() {

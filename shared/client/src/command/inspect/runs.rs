@@ -1,4 +1,6 @@
-//! Commands that show what runs have done. They change nothing in AWS.
+//! `runs`, `logs` and `timeline` show what *runs* have done. A run is an execution of one of cdkd's state machines, such as a deploy.
+//!
+//! The commands read from Step Functions, and from the documents that each run leaves in the runs bucket. They change nothing in AWS.
 
 use std::path::PathBuf;
 
@@ -21,12 +23,12 @@ use crate::screen::show::RunRow;
 use crate::screen::terminal::Terminal;
 
 /// The most runs that Step Functions lists at once.
-const MOST_RUNS: i32 = 1000;
+const MAX_RUNS: i32 = 1000;
 
 #[derive(Args)]
 pub struct Runs {
     /// How many runs to list
-    #[arg(long, short = 'n', default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..=i64::from(MOST_RUNS)))]
+    #[arg(long, short = 'n', default_value_t = 10, value_parser = clap::value_parser!(i32).range(1..=i64::from(MAX_RUNS)))]
     number: i32,
 }
 
@@ -45,22 +47,22 @@ impl Runs {
         }
         let mut rows = Vec::new();
         for execution in newest(&client, self.number).await? {
-            let mut seen = client.describe(&execution.arn).await?;
-            // The input of an approved deploy names only its plan.
-            if seen.input["planId"].is_string()
+            let mut described = client.describe(&execution.arn).await?;
+            // The input of a deploy of a saved plan has only the plan's id, so its stacks are read from the run's documents.
+            if described.input["planId"].is_string()
                 && let Ok(Some(stacks)) = stacks_of_run(&client, &folder_of(&execution.arn)).await
             {
-                seen.input["stacks"] = stacks.iter().map(|stack| stack.stack.as_str()).collect();
+                described.input["stacks"] = stacks.iter().map(|stack| stack.stack.as_str()).collect();
             }
 
-            let outcome = seen.output["outcome"].as_str().unwrap_or("at work");
+            let outcome = described.output["outcome"].as_str().unwrap_or("at work");
             rows.push(RunRow {
                 name: execution.name().to_owned(),
                 machine: if is_plan(&execution) { "cdkd-plan" } else { execution.machine.name() },
                 started: execution.started,
                 ended: execution.ended,
-                result: seen.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
-                input: seen.input,
+                result: described.error.map_or_else(|| outcome.to_owned(), |error| error.code.clone()),
+                input: described.input,
             });
         }
         if config.json {
@@ -72,7 +74,7 @@ impl Runs {
     }
 }
 
-/// Returns the newest deploys, plans and destroys, the last one first.
+/// Returns the most recent deploys, plans and destroys, newest first.
 async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
     let mut all = client.executions(Machine::Deploy, number).await?;
     match client.executions(Machine::Destroy, number).await {
@@ -80,7 +82,7 @@ async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
         Err(error) if error.is(Code::AccessDenied) => {}
         destroys => all.extend(destroys?),
     }
-    // An earlier installation has no `cdkd-plan`, and the role of a pipeline may not know it.
+    // An earlier installation has no `cdkd-plan`, and the role of a pipeline may lack the permission for it.
     all.extend(client.plans(number).await.unwrap_or_default());
     all.sort_by_key(|execution| std::cmp::Reverse(execution.started));
     all.truncate(usize::try_from(number).unwrap_or_default());
@@ -134,11 +136,11 @@ impl OfRun {
         Ok(())
     }
 
-    /// Returns the ARN of the run. `with_plans` says whether the latest one may be a plan.
+    /// Returns the ARN of the run that the argument selects. Without one, that is the latest run, which may be a plan only if `with_plans`.
     async fn find(&self, deployed: Deployed<'_>, with_plans: bool) -> Result<String> {
         let client = deployed.client;
         let Some(run) = &self.target else {
-            let mut newest = newest(client, if with_plans { 1 } else { MOST_RUNS }).await?.into_iter();
+            let mut newest = newest(client, if with_plans { 1 } else { MAX_RUNS }).await?.into_iter();
             let newest = newest.find(|execution| with_plans || !is_plan(execution));
             return newest.map(|newest| newest.arn).ok_or_else(|| {
                 no_run(
@@ -156,28 +158,28 @@ impl OfRun {
             }
         }
 
-        let all = newest(client, MOST_RUNS).await?;
-        let alike: Vec<&Execution> =
+        let all = newest(client, MAX_RUNS).await?;
+        let with_prefix: Vec<&Execution> =
             all.iter().filter(|execution| execution.name().starts_with(run.as_str())).collect();
-        // The names of runs may begin with that of a stack.
-        if alike.is_empty() || client.find_stack(run, None).await.is_ok() {
+        // A deployed stack wins over runs whose names begin with the stack's name.
+        if with_prefix.is_empty() || client.find_stack(run, None).await.is_ok() {
             let filter = deployed.filter().await?;
             let last = last_run_of(client, &all, &filter).await?;
             return last.ok_or_else(|| {
                 no_run(&format!("there is no run `{run}`, and no recent run of a stack with that name"))
             });
         }
-        match alike.as_slice() {
+        match with_prefix.as_slice() {
             [execution] => Ok(execution.arn.clone()),
             _ => Err(no_run(&format!(
                 "the names of {} runs begin with `{run}`; give more of the name",
-                alike.len()
+                with_prefix.len()
             ))),
         }
     }
 }
 
-/// Returns the ARN of the first of some runs that has any of the stacks, and is no dry run.
+/// Returns the ARN of the first run in the list that includes a stack of the filter, and is not a dry run.
 async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) -> Result<Option<String>> {
     const RUNS_AT_A_TIME: usize = 8;
 

@@ -1,4 +1,7 @@
-//! Commands that show what is deployed.
+//! Three small commands about deployed stacks, each of which invokes a Lambda function of the installation.
+//!
+//! `uses` lists the stacks that import a stack's exports (*consumers*) or read its outputs with `Fn::GetStackOutput` (*readers*). `unlock`
+//! removes a stale lock. `graph` prints the references between all stacks.
 
 use cdkd_client::{Client, Consumer, Result};
 use cdkd_core::assembly::manifests::automatic_output;
@@ -53,11 +56,11 @@ pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
     for key in &keys {
         let (consumers, warnings) = client.consumers(key).await?;
         if config.json {
-            let mut own = json_rows(key, &consumers, &reads);
-            for row in own.iter_mut().filter(|_| has_pattern) {
+            let mut stack_rows = json_rows(key, &consumers, &reads);
+            for row in stack_rows.iter_mut().filter(|_| has_pattern) {
                 row["producer"] = json!(key);
             }
-            rows.extend(own);
+            rows.extend(stack_rows);
             continue;
         }
 
@@ -105,6 +108,7 @@ async fn print_users(
         .into_iter()
         .filter_map(|resource| Some((resource.address().clone(), resource.path?)))
         .collect();
+    // CDK generates cryptic names for automatic exports, so they are described by the resource that they refer to.
     let in_words =
         |name: &str| if terminal.is_verbose() { None } else { automatic_output::in_words(name, &paths) };
     for Consumer { stack, region, export } in consumers {

@@ -1,4 +1,7 @@
-//! `status` lists the deployed stacks, and says what is unfinished in them.
+//! `status` lists the deployed stacks, and says what needs attention in them.
+//!
+//! The list comes from the state bucket. [`Details`] adds deploys and destroys that did not finish, resources that wait to be deleted,
+//! expiry dates, outdated references, and *lost* records: state files that were deleted or damaged.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +29,7 @@ use crate::screen::terminal::{Color, Terminal, date, span};
 use crate::screen::{print, show};
 
 /// How many stacks or resources a line names.
-const NAMED: usize = 10;
+const MAX_NAMED: usize = 10;
 
 const RECORD_LOST: &str = "record lost";
 
@@ -79,15 +82,17 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
         terminal.note("no stack is deployed");
     }
 
-    let of_records = details.describe_losses(terminal).into_iter();
-    let of_deploys = details.deploys.partial.iter().map(describe_partial_deploy);
-    for remark in of_records.chain(of_deploys).chain(stacks.iter().flat_map(|stack| details.remarks(stack))) {
+    let lost_records = details.describe_losses(terminal).into_iter();
+    let partial_deploys = details.deploys.partial.iter().map(describe_partial_deploy);
+    for remark in
+        lost_records.chain(partial_deploys).chain(stacks.iter().flat_map(|stack| details.remarks(stack)))
+    {
         terminal.print_prose(&one_line(&remark));
     }
     Ok(())
 }
 
-/// What a listing of the state bucket does not tell.
+/// The facts that a plain listing of the state bucket does not show.
 struct Details {
     graph: PictureView,
     reads: OutputReads,
@@ -95,7 +100,7 @@ struct Details {
     deploys: LiveDeploys,
     expired: Vec<ExpiredStack>,
     lost: Vec<LossReport>,
-    /// The stacks with a lost record, including those that are not listed.
+    /// The root stacks that have a lost record, including those that the filter excludes.
     lost_roots: BTreeSet<RecordKey>,
 }
 
@@ -119,7 +124,7 @@ impl Details {
             terminal,
         );
 
-        // A run that is in progress may yet finish.
+        // A deploy that still holds its locks is in progress, and is not reported as unfinished.
         let mut deploys = or_note(unless_lost(deploys, &lost, terminal), "commits", terminal);
         deploys.partial.retain(|deploy| {
             !stacks
@@ -156,7 +161,7 @@ impl Details {
             .retain(|deploy| deploy.finished.union(&deploy.unfinished).any(|key| filter.has(key)));
     }
 
-    /// Returns a sentence for each stack with a lost record. One command restores the records of its nested stacks too.
+    /// Returns one sentence for each root stack with a lost record, because one command also restores the records of its nested stacks.
     fn describe_losses(&self, terminal: &Terminal) -> Vec<String> {
         let mut roots = BTreeSet::new();
         let mut sentences = Vec::new();
@@ -263,7 +268,7 @@ impl Details {
         cells
     }
 
-    /// Returns the sentences about a stack that stand below the table.
+    /// Returns the sentences about a stack that are printed below the table.
     fn remarks(&self, stack: &DeployedStack) -> Vec<String> {
         let key = &stack.key;
         let mut remarks = Vec::from_iter(self.expired(key).map(ExpiredStack::to_string));
@@ -272,11 +277,11 @@ impl Details {
             let ids: Vec<String> = ids.iter().cloned().collect();
             remarks.push(format!(
                 "{key} still has old resources to delete: {}; its next deploy tries again",
-                abridged(&ids, NAMED, ", ")
+                abridged(&ids, MAX_NAMED, ", ")
             ));
         }
 
-        // A run may have given the stack values that it has yet to publish.
+        // While a stack is locked, its run may have given it new values that are not published yet.
         if stack.state != StackState::Locked {
             for read in self.reads.outdated_in(key) {
                 // Without its record, a producer seems to have no outputs.
@@ -292,13 +297,13 @@ impl Details {
         for export in self.graph.retired(key) {
             let importers: Vec<&str> =
                 export.importers.iter().map(|importer| importer.stack.as_str()).collect();
-            let waits = if importers.is_empty() {
+            let outlook = if importers.is_empty() {
                 "is no longer imported, so the next deploy removes it".to_owned()
             } else {
                 format!("is kept until you remove its import from {}", importers.join(", "))
             };
             remarks.push(format!(
-                "the export `{}` of {key}, which was removed from the app, {waits}",
+                "the export `{}` of {key}, which was removed from the app, {outlook}",
                 export.export
             ));
         }
@@ -306,7 +311,8 @@ impl Details {
     }
 }
 
-/// A list is of use without any one of the details, so a failure to read it only gives a note.
+/// Returns an optional detail. If it could not be read, prints a note and returns the default, because the rest of the output is still
+/// useful.
 pub fn or_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
     read.unwrap_or_else(|error| {
         terminal.note(&format!(
@@ -317,7 +323,7 @@ pub fn or_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> 
     })
 }
 
-/// Drops a failure that only repeats that a record is lost, unless `--verbose` asks for all.
+/// Hides a failure that is only the consequence of a lost record, unless `--verbose` is given.
 fn unless_lost<T: Default>(read: Result<T>, lost: &[LossReport], terminal: &Terminal) -> Result<T> {
     let is_repeat = |message: &str| lost.iter().any(|lost| message.contains(&lost.key.to_string()));
     match read {
@@ -337,7 +343,7 @@ fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
         "the run `{}`{} did not finish deploying {}. To finish it, deploy again{}",
         show::short(&deploy.run),
         deploy.claims.as_suffix(),
-        abridged(&unfinished, NAMED, ", "),
+        abridged(&unfinished, MAX_NAMED, ", "),
         way_back.map(|advice| format!("; {advice}")).unwrap_or_default()
     )
 }

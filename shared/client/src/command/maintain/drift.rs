@@ -1,4 +1,7 @@
-//! `drift`.
+//! `drift` finds resources that were changed outside of cdkd, by running the state machine `cdkd-drift`.
+//!
+//! With `--accept`, the live values are saved in the state record. `--revert` does that too, and then deploys the last deployed templates
+//! again, which changes the resources back.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +21,8 @@ use crate::migrate::adopt::{Confirmation, plan_and_run, run_confirmed};
 use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
 
-/// Runs a search to its end, and returns its response. If the search fails because of what it has found, its report is printed.
-async fn search(
+/// Runs a state machine to its end, and returns its output. If it fails because of its findings, as with `--fail`, the report is printed.
+async fn run_check(
     client: &Client,
     machine: Machine,
     input: &Value,
@@ -30,14 +33,15 @@ async fn search(
     let response = client.follow(&execution).await?.output();
     terminal.clear();
     if let Err(error) = &response
-        && let Some(found) = error.details.get("answer")
+        && let Some(findings) = error.details.get("answer")
     {
-        report(client, machine, found, config, terminal).await?;
+        report(client, machine, findings, config, terminal).await?;
     }
     response
 }
 
-/// Returns the copies that CloudFormation has of these stacks, or of all if none is named.
+/// Returns the *twins* of these stacks, or of all stacks if none is named. A twin is a second copy that `cdk deploy` has created in
+/// CloudFormation.
 async fn twins(client: &Client, names: &[String], region: Option<&str>) -> Result<Vec<Twin>> {
     let mut keys: Vec<RecordKey> = client.stacks().await?.into_iter().map(|stack| stack.key).collect();
     keys.retain(|key| region.is_none_or(|region| region == key.region.as_str()));
@@ -45,7 +49,7 @@ async fn twins(client: &Client, names: &[String], region: Option<&str>) -> Resul
     client.twins(&keys).await
 }
 
-/// Prints the report of a search.
+/// Prints the report of a drift check or a scrub.
 pub(super) async fn report(
     client: &Client,
     machine: Machine,
@@ -78,7 +82,7 @@ async fn checked_stacks(client: &Client, response: &Value) -> Result<Vec<Checked
     Ok(checked)
 }
 
-/// Adds to the response of a check what has changed and what was not compared. The output of an execution has no room for that.
+/// Adds the changed and the uncompared resources to the output of a check. They are too large for the output of an execution.
 fn with_findings(response: &Value, checked: &[CheckedStack]) -> Value {
     let mut changed = Vec::new();
     let mut not_compared = Vec::new();
@@ -136,16 +140,16 @@ impl Drift {
         }
         terminal.status("comparing AWS with what was deployed");
         let (response, twins) = futures::join!(
-            search(&client, Machine::Drift, &input, config, terminal),
+            run_check(&client, Machine::Drift, &input, config, terminal),
             twins(&client, &stacks, region.as_deref())
         );
-        // The check itself needs no permissions for CloudFormation.
+        // A failure to look for twins is ignored, because the drift check itself needs no permissions for CloudFormation.
         for twin in twins.unwrap_or_default() {
             terminal.announce(&format!("warning: {}: {}", twin.message(), twin.hint()));
         }
         let response = response?;
 
-        // The result of a revert is that of its deploy.
+        // With `--json`, a revert prints only the result of its deploy.
         let is_quiet = self.revert && config.json;
         if !is_quiet {
             report(&client, Machine::Drift, &response, config, terminal).await?;
@@ -153,7 +157,7 @@ impl Drift {
         if self.revert { self.revert(&client, &response, config, terminal).await } else { Ok(()) }
     }
 
-    /// Puts the changes on record, and deploys the stacks again, as they were deployed last.
+    /// Saves the drift in the state records, and deploys the stacks again with their last deployed templates.
     async fn revert(
         &self,
         client: &Client,
@@ -163,7 +167,7 @@ impl Drift {
     ) -> Result<()> {
         let checked = checked_stacks(client, response).await?;
         let mut stacks: BTreeMap<&Region, Vec<&str>> = BTreeMap::new();
-        // An earlier revert may have ended before its deploy.
+        // An earlier revert may have saved the drift, and ended before its deploy.
         let is_changed = |stack: &&CheckedStack| stack.has_drifted() || stack.accepted_earlier;
         for key in checked.iter().filter(is_changed).map(|stack| &stack.key) {
             stacks.entry(&key.region).or_default().push(key.stack.as_str());
@@ -171,7 +175,7 @@ impl Drift {
         let names: Vec<&str> = stacks.values().flatten().copied().collect();
         let question =
             format!("Update these resources to match the deployed templates of {}?", names.join(", "));
-        // What an earlier check has recorded is not in the report, so a person is asked about the plan instead.
+        // Drift that an earlier check has saved is not in the report, so the user is asked about the plan instead.
         let asks_about_plan =
             !self.yes && terminal.can_ask() && !checked.iter().any(CheckedStack::has_drifted);
         if names.is_empty() || !self.yes && !asks_about_plan && !terminal.confirm(&question)? {
@@ -204,7 +208,7 @@ impl Drift {
                 started_by: started_by.clone(),
             };
             terminal.status("recording the changes in the state");
-            search(client, Machine::Drift, &json!(accept), config, terminal).await?;
+            run_check(client, Machine::Drift, &json!(accept), config, terminal).await?;
 
             let confirmation = Confirmation {
                 question: "The plan has more changes than you have confirmed. Deploy it?",

@@ -1,4 +1,7 @@
-//! `gc`.
+//! `gc` deletes assets that no stack uses any more from cdkd's asset bucket and image repository.
+//!
+//! The Lambda function `cdkd-collect-garbage` does the work. This command invokes it until it is done, and prints how many assets were kept
+//! or deleted for which reason.
 
 use cdkd_client::Result;
 use cdkd_core::garbage::CollectionSummary;

@@ -1,6 +1,6 @@
-//! The commands of the group "Maintain" in `--help`, which look after the stored state and the assets.
+//! The commands of the group "Maintain" in `--help`, which look after the stored state and the assets, and `drift`.
 //!
-//! Commands that change the installation itself belong in `set_up`. Start with `restore`.
+//! Each file has one command. Commands that change the installation itself belong in `set_up`.
 
 pub(super) mod drift;
 pub(super) mod gc;

@@ -1,4 +1,7 @@
-//! `state restore`.
+//! `state restore` repairs the state record of a stack after it was deleted, damaged or overwritten.
+//!
+//! The state bucket is versioned, so the function `cdkd-save-state` can bring back the last version that cdkd wrote. The command invokes it
+//! as a dry run, shows what would change, asks, and invokes it again. No resource in AWS is changed.
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
@@ -18,8 +21,8 @@ use crate::screen::terminal::Terminal;
 
 const FUNCTION: &str = "cdkd-save-state";
 
-/// How many resources that a restore brings back are named.
-const LISTED: usize = 5;
+/// The most restored resources that are listed one by one.
+const MAX_LISTED_RESOURCES: usize = 5;
 
 #[derive(Args)]
 pub struct Restore {
@@ -114,7 +117,7 @@ fn describe(
         heading = format!("{heading}; it is replaced with the version of {}", format_time(*time));
     }
 
-    let back: Vec<String> = if restored.len() > LISTED && !terminal.is_verbose() {
+    let restored_lines: Vec<String> = if restored.len() > MAX_LISTED_RESOURCES && !terminal.is_verbose() {
         vec![format!("  + {} resources are tracked again; `--verbose` lists them", restored.len())]
     } else {
         restored
@@ -124,8 +127,8 @@ fn describe(
             })
             .collect()
     };
-    let gone = forgotten
+    let forgotten_lines = forgotten
         .iter()
         .map(|address| format!("  - {address}  is no longer in this stack, and stays in AWS"));
-    [heading].into_iter().chain(back).chain(gone).collect()
+    [heading].into_iter().chain(restored_lines).chain(forgotten_lines).collect()
 }

@@ -1,4 +1,6 @@
-//! `scrub`.
+//! `scrub` searches the stored state for plaintext secrets and removes them, by running the state machine `cdkd-scrub`.
+//!
+//! This file starts the execution, waits for it, and prints its report.
 
 use cdkd_client::{Client, Machine, Result};
 use cdkd_core::input::execution::StartScrub;
@@ -49,19 +51,23 @@ impl Scrub {
         let response = client.follow(&execution).await?.output();
         terminal.clear();
 
-        // A scrub that fails because of what it has found has a report too.
-        let found = response.as_ref().map_or_else(|error| error.details.get("answer"), Some);
-        if let Some(found) = found {
-            match brief_scrub_report(&client, found, config).await? {
+        // A scrub that fails because of its findings, as with `--fail`, has its output in the details of the error.
+        let output_with_report = match &response {
+            Ok(output) => Some(output),
+            Err(error) => error.details.get("answer"),
+        };
+        if let Some(output_with_report) = output_with_report {
+            match brief_scrub_report(&client, output_with_report, config).await? {
                 Some(text) => terminal.print_prose(&text),
-                None => report(&client, Machine::Scrub, found, config, terminal).await?,
+                None => report(&client, Machine::Scrub, output_with_report, config, terminal).await?,
             }
         }
         response.map(drop)
     }
 }
 
-/// Returns `None` if another form is asked for, or if the report is that of a version with another form.
+/// Returns the short text of the report. Returns `None` with `--json` or `--verbose`, or if another version of cdkd wrote the report in a
+/// different format.
 async fn brief_scrub_report(client: &Client, response: &Value, config: &Config) -> Result<Option<String>> {
     let Some(key) = view::<OutputView>(response).report.filter(|_| !config.json && !config.verbose) else {
         return Ok(None);

@@ -1,4 +1,7 @@
-//! `adopt` takes over stacks from CloudFormation or the cdkd command line tool.
+//! `adopt` takes over stacks from CloudFormation or from the separate npm tool `cdkd`, without changing their resources.
+//!
+//! An adoption is a deploy that uploads no app. The second half of this file plans, confirms and starts such deploys, and is also used by
+//! `drift --revert` and `release --resource`.
 
 use std::collections::BTreeSet;
 
@@ -29,8 +32,8 @@ use crate::screen::follow::{Ended, follow};
 use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
 
-/// How many bytes of texts an input may have. Step Functions takes 256 KB for all of it.
-const MOST_TEXT: usize = 200_000;
+/// The limit in bytes for the field `texts` of an input. Step Functions accepts 256 KB for the whole input.
+const MAX_TEXT_BYTES: usize = 200_000;
 
 #[derive(Args)]
 pub struct Adopt {
@@ -60,7 +63,7 @@ impl Adopt {
         let all: Vec<String> = runs.iter().flat_map(|run| run.stacks.clone()).collect();
         let mut obstacles = Vec::new();
         for stacks in runs {
-            let texts = app.as_ref().map(|app| texts_of(app, &stacks, &client)).unwrap_or_default();
+            let texts = app.as_ref().map(|app| non_ascii_texts(app, &stacks, &client)).unwrap_or_default();
             let input = self.input(&client, &stacks, &all, texts);
             let question = format!(
                 "Adopt {}? No resource changes. Afterwards, deploy only with `cdkdctl`, and no longer with `cdk deploy`.",
@@ -82,7 +85,7 @@ impl Adopt {
         last.map_or(Ok(()), Err)
     }
 
-    /// Returns the input of the run for some of `all` stacks.
+    /// Returns the input of the run for one region. `all` are the stacks of all regions.
     fn input(
         &self,
         client: &Client,
@@ -90,12 +93,12 @@ impl Adopt {
         all: &[String],
         texts: Vec<String>,
     ) -> DeployRequest {
-        let is_of_other_run = |name: &str| {
+        let belongs_to_other_run = |name: &str| {
             let stack = name.split(':').next().unwrap_or_default().to_owned();
             all.contains(&stack) && !stacks.stacks.contains(&stack)
         };
         let mut parameters = self.parameters.clone();
-        parameters.retain(|(name, _)| !is_of_other_run(name));
+        parameters.retain(|(name, _)| !belongs_to_other_run(name));
         let start = StartDeploy {
             adopt: Some(Adoption::Stacks(true)),
             stacks: stacks.stacks.clone(),
@@ -109,8 +112,9 @@ impl Adopt {
     }
 }
 
-/// Returns the texts that CloudFormation does not return as the templates of the app have them. The run does without them if it can.
-fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
+/// Returns the non-ASCII strings in the app's templates. CloudFormation returns them mangled, and the run uses these to repair them. They
+/// are optional, so any failure gives an empty list.
+fn non_ascii_texts(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
     let (Ok(account), Ok(region)) =
         (client.account.parse(), stacks.region.as_deref().unwrap_or(client.region.as_str()).parse())
     else {
@@ -132,12 +136,12 @@ fn texts_of(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
     let mut size = 0;
     let fits = |text: &String| {
         size += text.len();
-        size <= MOST_TEXT
+        size <= MAX_TEXT_BYTES
     };
     texts.into_iter().take_while(fits).collect()
 }
 
-/// Adds to an error how to roll back the adoption, if it has begun to change any of the stacks.
+/// Adds to an error how to undo the adoption, if it has already begun to change any of the stacks.
 async fn add_rollback_hint(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
     if error.details.contains_key(UNFINISHED_STACKS) {
         return error;
@@ -158,18 +162,18 @@ async fn add_rollback_hint(error: Error, client: &Client, stacks: &NamedStacks) 
     error.hint(format!("{retry_hint}; {}", how_to_roll_back(unfinished.iter().map(String::as_str), region)))
 }
 
-/// Who agrees to a run without an app.
+/// How a deploy without an app is confirmed.
 #[derive(Clone, Copy)]
 pub struct Confirmation<'q> {
     pub question: &'q str,
     /// Whether `--yes` has answered the question.
     pub is_agreed: bool,
-    /// The report whose changes a person has agreed to undo. A plan that does no more needs no second question.
+    /// The drift report that the user has already agreed to revert. A plan that does nothing more needs no second question.
     pub confirmed_drift: Option<&'q [CheckedStack]>,
 }
 
-/// Shows what a run without an app would do, and starts it once somebody has agreed. A dry run fails if the real one
-/// would be refused.
+/// Shows the plan of a deploy without an app, and starts the deploy once it is confirmed. A dry run fails if the real deploy would be
+/// refused.
 pub async fn plan_and_run(
     client: &Client,
     input: &DeployRequest,
@@ -187,7 +191,7 @@ pub async fn plan_and_run(
     Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
 }
 
-/// Starts a run to which somebody has agreed. It makes a plan only if the installation requires a saved one.
+/// Starts a deploy that is already confirmed. Makes a plan first only if the installation requires a saved plan.
 pub async fn run_confirmed(
     client: &Client,
     input: &DeployRequest,
@@ -195,7 +199,7 @@ pub async fn run_confirmed(
     config: &Config,
     terminal: &Terminal,
 ) -> Result<()> {
-    // The log of a pipeline needs the id at once, because its job may be killed.
+    // Without a terminal, the run id is printed at once, because a CI job may be killed at any time.
     let first_try = &if terminal.can_ask() { terminal.for_tentative_run() } else { terminal.clone() };
     match run(client, input, config, first_try).await {
         Err(error) if saved_plans::is_demanded_by(&error) => {
@@ -205,7 +209,7 @@ pub async fn run_confirmed(
     }
 }
 
-/// Prints the plan of a run without an app, and deploys it if it may be.
+/// Prints the plan of a deploy without an app, asks if necessary, and deploys.
 async fn run_after_plan(
     client: &Client,
     input: &DeployRequest,
@@ -238,14 +242,14 @@ async fn run_after_plan(
             return Ok(());
         }
 
-        // Such a plan is saved only if the installation has a rule that asks for one.
+        // Such a plan has an id only if a rule of the installation requires saved plans.
         if let Some(id) = planned.plan_id() {
-            let of_plan = StartDeploy {
+            let saved_plan_input = StartDeploy {
                 plan_id: Some(id.to_owned()),
                 started_by: input.start.started_by.clone(),
                 ..StartDeploy::default()
             };
-            return run(client, &of_plan.into(), config, terminal).await;
+            return run(client, &saved_plan_input.into(), config, terminal).await;
         }
 
         // Somebody else may have deployed while the question was open.

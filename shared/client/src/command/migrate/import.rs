@@ -1,4 +1,7 @@
-//! `import` takes over single resources.
+//! `import` adds existing AWS resources to a stack, like `cdk import`.
+//!
+//! It collects their physical ids from `--adopt`, from a mapping file, or by asking. Then it starts a normal deploy, which adopts these
+//! resources instead of creating them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -70,7 +73,8 @@ impl Import {
         Ok(())
     }
 
-    /// Unlike `cdk import`, this also deploys the other changes of the stack. In a script, only these need an approval.
+    /// Deploys the request. Unlike `cdk import`, this also deploys the stack's other changes. Without a terminal, only those need an
+    /// approval.
     async fn deploy(&self, request: &mut Request, terminal: &Terminal) -> Result<Ended> {
         if !self.yes && !terminal.can_ask() {
             let planned = Box::pin(request.plan(terminal)).await?.succeeded()?;
@@ -115,7 +119,8 @@ fn only_stack(request: &Request) -> Result<String> {
         .map_err(|_| error())
 }
 
-/// Returns the ids by the logical ids, or what is wrong with the mapping. `types` are by the logical ids too.
+/// Returns pairs of logical id and physical id from a mapping file, or what is wrong with the file. `types` maps logical ids to resource
+/// types.
 fn listed_ids<'m>(
     mapping: &'m Value,
     types: &BTreeMap<String, String>,
@@ -126,7 +131,7 @@ fn listed_ids<'m>(
     for (logical_id, parts) in mapping.as_object().ok_or(FORM)? {
         let parts = parts.as_object().filter(|parts| parts.values().all(Value::is_string)).ok_or(FORM)?;
 
-        // The parts of an identifier have the order of the schema, whichever the file has.
+        // The parts of a composite identifier are joined in the order of the resource schema, whatever their order in the file.
         let mut names: Vec<String> = parts.keys().cloned().collect();
         if parts.len() > 1
             && let Some(schema) = types.get(logical_id).and_then(|type_name| schema::lookup(type_name))

@@ -1,4 +1,8 @@
-//! `release`.
+//! `release` returns stacks to CloudFormation, or with `--resource` stops managing single resources.
+//!
+//! After all checks for *obstacles*, a release has three steps. CloudFormation imports the resources. A destroy that retains everything
+//! makes cdkd *forget* the stacks, which deletes only their state records. Finally, each CloudFormation stack gets the app's template. The
+//! same command continues a release that was interrupted.
 
 mod finish;
 mod summary;
@@ -76,10 +80,11 @@ impl Release {
 
         let stacks = Box::pin(deployed.to_release()).await?;
         NamedStacks { stacks: self.stacks, region: self.region } = NamedStacks::from_keys(stacks.keys());
-        Box::pin(self.give_back(&client, stacks, terminal)).await
+        Box::pin(self.release_stacks(&client, stacks, terminal)).await
     }
 
-    async fn give_back(&self, client: &Client, stacks: Dependencies, terminal: &Terminal) -> Result<()> {
+    /// Checks and carries out the release of whole stacks.
+    async fn release_stacks(&self, client: &Client, stacks: Dependencies, terminal: &Terminal) -> Result<()> {
         let keys: Vec<RecordKey> = stacks.keys().cloned().collect();
         check_records(client, &keys).await?;
 
@@ -89,13 +94,13 @@ impl Release {
         let mut obstacles = Vec::new();
         for (key, needs) in stacks {
             let records = client.records(&key).await?;
-            let of_stack = Box::pin(client.draft_release(&key, &mut obstacles)).await?;
-            // An earlier try may have come so far that cdkd has forgotten the stack.
-            if !of_stack.is_empty() || !records.is_empty() {
+            let stack_plans = Box::pin(client.draft_release(&key, &mut obstacles)).await?;
+            // An earlier attempt may already have deleted the stack's state record.
+            if !stack_plans.is_empty() || !records.is_empty() {
                 on_record.insert(key.clone(), needs);
             }
-            if !of_stack.is_empty() {
-                plans.extend(of_stack);
+            if !stack_plans.is_empty() {
+                plans.extend(stack_plans);
                 planned_records.insert(key, records);
             } else if client.in_cloudformation(&key).await? == InCloudFormation::BeingAdopted {
                 terminal.print(&format!("{key}: the adoption is undone, and CloudFormation gets its template and its stack policy back"));
@@ -156,7 +161,8 @@ impl Release {
         }
         Box::pin(finish_all(client, keys, terminal)).await?;
 
-        // CloudFormation may read them until it has the template of the app.
+        // Attribute stores are secrets in which cdkd keeps sensitive attributes. CloudFormation may read them until it has the app's
+        // template.
         for (store, region) in attribute_stores {
             if let Err(error) = client.delete_attribute_store(&store, region).await {
                 terminal.print(&format!("warning: {error}"));
@@ -165,8 +171,8 @@ impl Release {
         Ok(())
     }
 
-    /// Returns the inputs of the runs that take the stacks off the record, if the rules of the installation allow them. There are
-    /// several only if one run could not tell in which region a name is meant.
+    /// Returns the inputs of the destroys that make cdkd forget the stacks, if the installation's rules allow them. There is more than one
+    /// only if a name exists in several regions.
     async fn runs_that_forget(
         &self,
         client: &Client,
@@ -197,7 +203,8 @@ impl Release {
         Ok(runs)
     }
 
-    /// Refuses a run that needs the saved plan with this id, unless somebody is there to confirm it.
+    /// Handles a run that needs the saved plan with this id: a dry run prints the id, and a real release fails unless a person can confirm
+    /// it.
     fn check_saved_plan(&self, run: &StartDestroy, id: &str, terminal: &Terminal) -> Result<()> {
         let message = saved_plan_rule_in_words(&run.stacks);
         if self.dry_run {
@@ -216,7 +223,7 @@ impl Release {
         Ok(())
     }
 
-    /// Leaves single resources in AWS, and deploys the rest of their stacks as before.
+    /// Stops managing single resources, which stay in AWS. The rest of their stacks is deployed again unchanged.
     async fn forget(self, client: Client, config: &Config, terminal: &Terminal) -> Result<()> {
         let has_paths = self.resources.iter().any(|name| name.contains('/'));
         let deployed = if has_paths {
@@ -224,7 +231,7 @@ impl Release {
         } else {
             Vec::new()
         };
-        // The run forgets by logical id, in all of its stacks.
+        // The run identifies resources by logical id in all of its stacks, so no other resource may have the same logical id.
         let is_named = |resource: &&DeployedResource| {
             resource.path.as_ref().is_some_and(|path| self.resources.contains(path))
         };
@@ -242,7 +249,7 @@ impl Release {
                     .hint("release both, with one `--resource` for each; or first change the logical id of one of them, and deploy"));
             }
         }
-        // A physical id may have slashes too.
+        // A name that is no construct path is passed on as it is, because a physical id may contain slashes too.
         let id_of = |name: &String| {
             let found = deployed.iter().find(|resource| resource.path.as_ref() == Some(name));
             found.map_or(name.clone(), |resource| resource.address().logical_id().into())
@@ -258,8 +265,8 @@ impl Release {
         };
         let question = format!("Leave {} in AWS, no longer managed by cdkd?", self.resources.join(", "));
         let confirmation = Confirmation { question: &question, is_agreed: self.yes, confirmed_drift: None };
-        let ran = Box::pin(plan_and_run(&client, &input.into(), confirmation, config, terminal)).await;
-        ran.map_err(|error| {
+        let outcome = Box::pin(plan_and_run(&client, &input.into(), confirmation, config, terminal)).await;
+        outcome.map_err(|error| {
             // The run is a deploy, and its hint names the flags of `cdkdctl deploy`.
             if error.is(Code::StackHasActiveImportsError) {
                 error.hint(
@@ -278,7 +285,7 @@ async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> 
     let mut obstacles = Vec::new();
     for plan in plans {
         match client.rehearse_import(plan).await {
-            // Somebody who may only read can still see the rest.
+            // A caller with read-only permissions still gets the rest of the dry run.
             Err(error) if error.is(Code::AccessDenied) => {
                 terminal.warn(&format!(
                     "this dry run could not ask CloudFormation whether it can import {}, so the real release may still fail: {}",
@@ -291,9 +298,9 @@ async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> 
     summary::refuse(obstacles)
 }
 
-/// Refuses a stack whose record is lost, or of which CloudFormation has a copy already.
+/// Refuses a stack whose state record is lost, or of which CloudFormation already has a separate copy.
 async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
-    // An earlier installation cannot tell. The run that forgets the stacks looks again.
+    // An earlier installation cannot report lost records. The run that forgets the stacks checks again.
     let lost = client.lost_records().await.unwrap_or_default();
     if let Some(lost) = lost.iter().find(|lost| keys.contains(&lock_of(&lost.key))) {
         return Err(
@@ -305,8 +312,8 @@ async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
     twin.map_or(Ok(()), |twin| Err(Error::with_code(Code::CannotRelease, twin.message()).hint(twin.hint())))
 }
 
-/// Refuses what the rules of the installation forbid, before CloudFormation imports anything. Returns the id of the plan if they
-/// ask for one.
+/// Fails if the installation's rules forbid the release, before CloudFormation imports anything. Returns the id of a saved plan if the
+/// rules require one.
 async fn check_rules(client: &Client, forget: &StartDestroy, terminal: &Terminal) -> Result<Option<String>> {
     let parameters =
         client.installation().await?.map(|installation| installation.parameters).unwrap_or_default();
@@ -325,7 +332,7 @@ async fn check_rules(client: &Client, forget: &StartDestroy, terminal: &Terminal
     }
 }
 
-/// Returns the stacks that import from those to release, and stay with cdkd.
+/// Returns the stacks that import from the released stacks, and that stay with cdkd.
 async fn consumers(
     client: &Client,
     released: impl Iterator<Item = &RecordKey>,
@@ -335,13 +342,14 @@ async fn consumers(
     for key in released {
         let (consumers, _) = client.consumers(key).await?;
         for Consumer { stack, region, .. } in consumers {
-            // A stack without a record is one of CloudFormation, and goes on importing as before.
+            // A stack without a state record belongs to CloudFormation, and keeps importing as before.
             let record = client.record(&RecordKey::parse(&stack, &region)?).await;
             // Nested stacks are released with their parents.
             let (stack, _) = StackPath::split_stack_name(&stack);
-            let is_it = |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
-            let is_of_cdkd = !record.is_err_and(|error| error.is(Code::StackNotFound));
-            if is_of_cdkd && !all.iter().any(is_it) {
+            let is_same_stack =
+                |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
+            let is_managed_by_cdkd = !record.is_err_and(|error| error.is(Code::StackNotFound));
+            if is_managed_by_cdkd && !all.iter().any(is_same_stack) {
                 others.insert(stack.to_owned());
             }
         }
@@ -349,7 +357,7 @@ async fn consumers(
     Ok(others.into_iter().collect())
 }
 
-/// Refuses to release stacks that have such consumers, unless they are to go `alone`.
+/// Refuses a release while `others` import from the released stacks. With `--alone`, it only warns.
 fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Result<()> {
     if others.is_empty() {
         return Ok(());
@@ -383,7 +391,7 @@ async fn refuse_producers(
     let needs: BTreeSet<RecordKey> = deployed.flat_map(|deployed| deployed.needs).collect();
     for need in needs.iter().filter(|need| !all.contains(need)) {
         match client.record(need).await {
-            // CloudFormation has it.
+            // The producer is already a CloudFormation stack.
             Err(error) if error.is(Code::StackNotFound) => {}
             Err(error) => return Err(error),
             Ok(_) => {

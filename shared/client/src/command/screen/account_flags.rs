@@ -1,5 +1,7 @@
-//! Adds to the commands in hints what has chosen the account and the installation. Without that, a hinted command would run somewhere
-//! else. The service writes most hints, and does not know how the person has signed in.
+//! Adds this command's `--profile`, `--role-arn` and region to the commands that hints suggest.
+//!
+//! Most hints are written by cdkd's functions in AWS, which do not know how the user signed in. After `cdkdctl --profile prod deploy`, a
+//! suggested `cdkdctl logs RUN` would go to another account unless it gets `--profile prod` too. `terminal` applies this to messages.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,17 +10,17 @@ use cdkd_core::text::quoted;
 
 use crate::config::{Config, definition};
 
-/// The settings that the next command would not find by itself, as it does a variable or the `cdk.json` of the current folder.
+/// The settings that a suggested command would not find by itself. Those from variables or from this folder's `cdk.json` need no flag.
 #[derive(Clone, Debug, Default)]
 pub struct AccountFlags {
-    /// An empty name sets the profile of `cdk.json` aside.
+    /// The profile for `cdkdctl`. An empty name cancels the profile in `cdk.json`.
     profile: Option<String>,
-    /// The AWS CLI needs the profile wherever it comes from.
+    /// The profile for the AWS CLI, which needs the flag even if `cdkdctl` got the profile from `cdk.json`.
     profile_for_aws: Option<String>,
     role_arn: Option<String>,
     role_path: Option<String>,
-    /// The region of the installation, if the environment has none. Not every command takes `--region`, and for the others it is
-    /// the region of their stacks.
+    /// The region of the installation, if the environment has none. It is written as `AWS_REGION=…`, because not every command has
+    /// `--region`, and that flag means the region of the stacks.
     region: Arc<OnceLock<String>>,
 }
 
@@ -34,7 +36,7 @@ impl AccountFlags {
         }
     }
 
-    /// Completes each command in a text. One that has a flag already keeps its own.
+    /// Adds the flags to each command in a text, unless that command already has them.
     pub fn add_to(&self, text: &str) -> String {
         const PROGRAM: &str = "cdkdctl";
 
@@ -44,7 +46,7 @@ impl AccountFlags {
             return result;
         }
 
-        // From the end, so that the positions of the other commands stay.
+        // The commands are edited from last to first, so that an insertion does not shift the positions of the remaining ones.
         for command in PrintedCommand::find_all(&result).iter().rev() {
             if !runs_in_this_account(command) {
                 continue;
@@ -66,7 +68,7 @@ impl AccountFlags {
 
     fn missing_flags(&self, command: &PrintedCommand) -> String {
         let subcommand = command.subcommand();
-        // For an installation, `--role-arn` is the role of CloudFormation.
+        // For `install`, `--role-arn` has another meaning: the service role of CloudFormation.
         let role_arn = self.role_arn.as_ref().filter(|_| !["install", "upgrade"].contains(&subcommand));
         let role_path = self.role_path.as_ref().filter(|_| ["deploy", "plan"].contains(&subcommand));
 
@@ -86,7 +88,7 @@ impl AccountFlags {
 
 fn runs_in_this_account(command: &PrintedCommand) -> bool {
     let needs_no_account = command.subcommand() == "explain" || command.has_flag("--help");
-    // It is the other account that has to trust this one.
+    // `install --trust` has to be run in the other account.
     let is_for_other_account = command.has_flag("--trust");
 
     !needs_no_account && !is_for_other_account && definition().find_subcommand(command.subcommand()).is_some()

@@ -1,4 +1,7 @@
-//! Estimates how long a run takes, from what earlier runs took.
+//! Estimates the remaining time of a deploy, for the progress display in `follow`.
+//!
+//! A *step* is one operation on one resource. Its estimate is the median time that the same kind of operation on the same resource type
+//! took in recent runs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,44 +20,44 @@ pub struct Estimates(BTreeMap<(String, &'static str), Duration>);
 impl Estimates {
     /// Reads the documents `result.json` of earlier runs.
     pub fn from_results(results: &[ResultView]) -> Self {
-        let mut seen: BTreeMap<(String, &'static str), Vec<Duration>> = BTreeMap::new();
+        let mut durations: BTreeMap<(String, &'static str), Vec<Duration>> = BTreeMap::new();
         let stacks = results.iter().flat_map(|result| &result.stacks);
         for step in stacks.filter_map(|stack| stack.steps.as_ref()).flatten() {
             if let Some(type_name) = &step.type_name {
-                seen.entry((type_name.clone(), kind(step.operation))).or_default().push(step.duration());
+                durations.entry((type_name.clone(), kind(step.operation))).or_default().push(step.duration());
             }
         }
         let median = |mut times: Vec<Duration>| {
             times.sort_unstable();
             times.get(times.len() / 2).copied().unwrap_or_default()
         };
-        Self(seen.into_iter().map(|(work, times)| (work, median(times))).collect())
+        Self(durations.into_iter().map(|(work, times)| (work, median(times))).collect())
     }
 
-    /// Returns how long a step will take. If no earlier run had such a step, the typical time of its type counts.
+    /// Returns how long a step is expected to take. If no earlier run had such a step, the built-in typical time of the type is used.
     pub fn step(&self, type_name: Option<&str>, operation: Option<Work>) -> Duration {
         let type_name = type_name.unwrap_or_default();
         let known = self.0.get(&(type_name.to_owned(), operation.map_or("make", kind)));
         known.copied().unwrap_or_else(|| Duration::from_secs(typical_seconds(&type_name.into())))
     }
 
-    /// Returns the time until the steps of a stack have ended: the longest chain of those that wait for each other.
+    /// Returns the time until all steps of a stack have ended, which is the longest chain of steps that wait for each other.
     pub fn left(&self, progress: &Progress, now: Timestamp) -> Duration {
         let mut ends: BTreeMap<&str, Duration> = BTreeMap::new();
         for step in &progress.running {
-            let takes = self.step(step.type_name.as_deref(), step.operation);
-            ends.insert(&step.address, (step.started + takes).since(now));
+            let expected = self.step(step.type_name.as_deref(), step.operation);
+            ends.insert(&step.address, (step.started + expected).since(now));
         }
-        // Every pass finds the end of at least one more step, unless they wait for something that is not listed.
+        // Each pass computes the end of the steps whose dependencies have a known end. It stops early if a pass makes no progress.
         let mut waiting: Vec<_> = progress.waiting.iter().collect();
         while !waiting.is_empty() {
             let before = waiting.len();
             waiting.retain(|&step| {
-                let is_open = |need: &ResourceAddress| {
+                let has_unknown_end = |need: &ResourceAddress| {
                     !ends.contains_key(need.as_str())
                         && progress.waiting.iter().any(|other| other.address == *need)
                 };
-                if step.waits_for.iter().any(is_open) {
+                if step.waits_for.iter().any(has_unknown_end) {
                     return true;
                 }
                 let begins = step.waits_for.iter().filter_map(|need| ends.get(need.as_str())).max();
@@ -70,7 +73,7 @@ impl Estimates {
     }
 }
 
-/// Tells apart the operations that take different times.
+/// Groups the operations that take about the same time.
 const fn kind(operation: Work) -> &'static str {
     match operation {
         Work::Create | Work::Replace | Work::Recover => "make",

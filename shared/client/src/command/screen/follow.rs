@@ -1,4 +1,8 @@
-//! Follows a run, and shows what it does.
+//! Waits for a *run* (an execution of a deploy or destroy) to end, and shows its progress meanwhile.
+//!
+//! [`follow`] polls Step Functions for the end. In parallel it reads the documents that the run writes to its folder in the runs bucket:
+//! `run.json` lists the stacks, and each stack has a `progress.json` with its *steps*, the operations on single resources. [`RunView`]
+//! remembers what was already printed. At the end, `result.json` becomes an [`Ended`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -35,20 +39,20 @@ use crate::screen::terminal::{Color, Terminal, span, table};
 /// The time between two polls of a run that has just begun, and the longest one. All runs of an account share
 /// a quota of 10 polls per second (AWS Step Functions Developer Guide, "Service quotas",
 /// `DescribeExecution`).
-const INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
+const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
 /// The shortest time between two reads of the progress.
-const PROGRESS: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// A run that shows no progress after this time may be waiting in line.
 const USUAL_START: Duration = Duration::from_secs(2);
-/// The time between two looks for stacks that have ended while others go on.
-const SURVEY: Duration = Duration::from_secs(5);
-/// From how many earlier runs the duration of this one is estimated.
-const EARLIER: i32 = 5;
+/// The time between two checks for stacks that have finished while others are still running.
+const ENDED_STACKS_INTERVAL: Duration = Duration::from_secs(5);
+/// How many earlier runs are used to estimate durations.
+const EARLIER_RUNS: i32 = 5;
 /// How many resources in progress are shown. The others are counted.
-const SHOWN: usize = 8;
-/// Without a terminal, a resource is shown only when it has ended, unless it takes longer than this. Some pipelines stop jobs
-/// that say nothing for long.
-const LONG: Duration = Duration::from_secs(20);
+const MAX_SHOWN_STEPS: usize = 8;
+/// Without a terminal, a step is printed only when it ends, unless it takes longer than this. Some pipelines stop a job that is silent for
+/// too long.
+const SLOW_STEP: Duration = Duration::from_secs(20);
 
 /// A run that has ended.
 pub struct Ended {
@@ -66,7 +70,7 @@ pub struct Ended {
 impl Ended {
     pub fn new(result: Value, plan: Option<String>, error: Option<Error>) -> Self {
         let view: ResultView = view(&result);
-        // Without the views, nobody would be asked about what the plan does.
+        // A plan that cannot be parsed is an error. Otherwise it would look empty, and be deployed without a question.
         let is_unreadable = view.shown.is_empty() && show::items(&result["shown"]).next().is_some();
         let error = error.or_else(|| {
             is_unreadable.then(|| {
@@ -95,7 +99,7 @@ impl Ended {
         self.view.output.plan_id.as_deref()
     }
 
-    /// Returns the errors that a deploy would meet.
+    /// Returns the errors with which a real deploy of this plan would be refused.
     pub fn refusals(&self) -> Vec<Cause> {
         self.view.output.refusals.clone()
     }
@@ -112,7 +116,7 @@ impl Ended {
         self.text_with(self.remarks(terminal), terminal)
     }
 
-    /// Does the same without the verdict and the command that carries out the plan, because a question or an error follows.
+    /// Returns the plan as text, without the closing verdict and the command that deploys it, because a question or an error follows.
     pub fn plan_to_approve(&self, terminal: &Terminal) -> String {
         let mut notices = self.view.notices.clone();
         notices.retain(|notice| !saved_plans::is_notice(notice));
@@ -122,10 +126,10 @@ impl Ended {
         )
     }
 
-    /// The text that the run has written serves if the documents of its plans could not be read.
+    /// Renders the plans. Falls back to the text that the run has written if the structured plans could not be read.
     fn text_with(&self, remarks: Remarks<'_>, terminal: &Terminal) -> String {
-        let of_run = if self.shown().is_empty() { self.plan.clone() } else { None };
-        of_run.unwrap_or_else(|| {
+        let text_from_run = if self.shown().is_empty() { self.plan.clone() } else { None };
+        text_from_run.unwrap_or_else(|| {
             let for_screen = |sentences: &[String]| match terminal.width() {
                 Some(_) => sentences.iter().map(|sentence| show::with_short_runs(sentence)).collect(),
                 None => sentences.to_vec(),
@@ -141,7 +145,7 @@ impl Ended {
         self.error.as_ref().map_or(self.plan.is_some(), is_explained_by_plan)
     }
 
-    /// Does the same for a destroy, whose notices say how to carry out its plan.
+    /// Returns the plan of a destroy as text. The plan id is left out, because the notices already say how to use it.
     pub fn destroy_text(&self, terminal: &Terminal) -> Option<String> {
         if self.shown().is_empty() {
             return self.plan.clone();
@@ -169,7 +173,7 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
     follow_with(client, execution, Constructs::default(), terminal).await
 }
 
-/// Does the same as [`follow`] for a run whose own documents have no construct paths.
+/// Like [`follow`], with construct paths from the caller, for a run whose own documents have none.
 pub async fn follow_with(
     client: &Client,
     execution: &str,
@@ -179,7 +183,7 @@ pub async fn follow_with(
     Box::pin(follow_as(Follower::Starter, client, execution, names, terminal)).await
 }
 
-/// Does the same as [`follow`] for a run that another command has started.
+/// Like [`follow`], for a run that another command has started.
 pub async fn look_on(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
     Box::pin(follow_as(Follower::Onlooker, client, execution, Constructs::default(), terminal)).await
 }
@@ -199,54 +203,54 @@ async fn follow_as(
     ));
     let kind = if execution.contains(":cdkd-plan:") { " (plan)" } else { "" };
     let heading = Some(format!("run {}{kind}", show::short(name)));
-    let mut work =
+    let mut run_view =
         RunView { run: show::short(name).to_owned(), heading, constructs: names, ..RunView::default() };
     if !terminal.is_for_tentative_run() {
-        work.print_heading(terminal);
+        run_view.print_heading(terminal);
     }
 
     let interrupts = Interrupts::catch();
     let mut earlier = Some(tokio::spawn(earlier_runs(client.clone())));
     let began = Instant::now();
-    let [shortest, longest] = INTERVALS;
+    let [shortest, longest] = POLL_INTERVALS;
     let pause = || (began.elapsed() / 50).clamp(shortest, longest);
     let wait = async {
-        let mut seen = Instant::now();
+        let mut last_response = Instant::now();
         loop {
             let next = tokio::time::sleep(pause());
-            if let Some(outcome) = client.poll_with_retries(execution, &mut seen).await? {
+            if let Some(outcome) = client.poll_with_retries(execution, &mut last_response).await? {
                 break Ok::<_, Error>(outcome);
             }
             next.await;
         }
     };
-    // The progress of many stacks takes long to read, and must not delay the end.
+    // Progress is read concurrently with the polling, because with many stacks it is slow, and must not delay the end.
     let show = async {
-        let mut surveyed = began;
+        let mut last_stack_check = began;
         loop {
             if let Some(found) = earlier.take_if(|found| found.is_finished()) {
-                work.estimates = found.await.unwrap_or_default();
+                run_view.estimates = found.await.unwrap_or_default();
             }
             // Without the permission to read the progress, the run is followed all the same.
-            let found = progress(client, &folder, &mut work).await.unwrap_or_default();
+            let found = progress(client, &folder, &mut run_view).await.unwrap_or_default();
             if found.is_empty() && began.elapsed() > USUAL_START {
-                work.note_wait(client, &folder).await;
+                run_view.note_wait(client, &folder).await;
             }
-            if !found.is_empty() || work.waits_for.is_some() {
-                work.print_heading(terminal);
+            if !found.is_empty() || run_view.waits_for.is_some() {
+                run_view.print_heading(terminal);
             }
-            for note in work.notes.drain(..) {
+            for note in run_view.notes.drain(..) {
                 terminal.note(&note);
             }
             for (stack, progress) in found {
-                work.update(&stack, progress, terminal);
+                run_view.update(&stack, progress, terminal);
             }
-            if surveyed.elapsed() > SURVEY {
-                work.show_ended_stacks(client, &folder, terminal).await;
-                surveyed = Instant::now();
+            if last_stack_check.elapsed() > ENDED_STACKS_INTERVAL {
+                run_view.show_ended_stacks(client, &folder, terminal).await;
+                last_stack_check = Instant::now();
             }
-            terminal.status(&work.status(began.elapsed(), terminal));
-            tokio::time::sleep(pause().max(PROGRESS)).await;
+            terminal.status(&run_view.status(began.elapsed(), terminal));
+            tokio::time::sleep(pause().max(PROGRESS_INTERVAL)).await;
         }
     };
     let outcome = tokio::select! {
@@ -258,14 +262,14 @@ async fn follow_as(
     terminal.clear();
     let ended = read_result(client, &folder, &outcome).await;
     if !ended.leads_to_question() {
-        work.print_heading(terminal);
+        run_view.print_heading(terminal);
     }
-    if work.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
-        work.constructs.stacks.extend(constructs(client, &folder).await.stacks);
+    if run_view.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
+        run_view.constructs.stacks.extend(constructs(client, &folder).await.stacks);
     }
-    work.name_deleted_in_result(client, &folder, &ended.view.stacks).await;
-    // The last steps, and all of a quick run, were never in a document of the progress.
-    for line in work.last_news(&ended.view.stacks, terminal) {
+    run_view.name_deleted_in_result(client, &folder, &ended.view.stacks).await;
+    // The last steps, and all steps of a quick run, never appeared in a `progress.json`.
+    for line in run_view.remaining_lines(&ended.view.stacks, terminal) {
         terminal.row(&line);
     }
     Ok(ended)
@@ -301,7 +305,7 @@ pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::O
 
 /// Reads how long steps took in earlier runs.
 async fn earlier_runs(client: Client) -> Estimates {
-    let runs = client.executions(Machine::Deploy, EARLIER).await.unwrap_or_default();
+    let runs = client.executions(Machine::Deploy, EARLIER_RUNS).await.unwrap_or_default();
     let mut results = Vec::new();
     for run in runs.iter().filter(|run| !run.is_at_work()) {
         let document = client.document(&format!("runs/{}/result.json", run.name())).await.ok().flatten();
@@ -341,7 +345,7 @@ fn note_on_alarms(config: &Value) -> Option<String> {
         .then(|| format!("after making its changes, the deploy monitors its rollback alarms for {time}"))
 }
 
-/// Returns the warnings that a run has written down before its first change, once it has. They name what an alarm cannot roll back.
+/// Returns the warnings that a run writes before its first change, or `None` until it has. They name what an alarm cannot roll back.
 async fn warnings_of_plan(client: &Client, folder: &str) -> Result<Option<Vec<String>>> {
     let Some(document) = client.document(&format!("{folder}/prepared.json")).await? else { return Ok(None) };
     let stacks = serde_json::from_slice::<Prepared>(&document).map(|prepared| prepared.stacks);
@@ -349,7 +353,7 @@ async fn warnings_of_plan(client: &Client, folder: &str) -> Result<Option<Vec<St
     Ok(Some(warnings.map(|warning| format!("warning: {warning}")).collect()))
 }
 
-/// Returns a line for each step of a run that has ended. Of a stopped run, only its progress may have them.
+/// Returns a line for each step of a finished run, for `logs`. A stopped run may have its steps only in `progress.json`.
 pub async fn steps_of_ended(
     client: &Client,
     folder: &str,
@@ -361,7 +365,7 @@ pub async fn steps_of_ended(
     view.name_deleted_in_result(client, folder, &ended.view.stacks).await;
     // These lines are results, which have other colors than the progress.
     let terminal = &terminal.for_results();
-    let mut lines = view.last_news(&ended.view.stacks, terminal);
+    let mut lines = view.remaining_lines(&ended.view.stacks, terminal);
     if ended.error.is_some() {
         for (stack, progress) in &progress {
             lines.extend(
@@ -412,18 +416,18 @@ fn deleted_ids<'s>(done: &'s [DoneStep], failed: &'s [DoneStep]) -> Vec<&'s str>
     deletes.map(|step| step.logical_id.as_str()).collect()
 }
 
-/// What a run has done so far.
+/// What is known about a run so far, and what was printed of it.
 #[derive(Default)]
 struct RunView {
     /// The name of the run, as other commands take it.
     run: String,
     /// The line with the id of the run, until it is printed.
     heading: Option<String>,
-    /// The folders of the stacks, once they are known.
+    /// The stacks as `name/region`, which is also their subfolder, once they are known.
     stacks: Option<Vec<String>>,
-    /// What has yet to be said about the run as a whole.
+    /// Notes about the whole run that are not printed yet.
     notes: Vec<String>,
-    /// Whether the run watches alarms, and has not said yet what they cannot roll back.
+    /// Whether the run monitors alarms, and its warnings about them have not been read yet.
     awaits_warnings: bool,
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
@@ -432,9 +436,9 @@ struct RunView {
     waits_for: Option<WaitNotice>,
     /// The stacks whose plans were read for the construct paths of deleted resources.
     read_plans: BTreeSet<String>,
-    /// The steps whose end was printed, as stack, logical id and start.
+    /// The steps whose end was printed, as stack, logical id and start time.
     printed: BTreeSet<(String, String, Timestamp)>,
-    /// The steps of which a line has said that they take long, in the same form, and whether they were waiting for a service.
+    /// The steps that were announced as slow: stack, logical id, start time, and whether the step was waiting for a service.
     announced: BTreeSet<(String, String, Timestamp, bool)>,
     /// The resources that the run has replaced, as stack and logical id.
     replaced: BTreeSet<(String, String)>,
@@ -449,7 +453,7 @@ impl RunView {
         }
     }
 
-    /// Says for whom the run waits in line, if that is news.
+    /// Adds a note that says why the run is waiting in the queue, if the reason has changed.
     async fn note_wait(&mut self, client: &Client, folder: &str) {
         let Ok(Some(document)) = client.document(&format!("{folder}/{}", WaitNotice::NAME)).await else {
             return;
@@ -529,7 +533,7 @@ impl RunView {
         self.read_plans.insert(stack.to_owned());
     }
 
-    /// Does the same for the stacks in `result.json`.
+    /// Calls [`Self::name_deleted`] for each stack in `result.json`.
     async fn name_deleted_in_result(&mut self, client: &Client, folder: &str, stacks: &[StackResult]) {
         for StackResult { summary, steps, failed, .. } in stacks {
             let stack = format!("{}/{}", summary.stack, summary.region);
@@ -540,19 +544,24 @@ impl RunView {
 
     /// Takes what `progress.json` of a stack says, and prints what is new.
     fn update(&mut self, stack: &str, progress: Progress, terminal: &Terminal) {
-        for line in self.news(stack, &progress, now(), terminal) {
+        for line in self.new_lines(stack, &progress, now(), terminal) {
             terminal.row(&line);
         }
         self.progress.insert(stack.to_owned(), progress);
     }
 
-    /// Returns a line for each step that has ended since the last call. If there is no other way to see that a step takes
-    /// long, there is a line for that, too.
-    fn news(&mut self, stack: &str, progress: &Progress, now: Timestamp, terminal: &Terminal) -> Vec<String> {
+    /// Returns a line for each step that has ended since the last call. Without a live display, it also returns a line for each slow step.
+    fn new_lines(
+        &mut self,
+        stack: &str,
+        progress: &Progress,
+        now: Timestamp,
+        terminal: &Terminal,
+    ) -> Vec<String> {
         let ended = self.ended(stack, &progress.ended, &progress.failed, terminal);
         let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
         let is_hidden = !terminal.is_interactive();
-        let takes_long = |step: &&RunningStep| step.awaits_service || now.since(step.started) > LONG;
+        let takes_long = |step: &&RunningStep| step.awaits_service || now.since(step.started) > SLOW_STEP;
         for step in progress.running.iter().filter(|step| is_hidden && takes_long(step)) {
             if self.announced.insert((
                 stack.to_owned(),
@@ -562,14 +571,14 @@ impl RunView {
             )) {
                 let of_type = step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
                 let usual = self.estimates.step(step.type_name.as_deref(), step.operation);
-                let takes = if usual > LONG {
+                let takes = if usual > SLOW_STEP {
                     format!("about {}", span(usual))
                 } else {
                     "longer than usual".to_owned()
                 };
                 let name = name_of(stack);
                 let resource = self.constructs.name(stack, &step.address);
-                let outlook = awaited(step, &self.run).unwrap_or_else(|| format!("takes {takes}"));
+                let outlook = reason_for_waiting(step, &self.run).unwrap_or_else(|| format!("takes {takes}"));
                 lines.push(format!("{name}  working on {resource}{of_type}, which {outlook}"));
             }
         }
@@ -592,11 +601,13 @@ impl RunView {
         });
         new.filter_map(|(step, has_failed)| {
             let mut resource = self.constructs.name(stack, &step.logical_id).to_owned();
-            let place = (stack.to_owned(), step.logical_id.clone());
+            let resource_key = (stack.to_owned(), step.logical_id.clone());
             match step.operation {
-                Work::Replace => drop(self.replaced.insert(place)),
+                Work::Replace => drop(self.replaced.insert(resource_key)),
                 // This is the old resource, or the new one in a rollback.
-                Work::Delete if self.replaced.contains(&place) => resource.push_str(" (the unused copy)"),
+                Work::Delete if self.replaced.contains(&resource_key) => {
+                    resource.push_str(" (the unused copy)")
+                }
                 _ => {}
             }
             Some((step.ended_at(), line(name_of(stack), &resource, step, has_failed, terminal)?))
@@ -605,7 +616,7 @@ impl RunView {
     }
 
     /// Returns the lines for the remaining steps of the stacks in `result.json`, in the order in which they have ended.
-    fn last_news(&mut self, stacks: &[StackResult], terminal: &Terminal) -> Vec<String> {
+    fn remaining_lines(&mut self, stacks: &[StackResult], terminal: &Terminal) -> Vec<String> {
         let mut lines = Vec::new();
         for StackResult { summary, steps, failed, .. } in stacks {
             let name = format!("{}/{}", summary.stack, summary.region);
@@ -615,8 +626,7 @@ impl RunView {
         lines.into_iter().map(|(_, line)| line).collect()
     }
 
-    /// Describes what is done at the moment: the resources in progress, the oldest at the top, and how far
-    /// the run is.
+    /// Returns the live display: the steps in progress, oldest first, and a last line with the overall progress.
     fn status(&self, elapsed: Duration, terminal: &Terminal) -> String {
         let now = now();
         let steps = self
@@ -627,29 +637,29 @@ impl RunView {
         running.sort_by_key(|(_, step)| step.started);
         let rows: Vec<Vec<String>> = running
             .iter()
-            .take(SHOWN)
+            .take(MAX_SHOWN_STEPS)
             .map(|(stack, step)| {
                 let type_name = step.type_name.as_deref();
-                let about = self.estimates.step(type_name, step.operation);
+                let expected = self.estimates.step(type_name, step.operation);
                 let took = now.since(step.started);
-                // Nobody needs to know that three seconds are almost over.
-                let time = if about.as_secs() > 9 {
-                    format!("{} of about {}", span(took), span(about))
+                // An estimate of a few seconds is not worth showing.
+                let time = if expected.as_secs() > 9 {
+                    format!("{} of about {}", span(took), span(expected))
                 } else {
                     span(took)
                 };
-                let doing = step.operation.and_then(words).map_or("working on", |(_, _, doing)| doing);
+                let doing = step.operation.and_then(verb_forms).map_or("working on", |(_, _, doing)| doing);
                 let name = self.constructs.name(stack, &step.address);
                 let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
-                if let Some(awaited) =
-                    awaited(step, &self.run).filter(|_| step.awaits_service || took > about.max(SURVEY))
+                if let Some(reason_for_waiting) = reason_for_waiting(step, &self.run)
+                    .filter(|_| step.awaits_service || took > expected.max(ENDED_STACKS_INTERVAL))
                 {
-                    resource = format!("{resource}  {awaited}");
+                    resource = format!("{resource}  {reason_for_waiting}");
                 }
                 vec![String::new(), doing.to_owned(), time, resource]
             })
             .collect();
-        let others = match running.len().checked_sub(SHOWN) {
+        let others = match running.len().checked_sub(MAX_SHOWN_STEPS) {
             Some(count @ 1..) => format!("  and {count} more\n"),
             _ => String::new(),
         };
@@ -670,7 +680,7 @@ impl RunView {
 }
 
 /// Says what a step waits for, if no estimate can tell when it ends.
-fn awaited(step: &RunningStep, run: &str) -> Option<String> {
+fn reason_for_waiting(step: &RunningStep, run: &str) -> Option<String> {
     if step.awaits_service {
         return Some("waits for AWS to finish a change that cannot be cancelled".to_owned());
     }
@@ -694,9 +704,9 @@ fn name_of(stack: &str) -> &str {
     stack.split('/').next().unwrap_or(stack)
 }
 
-/// Returns the words for an operation: what it has done, what it could not do, and what it is doing. Those that only change
-/// the record have none.
-const fn words(operation: Work) -> Option<(&'static str, &'static str, &'static str)> {
+/// Returns the verb for an operation in three forms, such as "created", "create" and "creating". Operations that change only the state
+/// record have none.
+const fn verb_forms(operation: Work) -> Option<(&'static str, &'static str, &'static str)> {
     match operation {
         Work::Create => Some(("created", "create", "creating")),
         Work::Adopt => Some(("adopted", "adopt", "adopting")),
@@ -717,7 +727,7 @@ fn line(
     has_failed: bool,
     terminal: &Terminal,
 ) -> Option<String> {
-    let (past, present, _) = words(step.operation)?;
+    let (past, present, _) = verb_forms(step.operation)?;
     // Columns of the same width stand at the front, because rows are printed one by one.
     let did = if has_failed {
         terminal.paint(Color::Red, &format!("could not {present}"))
@@ -760,10 +770,10 @@ mod tests {
             "Web  created    1.2 s  B  AWS::SQS::Queue",
             "Web  could not update  1 min 1 s  C  AWS::SQS::Queue",
         ];
-        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(1000), &plain), told);
+        assert_eq!(view.new_lines("Web/eu-west-1", &first, Timestamp::from_millis(1000), &plain), told);
         let long = ["Web  working on Db (AWS::RDS::DBInstance), which takes about 5 min 39 s"];
-        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(30_000), &plain), long);
-        assert_eq!(view.news("Web/eu-west-1", &first, Timestamp::from_millis(60_000), &plain), [""; 0]);
+        assert_eq!(view.new_lines("Web/eu-west-1", &first, Timestamp::from_millis(30_000), &plain), long);
+        assert_eq!(view.new_lines("Web/eu-west-1", &first, Timestamp::from_millis(60_000), &plain), [""; 0]);
 
         let stacks = json!([
             {"stack": "Net", "region": "eu-west-1", "outcome": "deployed", "steps": [step("E", "delete", 90, 80)]},
@@ -771,7 +781,7 @@ mod tests {
         ]);
         let told = ["Web  deleted    0.0 s  D  AWS::SQS::Queue", "Net  deleted    0.0 s  E  AWS::SQS::Queue"];
         assert_eq!(
-            view.last_news(&serde_json::from_value::<Vec<StackResult>>(stacks).unwrap(), &plain),
+            view.remaining_lines(&serde_json::from_value::<Vec<StackResult>>(stacks).unwrap(), &plain),
             told
         );
 

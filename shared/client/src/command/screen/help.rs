@@ -1,4 +1,7 @@
-//! Arranges the help. Commands and options stand in groups, `-h` shows the everyday ones, and `--help` all that matter.
+//! Arranges the output of `-h` and `--help`.
+//!
+//! `cdkdctl` has many commands and options, so the tables here sort them under headings, and choose the everyday ones that `-h` shows.
+//! `--help` shows all except the hidden ones.
 
 use std::fmt::Write as _;
 
@@ -37,7 +40,7 @@ const GROUPED_COMMANDS: Names = "deploy watch plan rollback destroy import";
 const EVERYDAY_OPTIONS: Names = "context all exclusively parameter yes refuse-data-loss allow-data-loss plan dry-run moves prune \
     retain no-rollback wait-in-line profile json verbose";
 
-/// The commands that accept these options only for compatibility, or for which they mean nothing.
+/// Pairs of commands and the options that are hidden for them, because they exist only for compatibility or have no effect there.
 const HIDDEN_OPTIONS: [(Names, Names); 8] = [
     ("deploy watch plan import", "recreate-via-cc-api recreate-via-sdk-provider"),
     ("deploy watch", "force hotswap hotswap-fallback watch"),
@@ -73,7 +76,7 @@ pub fn arrange(root: Command) -> Command {
         .before_long_help(long_list)
         .help_template("{about}\n\nUsage: {usage}\n\n{before-help}Global options:\n{options}");
 
-    // Only now do the commands get the global options.
+    // `build` copies the global options into each subcommand, so that they can be arranged there too.
     root.build();
     root.mut_subcommands(arrange_options)
 }

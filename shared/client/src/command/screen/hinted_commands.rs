@@ -1,4 +1,7 @@
-//! Tests that every command in a message is a `NextCommand`, and that the parser takes it.
+//! Tests for the `cdkdctl` commands that error messages and hints suggest.
+//!
+//! Each such command must be built with `NextCommand` instead of being written as free text, and the real parser must accept it. So a
+//! renamed flag cannot leave a broken suggestion behind.
 
 use std::ffi::OsString;
 use std::fs;

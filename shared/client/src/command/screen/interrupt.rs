@@ -1,4 +1,7 @@
-//! Catches Ctrl-C while a run is followed or `watch` waits. At all other times it ends the command at once, and so does a second one.
+//! Catches Ctrl-C (SIGINT) and SIGTERM for a limited time.
+//!
+//! Normally these signals end the command at once. While the command follows a run, or `watch` waits for changes, an [`Interrupts`] value
+//! catches the first signal, so that the command can ask a question or clean up. A second Ctrl-C still ends it.
 
 use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,20 +11,21 @@ use std::time::Duration;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-/// A launcher such as `npx` passes on a Ctrl-C that the command has got from the terminal too. Within this time, two count as one.
-const ECHO: Duration = Duration::from_millis(200);
+/// A launcher such as `npx` forwards a Ctrl-C that the terminal has also sent directly. Two signals within this time are treated as one.
+const DUPLICATE_WINDOW: Duration = Duration::from_millis(200);
 
-/// Lets a second Ctrl-C end the command, once the first one has set a flag.
+/// Makes a second Ctrl-C end the command, once the first one has set `was_pressed`.
 pub fn end_command_at_second(was_pressed: Arc<AtomicBool>) {
     std::thread::spawn(move || {
         while !was_pressed.load(Ordering::SeqCst) {
-            std::thread::sleep(ECHO);
+            std::thread::sleep(DUPLICATE_WINDOW);
         }
-        std::thread::sleep(ECHO);
+        std::thread::sleep(DUPLICATE_WINDOW);
         let _registered = flag::register_conditional_default(SIGINT, was_pressed);
     });
 }
 
+/// The state that is shared with the handlers of one signal.
 struct Flags {
     signal: c_int,
     ends_command: Arc<AtomicBool>,
@@ -29,11 +33,12 @@ struct Flags {
 }
 
 impl Flags {
-    /// A handler that is removed leaves its signal ignored. So these stay, and one of them does what the system would do.
+    /// Installs the handlers for good, because removing a handler would leave the signal ignored. While `ends_command` is set, the first
+    /// handler performs the signal's default action.
     fn register(signal: c_int) -> Self {
         let flags =
             Self { signal, ends_command: Arc::new(AtomicBool::new(true)), was_pressed: Arc::default() };
-        // Without a handler, the signal ends the command, and the run goes on.
+        // If the registration fails, the signal simply ends the command, and the run continues in AWS.
         let _registered = flag::register_conditional_default(signal, Arc::clone(&flags.ends_command))
             .and_then(|_| flag::register(signal, Arc::clone(&flags.was_pressed)));
         flags
@@ -52,7 +57,7 @@ impl Interrupts {
         Self::from_flags(&INTERRUPT)
     }
 
-    /// Catches the signal with which runners end a job.
+    /// Catches SIGTERM, with which CI runners end a job.
     pub fn catch_termination() -> Self {
         Self::from_flags(&TERMINATION)
     }
@@ -77,8 +82,8 @@ impl Interrupts {
 
     /// Lets the next signal end the command. Call this after the first one.
     pub fn let_next_end_command(&self) {
-        // The thread sleeps, so that no run can end meanwhile, and go on as if nothing had been pressed.
-        std::thread::sleep(ECHO);
+        // This blocks the whole thread on purpose, so that the command cannot see its run end and continue as if nothing had been pressed.
+        std::thread::sleep(DUPLICATE_WINDOW);
         self.take();
         self.0.ends_command.store(true, Ordering::SeqCst);
     }
@@ -97,7 +102,7 @@ impl Interrupts {
 impl Drop for Interrupts {
     fn drop(&mut self) {
         self.0.ends_command.store(true, Ordering::SeqCst);
-        // A short run may end before anybody has looked. Without this, a deploy would follow an interrupted plan.
+        // A short run may end before the signal was checked. Without this, an interrupted plan would be followed by its deploy.
         if self.take() {
             self.end_command();
         }

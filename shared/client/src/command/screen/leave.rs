@@ -1,4 +1,7 @@
-//! Decides what becomes of a run when the command that follows it is interrupted.
+//! Decides what happens to a run in AWS when the command that follows it gets Ctrl-C or SIGTERM.
+//!
+//! A run does not depend on the command, and continues by default. A person is asked whether to stop it, cancel it or leave it running. A
+//! CI job stops its run if that is still waiting in line (queued behind other runs of the same stacks).
 
 use std::io::IsTerminal as _;
 
@@ -15,14 +18,14 @@ use crate::screen::interrupt::Interrupts;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
 
-/// What a command has to do with the run that it follows.
+/// Whether the command has started the run that it follows, or only watches it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Follower {
     Starter,
     Onlooker,
 }
 
-/// Returns when a signal has ended the following of a run.
+/// Handles signals while a run is followed. Returns only when the command should stop following, with the error to report.
 pub async fn on_signal(
     client: &Client,
     execution: &str,
@@ -30,9 +33,9 @@ pub async fn on_signal(
     interrupts: &Interrupts,
     terminal: &Terminal,
 ) -> Error {
-    // A runner cancels a job with either signal. Its run must not deploy an hour later, when nobody looks.
-    let is_job = follower == Follower::Starter && !terminal.can_ask();
-    let terminations = is_job.then(Interrupts::catch_termination);
+    // A CI runner cancels a job with either signal. The job's queued run must not deploy an hour later, when nobody is watching.
+    let is_ci_job = follower == Follower::Starter && !terminal.can_ask();
+    let terminations = is_ci_job.then(Interrupts::catch_termination);
     let terminated = async || match &terminations {
         Some(terminations) => terminations.pressed().await,
         None => std::future::pending().await,
@@ -46,12 +49,12 @@ pub async fn on_signal(
         if !is_terminated {
             interrupts.let_next_end_command();
         }
-        let has_left = is_job && leave_line(client, execution, terminal).await;
+        let was_dequeued = is_ci_job && leave_line(client, execution, terminal).await;
 
         if let Some(terminations) = terminations.as_ref().filter(|_| is_terminated) {
             terminations.end_command();
         }
-        if has_left {
+        if was_dequeued {
             return Error::with_code(
                 Code::Cancelled,
                 "the run was removed from the queue, and changed nothing",
@@ -63,7 +66,7 @@ pub async fn on_signal(
     }
 }
 
-/// Stops a run if it waits in line, and says whether it did.
+/// Stops a run if it is still waiting in line, and returns whether it was stopped.
 async fn leave_line(client: &Client, execution: &str, terminal: &Terminal) -> bool {
     let folder = folder_of(execution);
     let stop = async {
@@ -97,10 +100,10 @@ pub async fn has_begun(client: &Client, folder: &str, stacks: &[StackOfLevel]) -
     Ok(false)
 }
 
-/// Asks whether a run is to be ended, or only the waiting. Returns if the waiting goes on.
+/// Asks what to do with the run. Returns `Ok` if the command keeps following it.
 async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal: &Terminal) -> Result<()> {
     let name = show::short(execution_name(execution));
-    let goes_on = || {
+    let still_running = || {
         Error::with_code(Code::StillRunning, "cdkdctl has stopped waiting, but the run continues in AWS")
             .hint(format!(
                 "{} shows its progress again, and {} cancels it",
@@ -109,7 +112,7 @@ async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal
             ))
     };
     if !std::io::stdin().is_terminal() {
-        return Err(goes_on());
+        return Err(still_running());
     }
 
     let can_roll_back = execution.contains(":cdkd-deploy:");
@@ -122,7 +125,7 @@ async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal
     {
         "s" => client.stop(execution).await,
         "c" if can_roll_back => client.cancel(execution).await,
-        "l" => Err(goes_on()),
+        "l" => Err(still_running()),
         _ => {
             interrupts.catch_again();
             Ok(())

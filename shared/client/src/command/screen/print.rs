@@ -1,4 +1,6 @@
-//! The commands of the AWS command line tool that do the same as `cdkdctl`, for the option `--print`.
+//! Implements `--print`, with which a command changes nothing, and prints the equivalent AWS CLI commands instead.
+//!
+//! Most commands of `cdkdctl` either start a state machine or invoke a Lambda function, so there is a helper for each.
 
 use cdkd_client::{Client, Machine};
 pub use cdkd_core::text::quoted;
@@ -7,7 +9,7 @@ use serde_json::Value;
 use crate::config::Config;
 use crate::screen::terminal::Terminal;
 
-/// Prints a command. One of AWS gets the profile as an option, because credentials in the environment would win over
+/// Prints a shell command. An `aws` command gets the profile as an option, because credentials in the environment would override
 /// `AWS_PROFILE`.
 pub fn command(config: &Config, terminal: &Terminal, line: &str) {
     match (&config.profile, line.strip_prefix("aws ")) {

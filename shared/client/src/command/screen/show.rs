@@ -1,4 +1,7 @@
-//! Describes runs and plans for people.
+//! Formats results for people: the outcome of each stack after a deploy or destroy, the colors of a plan, and the table of `runs`.
+//!
+//! The functions here return text, and the commands print it. A *run* is an execution of one of cdkd's state machines. Its name is a UUID,
+//! of which the screen shows the first eight characters.
 
 use cdkd_core::arn::Arn;
 use cdkd_core::assembly::manifests::automatic_output::is_automatic;
@@ -14,13 +17,13 @@ use serde_json::{Value, json};
 use crate::screen::follow::Ended;
 use crate::screen::terminal::{Color, Terminal, span};
 
-/// The JSON of a command that has needed no run.
+/// The JSON result of a command that had nothing to do.
 pub const NO_STACKS: &str = r#"{"stacks": []}"#;
 
-/// How many stacks are named, before only their number is shown.
-const LISTED: usize = 10;
+/// With more stacks than this, only their number is shown.
+const MAX_LISTED_STACKS: usize = 10;
 
-/// Returns the items of a list. Anything else has none.
+/// Returns the items of a JSON array, and nothing for any other value.
 pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
@@ -56,10 +59,11 @@ fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String
         );
     }
 
-    let waiting = result.stacks.iter().filter(|stack| stack.summary.outcome == Outcome::NotStarted).count();
+    let not_started =
+        result.stacks.iter().filter(|stack| stack.summary.outcome == Outcome::NotStarted).count();
     for StackResult { summary, account, outputs, .. } in &result.stacks {
         let words = match summary.outcome {
-            Outcome::NotStarted if waiting > LISTED => continue,
+            Outcome::NotStarted if not_started > MAX_LISTED_STACKS => continue,
             Outcome::Failed if run.was_stopped => "stopped",
             outcome => outcome.in_words_of_run(run.retains_all),
         };
@@ -69,14 +73,14 @@ fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String
         lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
         lines.extend(output_lines(outputs.iter().flatten(), terminal).map(|line| format!("  {line}\n")));
     }
-    if waiting > LISTED {
+    if not_started > MAX_LISTED_STACKS {
         let words = terminal.paint_result(Color::Yellow, Outcome::NotStarted.in_words());
-        lines.push(format!("{waiting} stacks: {words}\n"));
+        lines.push(format!("{not_started} stacks: {words}\n"));
     }
     lines.concat()
 }
 
-/// Returns a line for each output. Those that CDK has made for other stacks are left out, unless all are asked for.
+/// Returns a line for each output. CDK's automatic outputs for cross-stack references are shown only with `--verbose`.
 pub fn output_lines<'o>(
     outputs: impl Iterator<Item = (&'o String, &'o Value)>,
     terminal: &Terminal,
@@ -158,7 +162,7 @@ pub fn short(run: &str) -> &str {
     if is_uuid { run.split('-').next().unwrap_or(run) } else { run }
 }
 
-/// Gives the runs that a text names their [short] names. Other ids, such as those of keys, stay whole.
+/// Replaces the run ids in a text by their [short] form. Other UUIDs, such as those of KMS keys, stay whole.
 pub fn with_short_runs(text: &str) -> String {
     const BEFORE_RUN: [&str; 6] = ["run `", "deploy `", "run is `", "--to ", " cancel ", " logs "];
     const UUID_LENGTH: usize = 36;
@@ -177,7 +181,7 @@ pub fn with_short_runs(text: &str) -> String {
     text
 }
 
-/// Names the run of a rollback as the screens do.
+/// Shortens the run id in a suggested rollback.
 pub fn with_short_run(way_back: WayBack) -> WayBack {
     match way_back {
         WayBack::Rollback { stacks, before } => {
@@ -212,7 +216,8 @@ pub fn runs_as_json(rows: &[RunRow]) -> String {
 pub fn runs(rows: &[RunRow]) -> Vec<Vec<String>> {
     let cells = |row: &RunRow| {
         let StartDeploy { stacks, plan_id, options, started_by, adopt, rollback_to, .. } = view(&row.input);
-        let stacks = if stacks.len() > LISTED { vec![format!("{} stacks", stacks.len())] } else { stacks };
+        let stacks =
+            if stacks.len() > MAX_LISTED_STACKS { vec![format!("{} stacks", stacks.len())] } else { stacks };
         let stacks = match plan_id {
             Some(id) if stacks.is_empty() => format!("plan {id:.8}"),
             Some(id) => format!("{} (plan {id:.8})", stacks.join(" ")),
@@ -249,7 +254,7 @@ pub fn runs(rows: &[RunRow]) -> Vec<Vec<String>> {
     rows.iter().map(cells).collect()
 }
 
-/// Returns what a table shows for the status that the JSON of a stack, a run or an asset has.
+/// Translates the status of a stack, run or asset from its JSON form into the words of a table.
 pub fn status(in_json: &str) -> &str {
     match in_json {
         "in work" | "at work" => "in progress",

@@ -1,4 +1,7 @@
-//! The terminal of the command. Progress and questions go to the standard error, and results to the standard output.
+//! All output and questions of `cdkdctl` go through [`Terminal`].
+//!
+//! Results go to the standard output. Progress and questions go to the standard error, except that `--ci` sends progress to the standard
+//! output. Text may come from an app or from AWS, so control characters and the commands of CI runners are escaped before it is printed.
 
 use std::env;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -19,14 +22,15 @@ use crate::screen::account_flags::AccountFlags;
 use crate::screen::show;
 
 /// How often the progress is redrawn while nothing new is known.
-const TICK: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often a log without a terminal gets a line about long work on files.
-const LOGGED: Duration = Duration::from_secs(2);
+/// The initial time between two log lines about hashing or uploading, when there is no live display.
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Colors are written as these characters until the text is printed, so that every escape sequence in it can be shown as text.
-/// Unicode keeps them for the inner use of programs (The Unicode Standard, section 23.7, "Noncharacters").
-const MARKS: [(char, u8); 6] = [
+/// Placeholder characters for colors, each with its SGR code. They become escape sequences only when a text is printed, so that any real
+/// escape sequence in the text can be made harmless. Unicode reserves them for internal use (The Unicode Standard, section 23.7,
+/// "Noncharacters").
+const COLOR_PLACEHOLDERS: [(char, u8); 6] = [
     ('\u{fdd0}', 0),
     ('\u{fdd1}', 1),
     ('\u{fdd2}', 31),
@@ -41,16 +45,17 @@ pub struct Terminal {
     /// Whether only results are printed.
     quiet: bool,
     verbose: bool,
+    /// Whether somebody can see and answer a question.
     has_person: bool,
     /// Whether the progress goes to the standard output.
     logs_to_output: bool,
-    /// The lines at the bottom that change. Without a terminal, or if only results are printed, there are none.
+    /// The live display: the lines at the bottom that are redrawn. There is none without a terminal, or if only results are printed.
     live: Option<ProgressBar>,
     /// What stands before each line of the progress.
     prefix: String,
     progress: OutputStyle,
     results: OutputStyle,
-    /// Whether the next run may be only a step on the way to the one that the command is about.
+    /// Whether the next run may be only a preliminary one, such as the plan before a deploy.
     run_is_tentative: bool,
     /// Whether an error has pointed to `cdkdctl explain`. All copies of a terminal share this.
     has_named_explain: Arc<AtomicBool>,
@@ -78,7 +83,11 @@ pub enum Color {
 impl Color {
     fn paint(self, text: &str) -> String {
         let mark = |wanted: u8| {
-            MARKS.iter().filter(|(_, code)| *code == wanted).map(|(mark, _)| mark).collect::<String>()
+            COLOR_PLACEHOLDERS
+                .iter()
+                .filter(|(_, code)| *code == wanted)
+                .map(|(mark, _)| mark)
+                .collect::<String>()
         };
         format!("{}{text}{}", mark(self as u8), mark(0))
     }
@@ -105,15 +114,17 @@ impl OutputStyle {
         truncate_str(&self.render(line), self.width.unwrap_or(usize::MAX), "…").into_owned()
     }
 
-    /// Returns a text as it is printed. Control characters are written as in JSON, so that stays what it is.
+    /// Returns a text as it is printed. Control characters are escaped as in JSON, so JSON output stays valid and keeps its meaning.
     fn render(self, text: &str) -> String {
-        let rendered = |letter: char| match MARKS.iter().find(|(mark, _)| *mark == letter && self.has_colors)
+        let rendered = |letter: char| match COLOR_PLACEHOLDERS
+            .iter()
+            .find(|(mark, _)| *mark == letter && self.has_colors)
         {
             Some((_, code)) => format!("\x1b[{code}m"),
             None if is_unprintable(letter) => escape(letter),
             None => letter.to_string(),
         };
-        let text = without_commands(text);
+        let text = escape_runner_commands(text);
         if text.contains(is_unprintable) { text.chars().map(rendered).collect() } else { text }
     }
 
@@ -134,7 +145,7 @@ impl OutputStyle {
         lines.join("\n")
     }
 
-    /// Aligns the columns that fit into a line. The other cells of a row follow below it.
+    /// Aligns as many columns as fit into a line. The remaining cells of each row are printed below it.
     fn fit_table(self, rows: &[Vec<String>]) -> String {
         let Some(width) = self.width else { return table(rows) };
         let aligned = |columns: usize| {
@@ -187,14 +198,14 @@ impl Terminal {
         }
     }
 
-    /// Returns a terminal for one of several runs at the same time. It has no lines that change.
+    /// Returns a terminal for one of several concurrent runs. It prefixes each line with the account, and has no live display.
     pub fn for_account(&self, account: &str) -> Self {
         self.clear();
         Self { live: None, prefix: format!("{account}  "), ..self.clone() }
     }
 
-    /// Returns a terminal for a plan that precedes a question, or for a run that may stop to ask one. The id of such a run is shown only
-    /// if it gets to work or fails, so that a command shows one id.
+    /// Returns a terminal for a plan that precedes a question, or for a run that may stop to ask one. The id of such a run is shown only if
+    /// it starts changing resources or fails, so that a command normally shows a single id.
     pub fn for_tentative_run(&self) -> Self {
         Self { run_is_tentative: true, ..self.clone() }
     }
@@ -281,7 +292,7 @@ impl Terminal {
         }
     }
 
-    /// Prints a plan about which somebody has to decide. It is no result of the command.
+    /// Prints a plan that needs an approval. It goes with the progress, because it is not the result of the command.
     pub fn announce_plan(&self, plan: &str) {
         let plan = &self.with_account_flags(plan);
         self.log(&self.progress.render(&show::colored_lines(plan, |color, line| self.paint(color, line))));
@@ -295,9 +306,10 @@ impl Terminal {
         }
     }
 
-    /// Returns a function that shows how far the work on the files of an assembly is.
+    /// Returns a callback that shows the progress of hashing, compressing and uploading an assembly.
     pub fn meter(&self) -> impl Fn(&str, u64, u64) + Sync {
-        let shown = Mutex::new((Instant::now(), if self.is_interactive() { TICK } else { LOGGED }));
+        let shown =
+            Mutex::new((Instant::now(), if self.is_interactive() { REDRAW_INTERVAL } else { LOG_INTERVAL }));
         move |doing, done, total| {
             let (last, pause) = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner);
             if last.elapsed() < *pause {
@@ -312,7 +324,7 @@ impl Terminal {
             if self.is_interactive() {
                 self.status(&line);
             } else {
-                *pause = (*pause * 2).min(LOGGED * 8);
+                *pause = (*pause * 2).min(LOG_INTERVAL * 8);
                 self.note(&line);
             }
         }
@@ -336,7 +348,7 @@ impl Terminal {
         if let Some(live) = &self.live {
             let lines: Vec<_> =
                 self.with_account_flags(lines).lines().map(|line| self.progress.cut(line)).collect();
-            live.enable_steady_tick(TICK);
+            live.enable_steady_tick(REDRAW_INTERVAL);
             live.set_message(lines.join("\n"));
         }
     }
@@ -353,7 +365,7 @@ impl Terminal {
     /// Prints a result.
     pub fn print(&self, text: &str) {
         let text = self.results.render(text.trim_end_matches('\n'));
-        // A reader such as `head` may have closed the output, and then nobody misses the rest.
+        // The error is ignored, because a reader such as `head` may have closed the pipe.
         self.above(|| writeln!(io::stdout(), "{text}").unwrap_or_default());
     }
 
@@ -366,6 +378,7 @@ impl Terminal {
         self.print(&self.results.fit_table(rows));
     }
 
+    /// Hides the live display while `print` runs, so that its output appears above the display.
     fn above(&self, print: impl FnOnce()) {
         match &self.live {
             Some(live) => live.suspend(print),
@@ -397,7 +410,7 @@ impl Terminal {
 
         let has_page = code.is_some();
         let is_named = lines.iter().any(|line| line.contains("cdkdctl explain"));
-        // Whoever has said no knows why.
+        // The pointer to `explain` is printed once, and not after the user has declined a question.
         if has_page
             && !error.is(Code::NotConfirmed)
             && !self.has_named_explain.swap(true, Ordering::Relaxed)
@@ -461,7 +474,7 @@ fn print_to_standard_error(line: &str) {
 }
 
 /// Escapes what the runner of a pipeline would take for a command, such as `::error::` at the start of a line.
-fn without_commands(text: &str) -> String {
+fn escape_runner_commands(text: &str) -> String {
     let line = |line: &str| {
         let is_command = line.trim_start().starts_with("::");
         if is_command { line.replacen(':', &escape(':'), 1) } else { line.to_owned() }

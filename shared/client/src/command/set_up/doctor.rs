@@ -1,4 +1,7 @@
-//! `doctor` checks the installation, and says for each problem what to do.
+//! `doctor` checks the installation of cdkd in an account, and says for each problem what to do.
+//!
+//! It looks at the CloudFormation stack `cdkd`, the storage, the alarms and the installation's rules. It also reports expired stacks, lost
+//! state files, and *twins*: stacks that exist both in cdkd and in CloudFormation. It changes nothing, and fails if there is a problem.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,13 +49,13 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
         print::command(config, terminal, alarms);
         return Ok(());
     }
-    // The first finding names the account.
+    // This does not call `connect`, which prints the account, because the first finding names it.
     let client = sign_in(config.region.as_deref(), config).await?;
     warn_of_profiles(config, terminal);
 
-    let place = format!("account {}, region {}, as {}", client.account, client.region, client.caller);
+    let identity = format!("account {}, region {}, as {}", client.account, client.region, client.caller);
     let mut findings =
-        vec![Finding::healthy(place), Finding::healthy(format!("cdkdctl has version {RELEASE}"))];
+        vec![Finding::healthy(identity), Finding::healthy(format!("cdkdctl has version {RELEASE}"))];
     let installation = client.installation().await?;
     findings.push(check_stack(installation.as_ref()));
     if let Some(installation) = &installation {
@@ -95,7 +98,7 @@ async fn examine(client: &Client, installation: &Installation, terminal: &Termin
     }
     findings.extend(check_rules(&installation.parameters));
 
-    // The caller may lack the permissions for these, and an earlier installation may not know them.
+    // These checks are optional: the caller may lack the permissions, and an earlier installation may not support them.
     findings.extend(or_note(expired, "expired stacks", terminal).iter().map(expiry_finding));
     findings.extend(
         or_note(lost, "stacks whose state file was deleted or damaged", terminal)
@@ -132,7 +135,8 @@ async fn check_twins(client: &Client) -> Result<Vec<Finding>> {
     Ok(twins.iter().map(|twin| Finding::problem(format!("{}: {}", twin.message(), twin.hint()))).collect())
 }
 
-/// Reports the last scrub of all stacks if it has failed. One that fails before its search sets off no alarm.
+/// Reports the last scrub (the scan for plaintext secrets) of all stacks if it failed. A scrub that fails before its search triggers no
+/// alarm.
 async fn check_last_scrub(client: &Client) -> Result<Option<Finding>> {
     const RECENT: i32 = 20;
 
@@ -156,7 +160,7 @@ async fn check_last_scrub(client: &Client) -> Result<Option<Finding>> {
     Ok(None)
 }
 
-/// Reports the patterns in the rules of the installation that protect nothing.
+/// Reports the patterns in the installation's rules that can match no stack name, and so protect nothing.
 fn check_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
     let mut findings = Vec::new();
 
@@ -183,7 +187,7 @@ fn check_rules(parameters: &BTreeMap<String, String>) -> Vec<Finding> {
     findings
 }
 
-/// The schedule needs one check for each stack of a chain, so an expired stack is a problem only after a day.
+/// The scheduled clean-up destroys only one stack of a dependency chain per check, so an expired stack is a problem only after a day.
 fn expiry_finding(stack: &ExpiredStack) -> Finding {
     const DAY: Duration = Duration::from_hours(24);
 
@@ -212,7 +216,7 @@ fn check_stack(installation: Option<&Installation>) -> Finding {
     }
 }
 
-/// Other versions work together, so a difference fails no pipeline.
+/// A different version is not reported as a problem, because versions work together, and it should not fail a pipeline.
 fn check_version(version: &str, commit: Option<&str>) -> Finding {
     let installed = format!("{version} ({})", commit.unwrap_or("unknown"));
     if installed == RELEASE {

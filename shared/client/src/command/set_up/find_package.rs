@@ -1,4 +1,7 @@
-//! Finds the functions that belong to this program, or builds them.
+//! Finds the *package* that `install` deploys: a folder with cdkd's Lambda functions, state machines and CloudFormation template.
+//!
+//! The npm package and the release archive contain it. After `cargo install --git`, only `cdkdctl` exists, so the package is built from the
+//! same Git revision on first use.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -10,7 +13,7 @@ use serde_json::Value;
 
 use crate::screen::terminal::Terminal;
 
-/// Where the functions of this program are.
+/// Where the package that matches this program is.
 #[derive(Debug, PartialEq)]
 pub enum Functions {
     Built(PathBuf),
@@ -23,24 +26,24 @@ pub enum Functions {
 }
 
 impl Functions {
-    /// Takes the folder that the launcher of the npm package names. Otherwise it looks beside this program, as in the archive of a
-    /// published version, then at what cargo has installed, and then in the current folder.
+    /// Looks, in this order, at `CDKD_PACKAGE` (set by the npm launcher), beside this program (as in a release archive), in cargo's list of
+    /// installed packages, and in `target/package`.
     pub fn find() -> Self {
         if let Some(named) = crate::app::settings::variable("CDKD_PACKAGE") {
             return Self::Built(named.into());
         }
         let program = env::current_exe().and_then(fs::canonicalize).unwrap_or_default();
-        let beside = program.with_file_name("package");
-        if beside.is_dir() {
-            return Self::Built(beside);
+        let beside_program = program.with_file_name("package");
+        if beside_program.is_dir() {
+            return Self::Built(beside_program);
         }
-        let of_cargo = program.ancestors().nth(2).and_then(|root| {
+        let installed_by_cargo = program.ancestors().nth(2).and_then(|root| {
             Self::from_cargo_list(
                 root,
                 &serde_json::from_slice(&fs::read(root.join(".crates2.json")).ok()?).ok()?,
             )
         });
-        of_cargo.unwrap_or_else(|| Self::Built("target/package".into()))
+        installed_by_cargo.unwrap_or_else(|| Self::Built("target/package".into()))
     }
 
     /// Reads cargo's list of installed packages, whose keys are like `cdkd-client 1.0.0 (git+URL?branch=main#REVISION)`.
@@ -60,7 +63,7 @@ impl Functions {
         })
     }
 
-    /// Opens the package. If it has to be built, `may_build` gets the question, and `None` means that it has said no.
+    /// Opens the package. If it has to be built first, `may_build` is called with a question. Returns `None` if the answer is no.
     pub fn open(
         self,
         terminal: &Terminal,
@@ -87,7 +90,7 @@ pub fn not_built(why: &str) -> Error {
     )
 }
 
-/// Builds the package of a revision. The folder exists only when it is complete.
+/// Builds the package of a revision. `folder` is created last, so it never holds an incomplete package.
 fn build(url: &str, revision: &str, folder: &Path) -> io::Result<()> {
     let source = folder.with_extension("source");
     fs::create_dir_all(&source)?;

@@ -1,4 +1,7 @@
-//! `install` and `uninstall`.
+//! `install` creates or upgrades cdkd in an account, and `uninstall` removes it.
+//!
+//! An installation is the CloudFormation stack `cdkd`, plus a state bucket and asset storage that the function `cdkd-bootstrap` creates.
+//! The client library makes the calls. This file has the arguments, the warnings, the questions, and the output of `--print`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -72,7 +75,7 @@ impl Install {
         // Whoever only prints the commands may lack the permission to describe the stack.
         let before = if config.print { found.unwrap_or_default() } else { found? };
         if let Some(before) = &before {
-            carry_asset_storage(&client, before, &mut parameters, terminal).await;
+            keep_custom_asset_storage(&client, before, &mut parameters, terminal).await;
             warn_of_stacks_left_behind(&client, before, &parameters, terminal).await;
         }
         let options =
@@ -103,15 +106,15 @@ impl Install {
                     "Anyone who is allowed to assume roles in {accounts} can then deploy to this account with all of cdkd's permissions."
                 ));
             }
-            let place = format!("account {}, region {}", client.account, client.region);
-            if !terminal.confirm(&format!("{verb} cdkd {} in {place}?", package.version()))? {
+            let location = format!("account {}, region {}", client.account, client.region);
+            if !terminal.confirm(&format!("{verb} cdkd {} in {location}?", package.version()))? {
                 return Ok(());
             }
         }
         if before.is_some() && !self.now {
             refuse_during_runs(&client).await?;
         }
-        // An upgrade leaves it to the user whether assets have storage of their own.
+        // Only a first installation creates asset storage. An upgrade keeps the user's earlier choice.
         if is_first && !self.no_assets {
             client.ask_for_asset_storage().await?;
         }
@@ -140,7 +143,7 @@ impl Install {
 
 /// Fills the parameter `AssetStorage` from the deployed stacks, unless somebody has set it. Versions of cdkd without this parameter
 /// published assets wherever an app wanted them.
-async fn carry_asset_storage(
+async fn keep_custom_asset_storage(
     client: &Client,
     before: &Installation,
     parameters: &mut BTreeMap<String, String>,
@@ -161,7 +164,7 @@ async fn carry_asset_storage(
             ));
             parameters.insert(PARAMETER.to_owned(), names);
         }
-        // An upgrade may be what repairs the installation.
+        // A failure does not stop the upgrade, which may be what repairs the installation.
         Err(error) => terminal.announce(&format!(
             "The deployed stacks could not be searched for custom asset storage, so {PARAMETER} stays empty: {error}. If your \
              apps publish assets to their own buckets or repositories, name those with `--parameter {PARAMETER}=…`."
@@ -169,14 +172,14 @@ async fn carry_asset_storage(
     }
 }
 
-/// Names the stacks that the installation would no longer know, because it gets another state bucket or prefix.
+/// Warns about the stacks that cdkd would lose track of, because the upgrade changes the state bucket or prefix.
 async fn warn_of_stacks_left_behind(
     client: &Client,
     before: &Installation,
     parameters: &BTreeMap<String, String>,
     terminal: &Terminal,
 ) {
-    const NAMED: usize = 10;
+    const MAX_NAMED_STACKS: usize = 10;
 
     let changes =
         |name: &str| parameters.get(name).is_some_and(|new| Some(new) != before.parameters.get(name));
@@ -190,7 +193,7 @@ async fn warn_of_stacks_left_behind(
     let bucket = bucket.unwrap_or_else(|| format!("cdkd-state-{}", client.account));
     let prefix = value("StatePrefix");
 
-    // The present bucket may be gone, which is a reason to name another.
+    // A failure is ignored, because the current bucket may be gone, which is a reason to choose another.
     let left = client.stacks_missing_at(&bucket, &prefix).await.unwrap_or_default();
     if !left.is_empty() {
         let names: Vec<String> = left.iter().map(ToString::to_string).collect();
@@ -198,12 +201,12 @@ async fn warn_of_stacks_left_behind(
             "warning: the new state location `s3://{bucket}/{prefix}/` has no state of {}. These stacks keep running, but \
              cdkd no longer manages them, and a deploy would create their resources a second time. Copy the state there \
              first; see docs/reference/storage.md.",
-            abridged(&names, NAMED, ", ")
+            abridged(&names, MAX_NAMED_STACKS, ", ")
         ));
     }
 }
 
-/// Shows a step of the installation. Pipelines need only some of them.
+/// Shows a step of the installation in the live display, or as a line in a log.
 fn show_step(terminal: &Terminal, line: &str) {
     if terminal.is_interactive() { terminal.status(line) } else { terminal.note(line) }
 }
@@ -236,7 +239,7 @@ fn commands(client: &Client, package: &Package, options: InstallOptions, is_firs
     ]
 }
 
-/// Fails with `RunsAtWork` if there are any.
+/// Fails with `RunsAtWork` if any run is in progress.
 async fn refuse_during_runs(client: &Client) -> Result<()> {
     let mut names = Vec::new();
     for machine in Machine::ALL {
@@ -287,18 +290,19 @@ impl Uninstall {
         if !self.now {
             refuse_during_runs(&client).await?;
         }
-        // A stack that CloudFormation has failed to create names no state bucket, so records are read only if they are needed.
+        // The state records are read only if they are needed, because a stack `cdkd` whose creation failed names no state bucket.
         let on_record = if self.everything || !self.yes { stacks_on_record(&client).await? } else { None };
         let has_storage = on_record.is_some();
         let stacks = on_record.unwrap_or_default();
         if self.everything && !stacks.is_empty() {
-            // The function refuses this, and says why. That has to happen before the first region loses its storage.
-            let trial = json!({ "action": "destroy", "includeStateBucket": true, "dryRun": true });
-            client.invoke("cdkd-bootstrap", &trial).await?;
+            // The function refuses to delete the state of deployed stacks, and says why. This dry run gets that error before any region
+            // loses its storage.
+            let dry_run = json!({ "action": "destroy", "includeStateBucket": true, "dryRun": true });
+            client.invoke("cdkd-bootstrap", &dry_run).await?;
         }
         if self.everything {
-            let doomed = storage_to_delete(&client, has_storage).await?;
-            terminal.announce(&format!("This permanently deletes:\n  - {}", doomed.join("\n  - ")));
+            let to_delete = storage_to_delete(&client, has_storage).await?;
+            terminal.announce(&format!("This permanently deletes:\n  - {}", to_delete.join("\n  - ")));
         }
         if !self.yes {
             if !stacks.is_empty() && !self.everything {
@@ -308,14 +312,14 @@ impl Uninstall {
                     names.join(", ")
                 ));
             }
-            let place = format!("account {}, region {}", client.account, client.region);
+            let location = format!("account {}, region {}", client.account, client.region);
             let storage = if self.everything { ", and delete all this" } else { "" };
-            if !terminal.confirm(&format!("Remove cdkd from {place}{storage}?"))? {
+            if !terminal.confirm(&format!("Remove cdkd from {location}{storage}?"))? {
                 return Ok(());
             }
         }
 
-        // The parameters are gone with the stack, also if its delete is interrupted.
+        // The parameters disappear with the stack, so they are printed before a delete that may be interrupted.
         if let Some(command) = command_to_install_again(&client).await? {
             let command = terminal.with_account_flags(&command);
             terminal.print(&format!(
@@ -363,30 +367,30 @@ async fn storage_info(client: &Client) -> Result<StorageInfo> {
 
 /// Names the buckets and repositories that `--everything` deletes.
 async fn storage_to_delete(client: &Client, has_state_bucket: bool) -> Result<Vec<String>> {
-    let mut doomed = Vec::new();
+    let mut to_delete = Vec::new();
     if has_state_bucket {
         let info = storage_info(client).await?;
-        doomed.push(format!("the state bucket {} with all versions", info.state_bucket));
+        to_delete.push(format!("the state bucket {} with all versions", info.state_bucket));
 
         for storage in &info.assets {
-            let trial = json!({ "action": "destroy", "region": storage.region, "dryRun": true });
-            let response = client.invoke("cdkd-bootstrap", &trial).await?;
-            doomed.extend(show::items(&response["would"]).map(show::plain));
+            let dry_run = json!({ "action": "destroy", "region": storage.region, "dryRun": true });
+            let response = client.invoke("cdkd-bootstrap", &dry_run).await?;
+            to_delete.extend(show::items(&response["would"]).map(show::plain));
         }
-        // A marker is only an object in the state bucket.
-        doomed.retain(|what| !what.starts_with("the marker"));
+        // A marker is only an object in the state bucket, which is already listed.
+        to_delete.retain(|what| !what.starts_with("the marker"));
     }
 
     let bucket = |purpose: &str| format!("cdkd-{purpose}-{}-{}", client.account, client.region);
-    doomed.push(format!("the bucket {} with the plans and results of runs", bucket("runs")));
-    doomed.push(format!("the bucket {} with the uploaded apps", bucket("uploads")));
+    to_delete.push(format!("the bucket {} with the plans and results of runs", bucket("runs")));
+    to_delete.push(format!("the bucket {} with the uploaded apps", bucket("uploads")));
 
     let artifacts = bucket("artifacts");
     let installation = client.installation().await?;
     if installation.is_some_and(|found| found.parameters.get("ArtifactBucket") == Some(&artifacts)) {
-        doomed.push(format!("the bucket {artifacts} with the code of cdkd"));
+        to_delete.push(format!("the bucket {artifacts} with the code of cdkd"));
     }
-    Ok(doomed)
+    Ok(to_delete)
 }
 
 /// Deletes the asset storage of all regions, and then the state bucket.

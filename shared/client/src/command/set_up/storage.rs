@@ -1,4 +1,7 @@
-//! `bootstrap` and `state info`: the storage of assets and of state.
+//! `bootstrap` creates or deletes the asset bucket and the image repository of a region. `state info` shows where state and assets are
+//! stored.
+//!
+//! Both commands only invoke the Lambda function `cdkd-bootstrap`, and print its response.
 
 use cdkd_client::Result;
 use cdkd_core::assets::info::StorageInfo;
@@ -45,9 +48,11 @@ impl Bootstrap {
             "containerRepo": self.container_repo, "force": self.force.then_some(true),
             "assets": self.no_assets.then_some(false), "useCdkBootstrapAssets": self.no_assets.then_some(true),
         });
-        payload.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
-        let asks = self.destroy && !self.yes && !config.print;
-        if asks
+        if let Some(fields) = payload.as_object_mut() {
+            fields.retain(|_, value| !value.is_null());
+        }
+        let needs_confirmation = self.destroy && !self.yes && !config.print;
+        if needs_confirmation
             && !terminal.confirm(
                 "Delete the asset storage of the region (cdkd's bucket and image repository), with all assets in it?",
             )?
@@ -95,7 +100,8 @@ pub async fn info(config: &Config, terminal: &Terminal) -> Result<()> {
     Ok(())
 }
 
-/// Invokes the function until it is done, and prints its message. Returns its response if more may be said to a person.
+/// Invokes the function until it is done, and prints its message. Returns the response, or `None` with `--print` or `--json`, after which
+/// nothing more may be printed.
 async fn invoke(payload: &Value, config: &Config, terminal: &Terminal) -> Result<Option<Value>> {
     if config.print {
         print::invoke(config, terminal, FUNCTION, payload);

@@ -1,4 +1,7 @@
-//! Recognizes the commands of apps whose process can be started before the user has saved, or beside the type check.
+//! Parses the command that runs an app (`app` in `cdk.json`), if it is a simple Node.js command.
+//!
+//! A parsed command allows two shortcuts: the app can run in parallel with its `tsc` type check, and `watch` can start the app's process
+//! before the user saves a file. Any other command is run as it is.
 
 /// A command such as `npx tsc && npx tsx bin/shop.ts`.
 #[derive(Debug, PartialEq, Eq)]
@@ -11,7 +14,7 @@ pub struct AppCommand {
     pub entry: String,
 }
 
-/// The flags of `node`, `tsx` and `ts-node` that load nothing of the user before the first module.
+/// The flags of `node`, `tsx` and `ts-node` that load none of the user's code before the entry module.
 const HARMLESS_FLAGS: [&str; 6] =
     ["--enable-source-maps", "--no-warnings", "--prefer-ts-exts", "--swc", "--transpile-only", "-T"];
 
@@ -49,11 +52,13 @@ impl AppCommand {
     }
 }
 
+/// Splits a command into words. Returns `None` if it has a character that a shell might interpret.
 fn words(command: &str) -> Option<Vec<&str>> {
     let is_plain = command.chars().all(|letter| letter.is_alphanumeric() || " -./@_".contains(letter));
     is_plain.then(|| command.split_whitespace().collect())
 }
 
+/// Strips a leading `npx` or `pnpm exec`.
 fn without_launcher<'a>(words: &'a [&'a str]) -> &'a [&'a str] {
     match words {
         ["npx", "-y" | "--yes", rest @ ..] | ["npx", rest @ ..] | ["pnpm", "exec", rest @ ..] | rest => rest,

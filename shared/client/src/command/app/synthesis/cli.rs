@@ -1,4 +1,6 @@
-//! Builds the commands of the CDK CLI.
+//! Builds the command lines with which `cdkdctl` runs the CDK CLI: `cdk ls` and `cdk synth`.
+//!
+//! The CDK CLI has to synthesize for the same profile, region, context and output folder as the user's command, so these are passed on.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -15,7 +17,7 @@ use crate::config::{Config, variables};
 /// but it turns off checks of the chosen stacks, too.
 pub const IGNORE_ERRORS: &str = "--ignore-errors";
 
-/// What a command asks of the CLI. Both overwrite the assembly.
+/// A command of the CDK CLI. Both commands overwrite the assembly.
 #[derive(Clone, PartialEq, Eq)]
 pub enum CliCommand {
     /// `cdk ls`, which bundles and validates nothing.
@@ -34,13 +36,14 @@ impl CliCommand {
             }
         };
 
-        // These variables are meant for the user's command, and not for this one. The app still has to see them.
+        // A variable such as `CDK_ALL` is meant for the user's command, so a flag cancels it here. The variable itself stays set, because
+        // the app may read it.
         for (flag, negation) in
             [("--all", "--no-all"), ("--watch", "--no-watch"), ("--strict", "--no-strict")]
         {
             arguments.extend(variables::value_of(flag).map(|_| negation));
         }
-        // These commands of the CLI fail unless the tags are a list, and only a repeated flag makes one.
+        // With `CDK_TAGS` set, these commands of the CLI fail unless the tags are a list, and only a repeated flag makes a list.
         if variables::value_of("--tags").is_some() {
             arguments.extend(["--tags=", "--tags="]);
         }
@@ -52,7 +55,7 @@ impl CliCommand {
         matches!(self, Self::Synth(more) if !more.iter().any(|flag| flag == IGNORE_ERRORS))
     }
 
-    /// The standard output of `cdkdctl` is for its own result.
+    /// Returns the output to relay to the standard error. The standard output of `cdkdctl` is reserved for its own result.
     pub const fn relayed(&self) -> Relayed {
         match self {
             Self::List(relayed) => *relayed,
@@ -60,7 +63,7 @@ impl CliCommand {
         }
     }
 
-    /// See [`command`].
+    /// Builds the process with [`command`], and discards its standard output.
     pub fn build(&self, app: &App, app_command: Option<&str>, config: &Config) -> Result<Command> {
         let mut cdk = command(app, &self.arguments(), app_command, config)?;
         cdk.stdout(Stdio::null());
@@ -68,15 +71,15 @@ impl CliCommand {
     }
 }
 
-/// Returns the CLI of the app in a folder or of its workspace, or else that on the path.
+/// Finds the CDK CLI in the `node_modules` of the app or of its workspace, or else on the `PATH`.
 pub fn program(folder: &Path) -> Result<PathBuf> {
     let name = if cfg!(windows) { "cdk.cmd" } else { "cdk" };
-    let own = folder
+    let installed_locally = folder
         .canonicalize()
         .ok()
         .and_then(|folder| super::installed(&folder, &format!(".bin/{name}"))?.canonicalize().ok());
 
-    own.or_else(|| on_path(name)).ok_or_else(|| {
+    installed_locally.or_else(|| on_path(name)).ok_or_else(|| {
         Error::with_code(Code::SynthesisFailed, "the CDK CLI is not installed")
             .hint("run `npm install --save-dev aws-cdk` in the folder of the app")
     })
@@ -89,14 +92,15 @@ pub fn command(app: &App, arguments: &[&str], app_command: Option<&str>, config:
     cdk.args(arguments);
     set_environment(&mut cdk, folder, config);
 
-    // The CLI reads variables and settings by itself. An empty profile tells it to use none of them.
+    // The CLI reads the profile from variables and settings by itself, so only a flag is passed on. An empty profile disables those
+    // sources.
     if config.is_on_command_line("profile") {
         cdk.args(["--profile", config.profile.as_deref().unwrap_or_default()]);
     }
     cdk.args(config.only_region().into_iter().flat_map(|region| ["--region", region]));
 
     if app.source.is_some() {
-        // The CLI has more ways to choose the folder. If it chose another one, an earlier assembly would be deployed.
+        // The folder is always passed. If the CLI chose another one from its own settings, an outdated assembly would be deployed.
         cdk.arg("--output").arg(app.outdir());
         cdk.args(
             app_command.or(config.app_options.app.as_deref()).into_iter().flat_map(|app| ["--app", app]),

@@ -1,4 +1,7 @@
-//! What the CDK CLI has added to the environment of an app, in a form that may be stored.
+//! The environment variables that the CDK CLI adds when it starts an app, such as `CDK_CONTEXT_JSON` and `CDK_OUTDIR`.
+//!
+//! `recording` caches them, so that a later command can start the app directly and skip the slow CLI. The cached form must contain no
+//! secrets, and must not depend on the output folder.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +12,9 @@ use super::recorder::Variables;
 
 const CONTEXT: &str = "CDK_CONTEXT_JSON";
 /// The shell or the system sets these for each process.
-const OF_PROCESS: [&str; 5] = ["_", "OLDPWD", "PWD", "SHLVL", "__CF_USER_TEXT_ENCODING"];
+const PER_PROCESS_VARIABLES: [&str; 5] = ["_", "OLDPWD", "PWD", "SHLVL", "__CF_USER_TEXT_ENCODING"];
 
-/// Whether the CLI or its launcher is known to set such a variable. Any other may be a credential, or name a temporary file.
+/// Whether a variable is one that the CLI or its launcher is known to set. Any other may be a credential, or name a temporary file.
 pub fn is_recordable(name: &str) -> bool {
     name.starts_with("CDK_")
         || name.starts_with("JSII_")
@@ -21,30 +24,33 @@ pub fn is_recordable(name: &str) -> bool {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Environment {
+    /// The variables that are stored as they are.
     variables: Variables,
-    /// The variables that begin with the folder of the assembly, without that.
+    /// The variables whose values begin with the folder of the assembly, stored without that prefix.
     in_assembly: Variables,
-    /// The values of `--context` are left out, because they may be secrets.
+    /// The content of `CDK_CONTEXT_JSON`. The values given with `--context` are stored as null, because they may be secrets.
     context: Map<String, Value>,
 }
 
 impl Environment {
-    /// Compares the variables of the CLI with those of the app. `arguments` are the values of `--context`. Returns `None` unless
-    /// [`Self::restore`] gives the same again.
+    /// Records the variables that the app had (`added`) and that the CLI was not started with. `arguments` are the values of `--context`.
+    /// Returns `None` if a variable may not be stored, or if [`Self::restore`] would not reproduce the variables exactly.
     pub fn record(
-        of_cli: &Variables,
+        cli_variables: &Variables,
         mut added: Variables,
         assembly: &str,
         arguments: &[String],
     ) -> Option<Self> {
-        added.retain(|name, value| of_cli.get(name) != Some(value) && !OF_PROCESS.contains(&name.as_str()));
+        added.retain(|name, value| {
+            cli_variables.get(name) != Some(value) && !PER_PROCESS_VARIABLES.contains(&name.as_str())
+        });
         if !added.keys().all(|name| is_recordable(name)) {
             return None;
         }
 
         let mut recorded =
             Self { context: serde_json::from_str(added.get(CONTEXT)?).ok()?, ..Self::default() };
-        for key in assignments(arguments).into_keys() {
+        for key in context_assignments(arguments).into_keys() {
             *recorded.context.get_mut(key)? = Value::Null;
         }
         for (name, value) in added.iter().filter(|(name, _)| *name != CONTEXT) {
@@ -59,7 +65,7 @@ impl Environment {
     /// Returns the variables that the CLI would add.
     pub fn restore(&self, assembly: &str, arguments: &[String]) -> Variables {
         let mut context = self.context.clone();
-        for (key, value) in assignments(arguments) {
+        for (key, value) in context_assignments(arguments) {
             context.insert(key.to_owned(), value.into());
         }
 
@@ -71,7 +77,7 @@ impl Environment {
     }
 }
 
-fn assignments(arguments: &[String]) -> BTreeMap<&str, &str> {
+fn context_assignments(arguments: &[String]) -> BTreeMap<&str, &str> {
     arguments.iter().filter_map(|argument| argument.split_once('=')).collect()
 }
 

@@ -1,4 +1,7 @@
-//! Notices changes of what the CDK CLI, the package manager and Node.js read before the first module of an app.
+//! Computes a digest of everything that the CDK CLI, the package manager and Node.js read before they load the app's own code.
+//!
+//! Two shortcuts are valid only while this digest stays the same: the cached environment of the CLI (`recording`), and the process that
+//! `watch` starts in advance (`standby`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,8 +18,9 @@ use crate::app::App;
 use crate::app::settings::{read_json, variable};
 use crate::config::{Config, variables};
 
-/// These count in the folder of the first module and in all above it, where a workspace has its dependencies.
-const OF_PROJECT: [&str; 10] = [
+/// Files that are looked for in the folder of the app, in that of its entry module, and in all folders above, where a workspace has its
+/// dependencies.
+const PROJECT_FILES: [&str; 10] = [
     ".npmrc",
     "bun.lock",
     "cdk.context.json",
@@ -28,10 +32,12 @@ const OF_PROJECT: [&str; 10] = [
     "tsconfig.json",
     "yarn.lock",
 ];
-const OF_USER: [&str; 3] = [".aws/config", ".aws/credentials", ".cdk.json"];
-const NAMED_BY: [&str; 2] = ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"];
-/// The ends of the names of other variables from which the CLI derives something, such as `AWS_DEFAULT_REGION`.
-const VARIABLES: [&str; 3] = ["_PROFILE", "_REGION", "NODE_OPTIONS"];
+/// Files in the user's home directory.
+const HOME_FILES: [&str; 3] = [".aws/config", ".aws/credentials", ".cdk.json"];
+/// Variables whose values are the paths of further files.
+const PATH_VARIABLES: [&str; 2] = ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"];
+/// The suffixes of other variables that influence the CLI, such as `AWS_DEFAULT_REGION`.
+const VARIABLE_SUFFIXES: [&str; 3] = ["_PROFILE", "_REGION", "NODE_OPTIONS"];
 
 /// Returns a digest of the files and the variables, and of the CLI itself.
 pub fn digest(app: &App) -> Option<Digest> {
@@ -40,12 +46,13 @@ pub fn digest(app: &App) -> Option<Digest> {
     let entry =
         AppCommand::parse(&command).and_then(|command| folder.join(command.entry).canonicalize().ok());
 
-    let mut files: BTreeSet<PathBuf> = NAMED_BY.iter().filter_map(env::var_os).map(PathBuf::from).collect();
+    let mut files: BTreeSet<PathBuf> =
+        PATH_VARIABLES.iter().filter_map(env::var_os).map(PathBuf::from).collect();
     for folder in folder.ancestors().chain(entry.iter().flat_map(|entry| entry.ancestors().skip(1))) {
-        files.extend(OF_PROJECT.map(|name| folder.join(name)));
+        files.extend(PROJECT_FILES.map(|name| folder.join(name)));
     }
     if let Some(home) = env::home_dir() {
-        files.extend(OF_USER.map(|name| home.join(name)));
+        files.extend(HOME_FILES.map(|name| home.join(name)));
     }
     files.insert(cli::program(&folder).ok()?);
 
@@ -58,24 +65,25 @@ pub fn digest(app: &App) -> Option<Digest> {
     variables.retain(|name, _| {
         name.starts_with(variables::PREFIX)
             || is_recordable(name)
-            || VARIABLES.iter().any(|end| name.ends_with(end))
+            || VARIABLE_SUFFIXES.iter().any(|end| name.ends_with(end))
     });
 
     Some(Digest::compute(json!([command, cli_version(&folder), contents, variables]).to_string().as_bytes()))
 }
 
-/// Reads the version of the CLI from its package. A version manager may hide that.
+/// Reads the version of the CLI from its `package.json`. Returns `None` if a version manager hides the package.
 pub fn cli_version(folder: &Path) -> Option<String> {
     let program = cli::program(folder).ok()?.canonicalize().ok()?;
-    let around = program.parent()?.parent()?.to_owned();
+    let enclosing_package = program.parent()?.parent()?.to_owned();
 
     // The `cdk` of pnpm is a script beside the package.
-    let packages = [around].into_iter().chain(installed(&program, "aws-cdk"));
+    let packages = [enclosing_package].into_iter().chain(installed(&program, "aws-cdk"));
     let mut manifests = packages.filter_map(|package| read_json(&package.join("package.json")).ok());
     manifests.find(|manifest| manifest["name"] == "aws-cdk")?["version"].as_str().map(str::to_owned)
 }
 
-/// Whether CDK or Node.js runs a build, a plugin or a module of the user before the app. Nobody can tell what that reads.
+/// Whether the CLI or Node.js runs a build command, a plugin or a module of the user before the app. The inputs of such code are unknown,
+/// so no digest can cover them.
 pub fn runs_user_code_early(app: &App, config: &Config) -> bool {
     let has_variable = |flag: &str| variables::value_of(flag).is_some_and(|value| !value.is_empty());
     let is_set = |name: &str| {

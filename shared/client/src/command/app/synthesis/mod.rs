@@ -1,7 +1,8 @@
-//! Synthesizes an app so that only the stacks of a command are bundled and validated.
+//! Synthesizes an app so that CDK bundles the assets of only those stacks that the command needs. Bundling is often the slowest part.
 //!
-//! CDK has to be told what to bundle before it runs the app, but only the assembly says what the names stand for and which stacks
-//! depend on which. So the first run goes by a guess, and the app runs again if a stack that is needed was not bundled.
+//! CDK has to be told what to bundle before it runs the app, but only the resulting assembly shows which stacks the arguments select and
+//! what those depend on. So [`Synthesis::begin`] runs the app with a guess, and [`Synthesis::complete`] runs it again if the guess missed a
+//! stack.
 
 mod app_command;
 pub mod cli;
@@ -35,20 +36,20 @@ use crate::app::patterns::Wildcards;
 use crate::app::relay::Relayed;
 use crate::screen::terminal::Terminal;
 
-/// After so many runs for some of its stacks, an app is bundled as a whole.
-const MOST_RUNS: usize = 4;
+/// After this many further runs for selected stacks, all stacks are bundled instead.
+const MAX_RUNS: usize = 4;
 
 /// The construct paths of stacks.
 type Paths = BTreeSet<String>;
 
 pub struct Synthesis<'a> {
     pub runner: Runner<'a>,
-    /// Whether the stacks outside of stages are meant, instead of those that `app` names.
+    /// Whether `--all` selects all stacks outside of stages, instead of the stacks named in `runner.app`.
     pub all: bool,
     pub exclusively: bool,
     pub standby: &'a Standby,
     pub terminal: &'a Terminal,
-    /// The lock on the assembly, which the command has whenever CDK is not running for it.
+    /// The read lock on the assembly. It is released while the app is being synthesized.
     pub lock: Cell<Option<AssemblyLock>>,
 }
 
@@ -60,7 +61,7 @@ pub enum Bundled {
 }
 
 impl Synthesis<'_> {
-    /// Runs the app if necessary. This needs no credentials.
+    /// Runs the app for the first time, unless it is synthesized already. This needs no credentials.
     pub fn begin(&self) -> Result<Bundled> {
         let app = self.runner.app;
         let Some(source) = &app.source else { return self.lock_assembly().map(|()| Bundled::All) };
@@ -69,7 +70,7 @@ impl Synthesis<'_> {
             return self.synthesize(&[]).map(|()| Bundled::All);
         }
         // The last assembly is a good guess. Without one, a name is most likely a construct path.
-        let guess = self.declared().unwrap_or_else(|_| {
+        let guess = self.selected_on_disk().unwrap_or_else(|_| {
             let has_patterns = app.stacks.iter().any(|name| patterns::is_pattern(name));
             if has_patterns { BTreeSet::new() } else { app.stacks.iter().cloned().collect() }
         });
@@ -77,18 +78,19 @@ impl Synthesis<'_> {
             return self.list(Relayed::Errors).map(|()| Bundled::Only(guess));
         }
         let Err(error) = self.bundle(&guess) else { return Ok(Bundled::Only(guess)) };
-        // The failure counts unless the guess had a stack that is not meant, or does not exist.
-        match self.list(Relayed::Nothing).and_then(|()| self.declared()) {
-            Ok(declared) if !guess.is_subset(&declared) => Ok(Bundled::Only(Paths::new())),
+        // The guess may have failed because of a stack that is not selected or does not exist. Only otherwise is the error reported.
+        match self.list(Relayed::Nothing).and_then(|()| self.selected_on_disk()) {
+            Ok(selected_on_disk) if !guess.is_subset(&selected_on_disk) => Ok(Bundled::Only(Paths::new())),
             _ => Err(error),
         }
     }
 
-    /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset
-    /// manifests, unless the assembly is a zip or cannot be read, which the run reports.
+    /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset manifests.
+    /// Returns `None` if the assembly is a zip, or is unreadable, which the run in AWS then reports.
     pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
         let file = |path: &str| self.runner.app.file(path);
-        // Only the run knows which exports exist, so it gets the assets of each stack that may have to join.
+        // A stack joins the run if it has an export that is needed and missing. Only the run knows which exports exist, so every stack that
+        // might join is bundled.
         let widest = &Request { exporters: Exporters::All, ..request.clone() };
 
         if let Bundled::Only(paths) = bundled {
@@ -109,7 +111,7 @@ impl Synthesis<'_> {
 
     fn bundle_the_rest(&self, mut bundled: Paths, request: &Request) -> Result<()> {
         let file = |path: &str| self.runner.app.file(path);
-        for _ in 0..MOST_RUNS {
+        for _ in 0..MAX_RUNS {
             let assembly = self.runner.app.all_stacks()?;
             let chosen = chosen(&assembly, request, &file);
             let skipped = wrongly_skipped(&assembly, &chosen, &file);
@@ -158,20 +160,20 @@ impl Synthesis<'_> {
     /// Says how long the synthesis has taken, if there was one.
     pub fn report(&self, time: Duration) {
         if self.runner.app.source.is_some() {
-            self.terminal.note(&describe(time, &self.runner.app.command().unwrap_or_default()));
+            self.terminal.note(&describe_duration(time, &self.runner.app.command().unwrap_or_default()));
         }
     }
 
-    /// Returns the stacks that are meant according to the manifests which are in the folder of the assembly now.
-    fn declared(&self) -> Result<Paths> {
+    /// Returns the stacks that the command selects according to the assembly that is on disk now, which may be outdated.
+    fn selected_on_disk(&self) -> Result<Paths> {
         let assembly = self.runner.app.all_stacks()?;
         let named = if self.all {
             patterns::top_level(&assembly)
         } else {
             patterns::matches(&assembly, &self.runner.app.stacks, Wildcards::AlsoNames)?.stacks
         };
-        let meant = if self.exclusively { named } else { with_dependencies(&assembly, named) };
-        Ok(paths(&assembly, &meant))
+        let selected = if self.exclusively { named } else { with_dependencies(&assembly, named) };
+        Ok(paths(&assembly, &selected))
     }
 }
 
@@ -180,7 +182,7 @@ fn installed(folder: &Path, name: &str) -> Option<PathBuf> {
     folder.ancestors().map(|folder| folder.join("node_modules").join(name)).find(|path| path.exists())
 }
 
-fn describe(time: Duration, command: &str) -> String {
+fn describe_duration(time: Duration, command: &str) -> String {
     /// Below this, a faster runner would save too little to be worth a hint.
     const SLOW: Duration = Duration::from_secs(4);
     let has = |words: &[&str]| command.split_whitespace().any(|word| words.contains(&word));
@@ -198,12 +200,16 @@ fn paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -
     stacks.into_iter().filter_map(|n| Some(assembly.stacks.get(*n)?.artifact.display_name.clone())).collect()
 }
 
-/// Returns the pattern of CDK that matches only this construct path.
+/// Escapes a construct path, so that as a pattern of the CDK CLI it matches only itself.
 fn as_pattern(path: &str) -> String {
-    let escape = |character: char| {
-        r"\*?[]{}()!+@|#".contains(character).then_some('\\').into_iter().chain([character])
-    };
-    path.chars().flat_map(escape).collect()
+    let mut pattern = String::new();
+    for character in path.chars() {
+        if r"\*?[]{}()!+@|#".contains(character) {
+            pattern.push('\\');
+        }
+        pattern.push(character);
+    }
+    pattern
 }
 
 #[cfg(test)]
@@ -212,10 +218,11 @@ mod tests {
 
     #[test]
     fn the_cure_is_named_only_if_ts_node_is_the_cause() {
-        let names_cure = |seconds, command| describe(Duration::from_secs(seconds), command).contains("tsx");
+        let names_cure =
+            |seconds, command| describe_duration(Duration::from_secs(seconds), command).contains("tsx");
         assert!(names_cure(9, "npx ts-node --prefer-ts-exts bin/app.ts"));
         assert!(!names_cure(1, "npx ts-node bin/app.ts"));
         assert!(!names_cure(9, "npx ts-node --swc bin/app.ts"));
-        assert_eq!(describe(Duration::from_secs(9), "python3 app.py"), "the synthesis took 9.0 s");
+        assert_eq!(describe_duration(Duration::from_secs(9), "python3 app.py"), "the synthesis took 9.0 s");
     }
 }

@@ -1,7 +1,7 @@
-//! Learns with which variables the CDK CLI starts an app.
+//! Captures the environment variables with which the CDK CLI starts an app, so that `recording` can cache them.
 //!
-//! The command of the app gets a second `cdkdctl` in front, which sends its environment to the first one. That goes through a socket
-//! in a private folder, so that no credential is written to a disk. Windows has no such sockets, and nothing is recorded there.
+//! The CLI is told to run `(cdkdctl --report-environment-to SOCKET); APP_COMMAND`. That second `cdkdctl` sends its environment to the first
+//! one through a Unix socket in a private folder, so no credential is written to disk. On Windows, nothing is recorded.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -26,19 +26,20 @@ pub fn own_variables() -> Variables {
         .collect()
 }
 
-/// Sends the environment if the arguments ask for that, and returns whether they do.
+/// Acts as the second `cdkdctl` if the arguments ask for it, and returns whether they do. `main` calls this first.
 pub fn serve(arguments: impl Iterator<Item = OsString>) -> bool {
     let arguments: Vec<OsString> = arguments.collect();
     let [_, first, socket] = &arguments[..] else { return false };
     if first == REPORT {
-        // Nobody listens any more when the app runs again after a lookup.
+        // The send fails if the CLI runs the app a second time after a context lookup, because the listener has gone by then.
         let _unheard = send(socket.as_ref(), &own_variables());
     }
     first == REPORT
 }
 
+/// The listening side, in the first `cdkdctl`.
 pub struct Recorder {
-    /// The command that the CLI has to run in the place of that of the app.
+    /// The command that the CLI has to run instead of the app's own.
     pub app_command: String,
     socket: PathBuf,
     receiving: JoinHandle<Option<Variables>>,
@@ -58,7 +59,7 @@ impl Recorder {
 
     /// Returns the variables of the first run of the app, once the CLI has ended.
     pub fn finish(self) -> Option<Variables> {
-        // This ends the wait if the CLI has not started the app.
+        // If the CLI never started the app, this empty message unblocks the listening thread.
         if send(&self.socket, &Variables::new()).is_err() && !self.receiving.is_finished() {
             return None;
         }

@@ -1,4 +1,7 @@
-//! Keeps the environment of a real `cdk synth` in the user's cache, for as long as all that it came from is the same.
+//! Caches the environment that the CDK CLI gave to an app, in `~/.cache/cdkd/synthesis`.
+//!
+//! With such a *recording*, `runner` starts the app directly and saves the start-up time of the CLI. A recording is valid only for the same
+//! account, region, arguments and [`inputs`], which are the files and variables that the CLI reads.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -21,7 +24,7 @@ use crate::app::settings::{read_json, variable};
 use crate::config::Config;
 
 /// A recording of this age is deleted when another one is saved.
-const KEPT: Duration = Duration::from_hours(30 * 24);
+const MAX_AGE: Duration = Duration::from_hours(30 * 24);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -41,15 +44,15 @@ impl Recording {
     }
 }
 
-/// The place of the recording for an app and the arguments of a command.
+/// The cache file for one app and one set of arguments.
 pub struct CacheEntry {
     file: PathBuf,
-    /// The inputs at the time when this was looked up.
+    /// The digest of the inputs at the time of [`Self::find`].
     inputs: Digest,
 }
 
 impl CacheEntry {
-    /// Returns `None` if the CLI has to run each time.
+    /// Returns the entry for a command, or `None` if caching is unsafe and the CLI has to run each time.
     pub fn find(app: &App, command: &CliCommand, config: &Config) -> Option<Self> {
         let folder = app.source.as_ref()?.canonicalize().ok()?;
         // With a role, the account of this command says nothing about the one that the CLI would find.
@@ -86,24 +89,31 @@ impl CacheEntry {
         let _may_be_missing = fs::remove_file(&self.file);
     }
 
-    /// Saves the variables with which the CLI has just run the app, if the next command can use them.
-    pub fn save(&self, of_app: Variables, app: &App, command: &CliCommand, config: &Config) -> Option<()> {
-        // A lookup changes `cdk.context.json`, for example.
-        let is_same_cli = inputs::cli_version(app.source.as_ref()?).as_ref() == of_app.get("CDK_CLI_VERSION");
+    /// Saves the variables with which the CLI has just run the app. Returns `None` if they cannot be reused or written.
+    pub fn save(
+        &self,
+        app_variables: Variables,
+        app: &App,
+        command: &CliCommand,
+        config: &Config,
+    ) -> Option<()> {
+        // The inputs may have changed during the synthesis. For example, a context lookup writes `cdk.context.json`.
+        let is_same_cli =
+            inputs::cli_version(app.source.as_ref()?).as_ref() == app_variables.get("CDK_CLI_VERSION");
         if !is_same_cli || inputs::digest(app)? != self.inputs {
             return None;
         }
 
-        let mut of_cli = own_variables();
-        of_cli.extend(config.only_region().map(|region| ("AWS_REGION".to_owned(), region.to_owned())));
+        let mut cli_variables = own_variables();
+        cli_variables.extend(config.only_region().map(|region| ("AWS_REGION".to_owned(), region.to_owned())));
         let assembly = app.outdir();
         let recording = Recording {
             inputs: self.inputs.clone(),
-            account: of_app.get("CDK_DEFAULT_ACCOUNT")?.clone(),
-            region: of_app.get("CDK_DEFAULT_REGION")?.clone(),
+            account: app_variables.get("CDK_DEFAULT_ACCOUNT")?.clone(),
+            region: app_variables.get("CDK_DEFAULT_REGION")?.clone(),
             environment: Environment::record(
-                &of_cli,
-                of_app,
+                &cli_variables,
+                app_variables,
                 assembly.to_str()?,
                 &config.app_options.context,
             )?,
@@ -113,14 +123,15 @@ impl CacheEntry {
         let folder = self.file.parent()?;
         fs::create_dir_all(folder).ok()?;
         remove_old_files(folder);
-        // Only its owner can read such a file.
+        // A temporary file is readable only by its owner, and stays so when it is renamed.
         let mut file = NamedTempFile::new_in(folder).ok()?;
         file.write_all(&serde_json::to_vec(&recording).ok()?).ok()?;
         file.persist(&self.file).ok().map(drop)
     }
 }
 
-/// Returns the version of the manifest of an assembly in which the CLI would find nothing to look up or to refuse.
+/// Returns the schema version of the assembly's manifest. Returns `None` if the CLI is still needed: to look up missing context, or to
+/// report errors or an app without stacks.
 pub fn version_if_complete(app: &App, command: &CliCommand) -> Option<Value> {
     let manifest = read_json(&app.assembly.join("manifest.json")).ok()?;
     let assembly = app.all_stacks().ok()?;
@@ -142,7 +153,7 @@ fn needs_interpreter(command: &str, folder: &Path) -> bool {
 fn remove_old_files(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let written = entry.metadata().and_then(|file| file.modified());
-        if written.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > KEPT)) {
+        if written.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MAX_AGE)) {
             let _may_be_gone = fs::remove_file(entry.path());
         }
     }

@@ -1,4 +1,5 @@
-//! Runs an app: directly if there is a recording of the environment that the CDK CLI gives it, and otherwise through the CLI.
+//! Runs an app once to synthesize it. The CDK CLI is slow to start, so the first synthesis records the environment that the CLI gives to
+//! the app. While that *recording* is valid, later commands start the app directly.
 //!
 //! `docs/contributing/decisions/startup.md#the-environment-of-the-cdk-cli-is-recorded` has the reasons.
 
@@ -21,7 +22,8 @@ use crate::config::Config;
 pub struct Runner<'a> {
     pub app: &'a App,
     pub config: &'a Config,
-    /// Waits for the sign-in, which may be under way. Without one, the CLI has to find the account.
+    /// Returns the signed-in client, and waits if the sign-in is still in progress. Without a client, no recording is used, because its
+    /// account cannot be checked.
     pub client: &'a dyn Fn() -> Option<Client>,
 }
 
@@ -56,8 +58,8 @@ impl Runner<'_> {
         (self.client)().is_some_and(|client| recording.is_for(&client, self.config))
     }
 
-    /// Locks the assembly while `run_app` writes it. Returns `None` if the CLI has to run after all, to look something up or to judge
-    /// the result.
+    /// Calls `run_app` under the write lock of the assembly, as the CLI would. Returns `None` if the CLI has to run after all, for example
+    /// to look up context or to report errors.
     pub(super) fn in_place_of_cli(
         &self,
         recording: &Recording,
@@ -71,7 +73,7 @@ impl Runner<'_> {
         let outcome = run_app()?;
         let is_new = app.synthesized_at() != before;
         if outcome.is_err() {
-            // The app has run beside a type check that has failed, and nobody may deploy its assembly later.
+            // The app may have succeeded while its parallel type check failed. Nobody may deploy that assembly later.
             if is_new {
                 let _may_be_missing = fs::remove_file(app.assembly.join("manifest.json"));
             }
@@ -80,7 +82,7 @@ impl Runner<'_> {
         (is_new && version_if_complete(app, command)? == recording.manifest_version).then_some(outcome)
     }
 
-    /// Returns a command line as the CLI would start it.
+    /// Returns a shell that runs a command line with the recorded environment.
     pub(super) fn shell(&self, line: &str, recording: &Recording) -> Option<Command> {
         let assembly = self.app.outdir();
 
@@ -91,6 +93,7 @@ impl Runner<'_> {
         Some(shell)
     }
 
+    /// Runs the app without the CLI, and in parallel with its `tsc` if that writes no files. Returns `None` if the CLI is needed.
     fn run_directly(&self, recording: &Recording, command: &CliCommand) -> Option<Result<()>> {
         let route = Route::for_command(self.config);
         let run = |line: &str| {
@@ -110,7 +113,10 @@ impl Runner<'_> {
         };
 
         if check.runs_first {
-            return check.run().map_or_else(|error| Some(Err(error)), |()| run(&parsed.without_tsc()));
+            return match check.run() {
+                Ok(()) => run(&parsed.without_tsc()),
+                Err(error) => Some(Err(error)),
+            };
         }
         thread::scope(|scope| {
             let checking = scope.spawn(|| check.run());

@@ -1,4 +1,6 @@
-//! Runs the `tsc` of an app's command.
+//! Runs the `tsc` part of an app command such as `npx tsc --noEmit && npx tsx bin/app.ts` as a process of its own.
+//!
+//! If `tsc` only checks types and writes no files, the caller can run the app at the same time, which shortens the synthesis.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,19 +16,19 @@ pub struct TypeCheck {
     arguments: Vec<String>,
     folder: PathBuf,
     route: Route,
-    /// Whether the app has to wait for its end.
+    /// Whether the app has to wait for `tsc`, because `tsc` writes files.
     pub runs_first: bool,
 }
 
 impl TypeCheck {
-    /// Returns `None` if the app has no `tsc` of its own.
+    /// Returns `None` if TypeScript is not installed in the `node_modules` of the app.
     pub fn find(folder: &Path, arguments: Vec<String>, route: Route) -> Option<Self> {
         let program = installed(folder, ".bin/tsc")?;
         let check = Self { program, arguments, folder: folder.to_owned(), route, runs_first: true };
         Some(Self { runs_first: check.writes_files(), ..check })
     }
 
-    /// Whether it may compile files that the app or its assets need.
+    /// Whether `tsc` may write files that the app or its assets need.
     fn writes_files(&self) -> bool {
         let Ok(shown) = self.command().arg("--showConfig").output() else { return true };
         let configuration: Value = serde_json::from_slice(&shown.stdout).unwrap_or_default();

@@ -1,4 +1,7 @@
-//! Explains why an assembly that was synthesized for some stacks cannot deploy others.
+//! Refuses to deploy a stack from an existing assembly that lacks the stack's assets.
+//!
+//! After `cdk synth Api --exclusively`, `cdk.out` has the templates of all stacks, but only the assets of `Api` are bundled. Deploying
+//! `Web` from it would fail in a confusing way, so this check names the cause and the command that fixes it.
 
 use std::fs::canonicalize;
 use std::path::Path;
@@ -14,19 +17,19 @@ use crate::app::folder;
 use crate::app::folder::DEFAULT_OUTPUT;
 
 /// How many stacks the message names.
-const NAMED: usize = 5;
+const MAX_NAMED_STACKS: usize = 5;
 
-/// Refuses stacks whose assets CDK has not bundled into the folder of an assembly. The run reports all else that is wrong with it.
+/// Fails if the request includes a stack whose assets were not bundled. Other problems of the assembly are left for the run to report.
 pub fn refuse(app: &App, request: &Request) -> Result<()> {
     let found = app.inspect(None, |assembly, documents| partial_bundling(assembly, request, documents));
     let Ok(Some(PartialBundling { bundled, skipped })) = found else { return Ok(()) };
 
     let message = format!(
         "only {} {} bundled when `{}` was synthesized, so it lacks the assets of {}",
-        abridged(&bundled, NAMED, ", "),
+        abridged(&bundled, MAX_NAMED_STACKS, ", "),
         if bundled.len() == 1 { "was" } else { "were" },
         app.assembly.display(),
-        abridged(&skipped, NAMED, ", ")
+        abridged(&skipped, MAX_NAMED_STACKS, ", ")
     );
     let hint = format!(
         "bundle all stacks with {}, adding any `--context` of the earlier synthesis, and run this command again",

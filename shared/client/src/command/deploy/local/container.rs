@@ -1,4 +1,7 @@
-//! Builds images and runs containers, with `docker` or the program that `CDK_DOCKER` names.
+//! Builds images and runs containers for `local invoke` and `local run-task`.
+//!
+//! It calls `docker`, or the program that `CDK_DOCKER` names. Secrets are passed in the environment of that program and never as arguments,
+//! which other users of the machine could read.
 
 use std::io;
 use std::process::{Command, Stdio};
@@ -12,8 +15,9 @@ use super::process::{Process, not_started};
 use super::target::{Environment, Target};
 use crate::app::settings::variable;
 
-/// A secret reaches its container through the environment of `docker`, which these variables would steer.
-const OF_THE_ENGINE: [&str; 7] = ["CONTAINER", "DOCKER_", "HOME", "LD_", "PATH", "TMPDIR", "XDG_"];
+/// Names and prefixes of variables that configure `docker` itself. A secret may not have such a name, because it is passed in the
+/// environment of `docker`.
+const DOCKER_VARIABLES: [&str; 7] = ["CONTAINER", "DOCKER_", "HOME", "LD_", "PATH", "TMPDIR", "XDG_"];
 
 fn docker() -> Command {
     let mut docker = Command::new(variable("CDK_DOCKER").unwrap_or_else(|| "docker".to_owned()));
@@ -34,7 +38,7 @@ fn output(command: &mut Command, code: Code, doing: &str) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Builds or loads an image if the assembly has it. Returns its name for `docker`.
+/// Returns the name under which `docker` can run an image. An image asset is built or loaded first.
 pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
     let (tag, source) = match image {
         Image::Asset { tag, source } => (tag, source),
@@ -66,7 +70,7 @@ pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
     }
 }
 
-/// What a container is made of.
+/// The settings of a new container.
 pub struct Launch<'l> {
     pub image: &'l str,
     pub entry_point: &'l [String],
@@ -76,18 +80,18 @@ pub struct Launch<'l> {
     pub options: Vec<String>,
 }
 
-/// A container in the network of this machine. It is removed when this is dropped.
+/// The name of a container that uses the host's network. Dropping the value removes the container.
 pub struct Container(String);
 
 impl Container {
     pub fn create(Launch { image, entry_point, command, environment, options }: Launch<'_>) -> Result<Self> {
-        let is_of_engine = |name: &str| {
-            OF_THE_ENGINE.iter().any(|reserved| {
+        let configures_docker = |name: &str| {
+            DOCKER_VARIABLES.iter().any(|reserved| {
                 name == *reserved
                     || name.starts_with(reserved) && (reserved.ends_with('_') || *reserved == "CONTAINER")
             })
         };
-        if let Some((name, _)) = environment.secret.iter().find(|(name, _)| is_of_engine(name)) {
+        if let Some((name, _)) = environment.secret.iter().find(|(name, _)| configures_docker(name)) {
             return Err(Error::with_code(
                 Code::InvalidInput,
                 format!(
@@ -108,7 +112,7 @@ impl Container {
             .map(|_| container)
     }
 
-    /// Starts the container. The process ends with it, and has its exit code.
+    /// Starts the container. The returned process exits when the container does, with the same exit code.
     pub fn start(&self, stdout: impl Into<Stdio>) -> Result<Process> {
         Process::start(docker().args(["start", "--attach", &self.0]).stdout(stdout))
     }
@@ -133,7 +137,7 @@ impl Drop for Container {
         for arguments in [&["stop", "-t", "2"][..], &["rm", "--force", "--volumes"]] {
             let mut command = docker();
             command.args(arguments).arg(&self.0).stdout(Stdio::null()).stderr(Stdio::null());
-            // A second Ctrl-C must not reach it.
+            // In a process group of its own, the clean-up is not interrupted by a second Ctrl-C.
             #[cfg(unix)]
             std::os::unix::process::CommandExt::process_group(&mut command, 0);
             let _gone = command.status();

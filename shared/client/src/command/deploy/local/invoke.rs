@@ -1,4 +1,7 @@
-//! `local invoke`.
+//! `local invoke` runs a Lambda function of the app once on this machine, and prints its response.
+//!
+//! The command serves the event through a local Lambda Runtime API (`runtime_api`). An image function runs in a container. Any other
+//! function is copied to a temporary folder, and runs with the local Node.js or Python, or with its own `bootstrap`.
 
 use std::fs;
 use std::io::{self, Read as _};
@@ -21,8 +24,8 @@ use super::target::Target;
 use crate::app::on_path;
 use crate::app::settings::unusable;
 
-/// How long a function may take until it asks for its event.
-const START: Duration = Duration::from_mins(1);
+/// How long a function may take to start and to request its event.
+const STARTUP_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
     let Some(file) = file else { return Ok(b"{}".to_vec()) };
@@ -34,13 +37,13 @@ pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
     };
     read.map_err(|error| unusable(file, &error))?;
     let event = to_utf8(event);
-    let wrong = |error| {
+    let not_json = |error| {
         Error::with_code(
             Code::InvalidInput,
             format!("the event in `{}` is not JSON: {error}", file.display()),
         )
     };
-    serde_json::from_slice::<Value>(&event).map(|_| event).map_err(wrong)
+    serde_json::from_slice::<Value>(&event).map(|_| event).map_err(not_json)
 }
 
 pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
@@ -84,12 +87,12 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
                     "the layer {layer} is left out, because its code is not an asset of the app; the function runs without it"
                 ));
             }
-            // An ES module finds packages only in the folders above it: first those of the layers, then those of the app, which
-            // stand in for the AWS SDK of Lambda.
+            // An ES module finds packages only in the folders above it. So the code lies below the layers, and those lie below a link to
+            // the app's `node_modules`, which stands in for the AWS SDK that Lambda provides.
             let opt = folder.path().join("opt");
             let folders = Folders { task: opt.join("nodejs/task"), opt };
             #[cfg(unix)]
-            let _without = std::path::absolute(target.app.settings.folder.join("node_modules"))
+            let _link_is_optional = std::path::absolute(target.app.settings.folder.join("node_modules"))
                 .and_then(|modules| std::os::unix::fs::symlink(modules, folder.path().join("node_modules")));
             unpack(target, code, runtime, &folders.task)?;
             layers.iter().try_for_each(|layer| unpack(target, layer, runtime, &folders.opt))?;
@@ -101,7 +104,8 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
             (None, Process::start(command.current_dir(&folders.task).stdout(io::stderr()))?)
         }
     };
-    let mut deadline = (Instant::now() + START, "The runtime did not request the event in time".to_owned());
+    let mut deadline = Instant::now() + STARTUP_TIMEOUT;
+    let mut timeout_message = "The runtime did not request the event in time".to_owned();
     let failure = |kind: &str, message: &str| {
         Some((
             json!({ "errorType": kind, "errorMessage": message }).to_string().into_bytes(),
@@ -109,17 +113,18 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
         ))
     };
     let ended = signals.wait_for(|| {
-        // A response may come right before the end of the process.
+        // The exit status is read before the channel, so that a response sent just before the exit is not missed.
         let status = process.status();
         Ok(match (progress.try_recv(), status) {
             (Ok(Progress::Began), _) => {
-                deadline = (Instant::now() + limit, format!("Task timed out after {seconds}.00 seconds"));
+                deadline = Instant::now() + limit;
+                timeout_message = format!("Task timed out after {seconds}.00 seconds");
                 None
             }
             (Ok(Progress::Responded(body)), _) => Some((body, ExitCode::SUCCESS)),
             (Ok(Progress::Failed(body)), _) => Some((body, ExitCode::FAILURE)),
             (_, Some(status)) => failure("Runtime.ExitError", &format!("The runtime exited with {status}")),
-            _ if Instant::now() > deadline.0 => failure("Sandbox.Timedout", &deadline.1),
+            _ if Instant::now() > deadline => failure("Sandbox.Timedout", &timeout_message),
             _ => None,
         })
     })?;
@@ -152,7 +157,7 @@ fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, into: &
         .map_err(|error| Error::with_code(Code::FileUnusable, error.to_string()))
 }
 
-/// Returns the command of a runtime. The shell's `PATH` decides where its program is, and not that of the function.
+/// Returns the process that runs a runtime. The program is looked up in the shell's `PATH`, and not in the function's.
 fn program(target: &Target<'_>, runtime: &Runtime, folders: &Folders) -> Result<Command> {
     let installed = |name: &str| on_path(name).unwrap_or_else(|| name.into());
     match runtime {

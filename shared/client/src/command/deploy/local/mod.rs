@@ -1,4 +1,7 @@
-//! `local`: runs code on this machine, with the values of a deployed stack if they are asked for.
+//! `local` runs a Lambda function, an ECS task or any command on this machine, with the environment variables that the app defines.
+//!
+//! With `--from-state`, references and secrets get their values from the deployed stack. `target` finds the resource and resolves its
+//! values. `invoke` and `task` run it, and `local exec` is in this file.
 
 mod container;
 mod invoke;
@@ -75,12 +78,13 @@ impl Local {
                 let target = find(target, &[FUNCTION, TASK][..]).await?;
                 let mut environment = target.environment(variables(&target, container.as_deref())?).await?;
                 let mut program = Command::new(&command[0]);
-                // The folders of a container or of Lambda must not hide the programs of this machine.
-                let own = environment.take("PATH").unwrap_or_default();
-                let folders = search_paths::from_shell("PATH").into_iter().chain(search_paths::split(&own));
+                // The `PATH` of the function or container comes last, so that it does not hide the programs of this machine.
+                let target_path = environment.take("PATH").unwrap_or_default();
+                let folders =
+                    search_paths::from_shell("PATH").into_iter().chain(search_paths::split(&target_path));
                 search_paths::set(&mut program, "PATH", folders);
                 environment.apply(program.args(&command[1..]));
-                process::take_place(program)
+                process::replace_this_process(program)
             }
             Action::Invoke { target, event } => {
                 let event = invoke::read_event(event.as_deref())?;

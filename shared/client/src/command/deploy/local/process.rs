@@ -1,4 +1,7 @@
-//! Starts processes that do not outlive the command.
+//! Child processes and signals for the `local` commands.
+//!
+//! A function or a container must not outlive the command, even after Ctrl-C. So [`Signals`] turns a signal into a normal return, and
+//! dropping a [`Process`] kills it with all of its children.
 
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -34,15 +37,15 @@ impl Signals {
         Ok(Self(flag))
     }
 
-    /// Returns `None` after a signal, which may also be why a step has failed.
+    /// Returns the result of a step, or `None` if a signal has arrived, because the signal may have caused the step to fail.
     pub fn unless_caught<T>(&self, step: Result<T>) -> Result<Option<T>> {
         if self.0.load(Ordering::SeqCst) { Ok(None) } else { step.map(Some) }
     }
 
-    /// Asks until there is a result. Returns `None` after a signal.
-    pub fn wait_for<T>(&self, mut ask: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
+    /// Polls until there is a result. Returns `None` if a signal arrives first.
+    pub fn wait_for<T>(&self, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
         while !self.0.load(Ordering::SeqCst) {
-            if let Some(result) = ask()? {
+            if let Some(result) = poll()? {
                 return Ok(Some(result));
             }
             std::thread::sleep(Duration::from_millis(10));
@@ -51,7 +54,7 @@ impl Signals {
     }
 }
 
-/// A process in a group of its own. All of that is ended when this is dropped.
+/// A child in a process group of its own. Dropping the value kills the whole group.
 pub struct Process(Child);
 
 impl Process {
@@ -78,8 +81,8 @@ impl Drop for Process {
     }
 }
 
-/// Lets a program take the place of this one, with its terminal, its signals and its exit code.
-pub fn take_place(mut command: Command) -> Result<ExitCode> {
+/// Replaces this process with a program, which inherits the terminal and the signals, and decides the exit code.
+pub fn replace_this_process(mut command: Command) -> Result<ExitCode> {
     #[cfg(unix)]
     let ended = Err(std::os::unix::process::CommandExt::exec(&mut command));
     #[cfg(not(unix))]

@@ -1,4 +1,5 @@
-//! Serves one event with the Runtime API of Lambda, on the loopback address.
+//! A minimal Lambda Runtime API on the loopback address, for `local invoke`. The function fetches its one event from this HTTP server, and
+//! posts its response or error back, as it would in Lambda.
 //!
 //! Source: AWS Lambda Developer Guide, "Using the Lambda runtime API for custom runtimes".
 
@@ -24,7 +25,7 @@ struct Invocation {
     limit: Duration,
 }
 
-/// Listens until the command ends. Returns the address, and what the function does.
+/// Starts the server, which runs until the command ends. Returns its address, and a channel that reports the function's progress.
 pub fn serve(event: Vec<u8>, arn: String, limit: Duration) -> io::Result<(SocketAddr, Receiver<Progress>)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let (sender, receiver) = channel();
@@ -34,14 +35,15 @@ pub fn serve(event: Vec<u8>, arn: String, limit: Duration) -> io::Result<(Socket
         for stream in listener.incoming().flatten() {
             let invocation = Arc::clone(&invocation);
             let sender = sender.clone();
-            thread::spawn(move || invocation.converse(stream, &sender));
+            thread::spawn(move || invocation.serve_connection(stream, &sender));
         }
     });
     Ok((address, receiver))
 }
 
 impl Invocation {
-    fn converse(&self, stream: TcpStream, progress: &Sender<Progress>) -> io::Result<()> {
+    /// Answers the requests on one connection.
+    fn serve_connection(&self, stream: TcpStream, progress: &Sender<Progress>) -> io::Result<()> {
         let mut stream = BufReader::new(stream);
         loop {
             let (path, body) = read_request(&mut stream)?;
@@ -88,6 +90,7 @@ fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(String, Vec<u8
         };
     let mut head = Vec::new();
     let mut body = Vec::new();
+    // The head ends with an empty line, which is only the two bytes CR LF.
     while read_line(stream, &mut head)? > 2 {}
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut request = httparse::Request::new(&mut headers);

@@ -1,4 +1,5 @@
-//! The variables that list folders, such as `PATH`, for code that runs on this machine and not in Lambda.
+//! Sets search paths such as `PATH`, `PYTHONPATH` and `NODE_PATH` for a function that runs on this machine. In Lambda, the code is in
+//! `/var/task` and the layers are in `/opt`. Locally both are temporary folders, so the paths have to point there.
 //!
 //! Source: AWS Lambda Developer Guide, "Layer paths for each Lambda runtime".
 
@@ -32,13 +33,14 @@ impl Folders {
             Runtime::Node => paths.push(("NODE_PATH", vec![self.opt.join("nodejs/node_modules")])),
             Runtime::Provided => {}
         }
-        for (name, of_layers) in paths {
-            let own = environment.take(name).unwrap_or_default();
-            let own = split(&own).map(|folder| self.on_this_machine(folder));
-            set(command, name, own.chain(of_layers).chain(from_shell(name)));
+        for (name, layer_folders) in paths {
+            let function_entries = environment.take(name).unwrap_or_default();
+            let function_entries = split(&function_entries).map(|folder| self.on_this_machine(folder));
+            set(command, name, function_entries.chain(layer_folders).chain(from_shell(name)));
         }
     }
 
+    /// Maps a path below `/var/task` or `/opt` to the local folder. Other paths stay as they are.
     fn on_this_machine(&self, folder: PathBuf) -> PathBuf {
         let mut places = [("/var/task", &self.task), ("/opt", &self.opt)].into_iter();
         let moved =
@@ -47,7 +49,7 @@ impl Folders {
     }
 }
 
-/// Splits a search path of Linux.
+/// Splits a search path in the syntax of Linux, with colons.
 pub fn split(list: &str) -> impl Iterator<Item = PathBuf> {
     list.split(':').filter(|folder| !folder.is_empty()).map(|folder| Path::new(folder).to_owned())
 }

@@ -1,4 +1,7 @@
-//! The function or the task that a command is about, with its values.
+//! Finds the Lambda function or ECS task definition that a `local` command runs, and resolves its environment variables.
+//!
+//! Literal values come from the synthesized template. With `--from-state`, references are resolved from the state records of the deployed
+//! stack, and secrets are read from AWS with the caller's credentials.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -21,11 +24,11 @@ use crate::app::synthesis::cli::CliCommand;
 use crate::config::Config;
 use crate::screen::terminal::Terminal;
 
-/// The variables of the shell that choose a profile. The SDK for JavaScript prefers that to the keys in the environment.
-const PROFILE: &[&str] = &["AWS_PROFILE", "AWS_DEFAULT_PROFILE"];
+/// The shell's variables that select a profile. The SDK for JavaScript prefers a profile to access keys in the environment.
+const PROFILE_VARIABLES: &[&str] = &["AWS_PROFILE", "AWS_DEFAULT_PROFILE"];
 
-/// The variables of the shell that belong to its keys. The SDK for Python prefers those to a profile.
-const KEYS: &[&str] = &[
+/// The shell's variables for access keys. The SDK for Python prefers access keys to a profile.
+const ACCESS_KEY_VARIABLES: &[&str] = &[
     "AWS_ACCESS_KEY_ID",
     "AWS_ACCOUNT_ID",
     "AWS_CREDENTIAL_EXPIRATION",
@@ -37,6 +40,7 @@ const KEYS: &[&str] = &[
 pub struct Target<'t> {
     pub app: App,
     resource: DeclaredResource,
+    /// What is known for resolving references: the region, and with `--from-state` the deployed state.
     known: Known,
     pub deployed: Option<Deployed>,
     pub terminal: &'t Terminal,
@@ -49,23 +53,24 @@ pub struct Deployed {
     pub region: Region,
 }
 
-/// Environment variables with their values. It has no `Debug`.
+/// The environment variables for the code. The type has no `Debug`, because it holds secrets.
 #[derive(Default)]
 pub struct Environment {
+    /// The variables that are not secret.
     pub open: Vec<(String, String)>,
-    /// These may not become arguments.
+    /// The secret variables. They must never appear on a command line.
     pub secret: Vec<(String, String)>,
-    /// The variables of the shell that would make the code act as somebody else.
+    /// The shell's variables that are removed, because they would make the code use other credentials.
     hidden: Vec<&'static str>,
-    /// The profile of `--profile`. A container does not have the files with the profiles.
+    /// The value of `--profile`. It is only given to local processes, because a container has no profile files.
     profile: Option<String>,
 }
 
 impl Environment {
     /// Removes a variable that is no secret, and returns its value.
     pub fn take(&mut self, name: &str) -> Option<String> {
-        let at = self.open.iter().position(|(other, _)| other == name)?;
-        Some(self.open.remove(at).1)
+        let index = self.open.iter().position(|(other, _)| other == name)?;
+        Some(self.open.remove(index).1)
     }
 
     /// Gives the variables to a process of this machine, which also has those of the shell.
@@ -120,7 +125,7 @@ impl<'t> Target<'t> {
     async fn read_state(&mut self, client: Client) -> Result<()> {
         let root = client.find_stack(&self.resource.template().stack, self.known.region.as_deref()).await?;
         let mut records = BTreeMap::new();
-        let mut earlier = BTreeMap::new();
+        let mut deployed_templates = BTreeMap::new();
         for template in
             self.resource.templates.iter().filter(|template| template.stack == root.stack.as_str())
         {
@@ -132,7 +137,8 @@ impl<'t> Target<'t> {
                 Err(error) => return Err(error),
             };
             let document = client.deployed_template(&key).await.ok().flatten().unwrap_or_default();
-            earlier.insert(template.path.clone(), serde_json::from_slice(&document).unwrap_or_default());
+            deployed_templates
+                .insert(template.path.clone(), serde_json::from_slice(&document).unwrap_or_default());
         }
         self.known = Known {
             account: Some(client.account.clone()),
@@ -147,7 +153,7 @@ impl<'t> Target<'t> {
                 "`{name}` is not deployed yet, so it has no deployed values; deploy its stack to get them"
             ));
         }
-        let edited = self.values().edited_variables(&earlier);
+        let edited = self.values().edited_variables(&deployed_templates);
         if !edited.is_empty() {
             self.terminal.announce(&format!(
                 "these environment variables may have changed in the app since the last deploy, but get their deployed values \
@@ -159,7 +165,8 @@ impl<'t> Target<'t> {
         Ok(())
     }
 
-    /// Reads the parameter values of the app's stacks in a region. Those of another stack may decide which layer it exports.
+    /// Reads the deployed parameter values of all stacks of the app in a region. A parameter of another stack may decide which layer that
+    /// stack exports.
     async fn deployed_parameters(
         &self,
         client: &Client,
@@ -206,7 +213,8 @@ impl<'t> Target<'t> {
         format!("arn:{partition}:lambda:{region}:{account}:function:{}", self.function_name())
     }
 
-    /// Reads the secrets in variables, and adds the region and the caller's credentials. Names the variables that stay unset.
+    /// Builds the environment: resolves the secrets in `variables`, and adds the region and the caller's credentials. Prints the names of
+    /// variables that get no value.
     pub async fn environment(&self, variables: Vec<Variable>) -> Result<Environment> {
         let mut environment = Environment::default();
         let mut unresolved = Vec::new();
@@ -214,7 +222,7 @@ impl<'t> Target<'t> {
             environment.open.extend(self.known.region.clone().map(|region| (name.to_owned(), region)));
         }
         if self.deployed.is_some() || self.profile.is_some() {
-            environment.hidden = [PROFILE, KEYS].concat();
+            environment.hidden = [PROFILE_VARIABLES, ACCESS_KEY_VARIABLES].concat();
         }
         if self.deployed.is_none() {
             environment.profile.clone_from(&self.profile);
@@ -242,7 +250,7 @@ impl<'t> Target<'t> {
                             Piece::Plain(plain) => value.push_str(plain),
                             Piece::Secret(secret) => {
                                 let read = client.read_secret(secret, region).await;
-                                let of_variable = |error: Error| {
+                                let with_variable_name = |error: Error| {
                                     Error::new(
                                         &error.code,
                                         format!(
@@ -251,7 +259,7 @@ impl<'t> Target<'t> {
                                         ),
                                     )
                                 };
-                                value.push_str(&read.map_err(of_variable)?);
+                                value.push_str(&read.map_err(with_variable_name)?);
                             }
                             Piece::Unknown(_) => {
                                 return Err(Error::with_code(

@@ -1,4 +1,6 @@
-//! `local run-task`.
+//! `local run-task` runs the containers of an ECS task definition with Docker.
+//!
+//! As in ECS, a container starts when the conditions in its `DependsOn` are met, and the task ends when an essential container exits.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
@@ -15,13 +17,15 @@ use super::process::{INTERRUPTED, Process, Signals, exit_code};
 use super::target::Target;
 use crate::app::settings::unusable;
 
-/// The time between two questions to `docker`.
+/// The time between two checks of a container's dependencies.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A container of the task. It is stopped before its process is ended, so that its last words are shown.
-struct Member<'t> {
+/// A container of the task. The order of the fields matters: the container is stopped before the attached process is killed, so that its
+/// last output is shown.
+struct TaskContainer<'t> {
     definition: &'t local::Container,
     container: Container,
+    /// The attached `docker start` and its start time, once the container was started.
     process: Option<(Process, Instant)>,
     health_check: Option<Process>,
 }
@@ -46,7 +50,7 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     }
     let signals = Signals::catch()?;
     let volumes = crate::private::temporary_folder("cdkd-volumes-")?;
-    let mut members = Vec::new();
+    let mut containers = Vec::new();
     for (definition, image, environment) in prepared {
         let entry_point = &definition.entry_point;
         let command = &definition.command;
@@ -61,9 +65,9 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
         else {
             return Ok(INTERRUPTED.into());
         };
-        members.push(Member { definition, container, process: None, health_check: None });
+        containers.push(TaskContainer { definition, container, process: None, health_check: None });
     }
-    let ended = signals.wait_for(|| advance(target, &mut members))?;
+    let ended = signals.wait_for(|| start_ready_containers(target, &mut containers))?;
     Ok(ended.map_or(INTERRUPTED.into(), exit_code))
 }
 
@@ -86,12 +90,15 @@ fn options(definition: &local::Container, volumes: &Path) -> Result<Vec<String>>
     Ok(options)
 }
 
-/// Starts the containers whose turn it is. Returns how the first essential one has ended.
-fn advance(target: &Target<'_>, members: &mut [Member<'_>]) -> Result<Option<ExitStatus>> {
-    for at in 0..members.len() {
-        let (earlier, [member, ..]) = members.split_at_mut(at) else { continue };
-        let local::Container { name, depends_on, ports, is_essential, .. } = member.definition;
-        if let Some((process, _)) = &mut member.process {
+/// Starts the containers whose dependencies are met. Returns the exit status of an essential container, if one has exited.
+fn start_ready_containers(
+    target: &Target<'_>,
+    containers: &mut [TaskContainer<'_>],
+) -> Result<Option<ExitStatus>> {
+    for index in 0..containers.len() {
+        let (earlier, [current, ..]) = containers.split_at_mut(index) else { continue };
+        let local::Container { name, depends_on, ports, is_essential, .. } = current.definition;
+        if let Some((process, _)) = &mut current.process {
             if let Some(status) = process.status()
                 && *is_essential
             {
@@ -100,16 +107,16 @@ fn advance(target: &Target<'_>, members: &mut [Member<'_>]) -> Result<Option<Exi
             }
             continue;
         }
-        let mut is_due = true;
+        let mut is_ready = true;
         for (other, condition) in depends_on {
             for other in earlier.iter_mut().filter(|earlier| earlier.definition.name == *other) {
-                is_due &= other.meets(*condition)?;
+                is_ready &= other.meets(*condition)?;
             }
         }
-        if is_due {
+        if is_ready {
             let ports: Vec<String> = ports.iter().map(|port| format!(", at localhost:{port}")).collect();
             target.terminal.note(&format!("starting `{name}`{}", ports.concat()));
-            member.process = Some((member.container.start(Stdio::inherit())?, Instant::now()));
+            current.process = Some((current.container.start(Stdio::inherit())?, Instant::now()));
         } else {
             std::thread::sleep(PAUSE);
         }
@@ -117,8 +124,8 @@ fn advance(target: &Target<'_>, members: &mut [Member<'_>]) -> Result<Option<Exi
     Ok(None)
 }
 
-impl Member<'_> {
-    /// Whether another container may start. Fails if it never may.
+impl TaskContainer<'_> {
+    /// Whether this container meets the condition on which another container waits. Fails if it never will.
     fn meets(&mut self, condition: Condition) -> Result<bool> {
         let Some((process, since)) = &mut self.process else { return Ok(false) };
         let local::Container { name, health_check, .. } = self.definition;

@@ -1,4 +1,6 @@
-//! Gives the released stacks the templates of their app.
+//! The last step of `release`: updates each CloudFormation stack that has imported its resources with the app's real template.
+//!
+//! A stack can import an export only after its producer was updated, so the stacks are tried in rounds until none makes progress.
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
@@ -6,24 +8,24 @@ use cdkd_core::name::RecordKey;
 
 use crate::screen::terminal::Terminal;
 
-/// Finishes the stacks, producers first. After a failure it goes on with all that do not import from that stack, because a stack
-/// that is not finished denies every update.
+/// Finishes the stacks, producers first. After a failure, it continues with all stacks that do not import from the failed one, because an
+/// unfinished stack has a stack policy that denies every update.
 pub async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Terminal) -> Result<()> {
     let mut waiting = keys;
     let mut failed = Vec::new();
     let mut first_error = None;
 
     loop {
-        let count = waiting.len();
+        let waiting_before = waiting.len();
         for key in waiting.clone() {
             terminal.status(&format!("updating {key} in CloudFormation with the app's template"));
             let others: Vec<RecordKey> =
                 waiting.iter().chain(&failed).filter(|other| **other != key).cloned().collect();
-            let needs = client.finish_release(&key, &others).await;
+            let unfinished_producers = client.finish_release(&key, &others).await;
             terminal.clear();
 
-            match needs {
-                Ok(needs) if !needs.is_empty() => continue,
+            match unfinished_producers {
+                Ok(producers) if !producers.is_empty() => continue,
                 Ok(_) => terminal.print(&format!("{key} belongs to CloudFormation")),
                 Err(error) => {
                     failed.push(key.clone());
@@ -35,7 +37,7 @@ pub async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Termin
             }
             waiting.retain(|other| *other != key);
         }
-        if waiting.len() == count {
+        if waiting.len() == waiting_before {
             break;
         }
     }

@@ -1,4 +1,7 @@
-//! What a release says before it begins: its plan, its question, and how to accept its obstacles.
+//! The texts that `release` prints before it returns stacks to CloudFormation.
+//!
+//! CloudFormation cannot import every resource as it is: some are created again, and some live settings are reset. [`Summary`] lists these
+//! side effects, [`question`] repeats the risky ones, and [`refuse`] reports the *obstacles* that prevent the release.
 
 use cdkd_client::{Client, Error, Result};
 use cdkd_core::NextCommand;
@@ -14,7 +17,7 @@ use cdkd_core::text::{one_line, several};
 pub struct Summary<'p> {
     plan: &'p HandBack,
     effects: Effects,
-    /// The custom resources whose second create is not known to be harmless.
+    /// The custom resources for which a second `Create` request is not known to be harmless.
     risky: Vec<RecreatedResource>,
 }
 
@@ -112,7 +115,7 @@ impl<'p> Summary<'p> {
     }
 }
 
-/// Returns the question before a release, with all that may be lost.
+/// Returns the confirmation question, which names everything that may be lost.
 pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     let mut risky = Vec::new();
     let mut servers = Vec::new();
@@ -149,7 +152,8 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     sentences.join(" ")
 }
 
-/// Names all obstacles, and ends with the command that accepts those which a flag can accept.
+/// Fails if there are obstacles. The error lists them all, and its hint has the command with the flags that override those that can be
+/// overridden.
 pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
     let mut flags: Vec<String> = Vec::new();
     let mut has_others = false;

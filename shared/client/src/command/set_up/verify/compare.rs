@@ -1,4 +1,7 @@
-//! Compares resources that were created in two ways, as AWS has them.
+//! Reads and compares the live properties of resources, for `verify`.
+//!
+//! cdkd creates some resource types with direct service calls instead of Cloud Control, which is slower. The scenario `compared` deploys
+//! one app in both ways, and expects equal results. A *model* is the JSON of a resource's properties, as Cloud Control returns it.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +13,21 @@ use cdkd_core::{provider, schema, services};
 use cdkd_http::Failure;
 use serde_json::{Value, json};
 
-/// The models of resources by logical id and type. The names that AWS or cdkd has made up are replaced by the logical
-/// ids of their resources.
+/// The models of resources by logical id and type. Generated names differ between deploys, so they are replaced by logical ids.
 pub type Models = BTreeMap<(String, String), Value>;
 
 /// Reads the resources of a stack through Cloud Control, however they were created.
 pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
     let names: Vec<(String, String)> =
-        record.resource_states().flat_map(|(id, row)| names(id, row)).collect();
+        record.resource_states().flat_map(|(id, state)| names(id, state)).collect();
     let mut models = Models::new();
-    for (logical_id, row) in record.resource_states() {
-        // All other types are created through Cloud Control in any case.
-        let identifiers = provider::identifiers(row).into_iter().filter(|(name, _)| services::knows(name));
+    for (logical_id, state) in record.resource_states() {
+        // Only types with direct service calls are compared. All others are created through Cloud Control in both deploys.
+        let identifiers = provider::identifiers(state).into_iter().filter(|(name, _)| services::knows(name));
         for (type_name, identifier) in identifiers {
             let Some(mut model) = read(client, &type_name, &identifier).await? else { continue };
-            simplify(&mut model, &names);
+            normalize(&mut model, &names);
             let schema = schema::lookup(&type_name).unwrap_or_default();
             if let Some(properties) = model.as_object_mut() {
                 properties.retain(|name, _| schema.read_only.iter().all(|path| path.top() != name));
@@ -47,7 +49,7 @@ pub async fn get_resource(
     cdkd_http::json(client.config(), &client.region, "cloudcontrolapi", action, &input).await
 }
 
-/// Returns `None` if Cloud Control cannot read resources of this type.
+/// Returns the model of a resource, or `None` if Cloud Control cannot read resources of this type.
 pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<Option<Value>> {
     let not_read = |why: &str| {
         Error::with_code(
@@ -66,15 +68,15 @@ pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<
 }
 
 /// Returns the names in the physical id and the attributes of a resource, each with the text that replaces it.
-fn names(logical_id: &str, row: &ResourceState) -> Vec<(String, String)> {
-    let attributes = row.attributes();
-    let texts = attributes.values().filter_map(Value::as_str).chain([row.id().as_str()]);
+fn names(logical_id: &str, state: &ResourceState) -> Vec<(String, String)> {
+    let attributes = state.attributes();
+    let texts = attributes.values().filter_map(Value::as_str).chain([state.id().as_str()]);
     let last = texts.filter_map(|text| text.rsplit(['/', ':']).next()).filter(|name| name.len() > 8);
     last.map(|name| (name.to_owned(), format!("<{logical_id}>"))).collect()
 }
 
-/// Replaces names, leaves out the tags that tell who has created a resource, and sorts lists.
-fn simplify(value: &mut Value, names: &[(String, String)]) {
+/// Normalizes a model for the comparison: replaces generated names, removes cdkd's own tags, and sorts lists.
+fn normalize(value: &mut Value, names: &[(String, String)]) {
     match value {
         Value::String(text) => {
             for (name, replacement) in names {
@@ -84,14 +86,14 @@ fn simplify(value: &mut Value, names: &[(String, String)]) {
         Value::Array(items) => {
             items.retain(|item| !item["Key"].as_str().is_some_and(|key| key.starts_with("cdkd:")));
             for item in &mut *items {
-                simplify(item, names);
+                normalize(item, names);
             }
             items.sort_by_key(Value::to_string);
         }
         Value::Object(fields) => {
             fields.retain(|name, _| !name.starts_with("cdkd:"));
             for field in fields.values_mut() {
-                simplify(field, names);
+                normalize(field, names);
             }
         }
         _ => {}
@@ -99,26 +101,24 @@ fn simplify(value: &mut Value, names: &[(String, String)]) {
 }
 
 /// Returns a line for each property that differs.
-pub fn differences(controlled: &Models, direct: &Models) -> Vec<String> {
+pub fn differences(via_cloud_control: &Models, direct: &Models) -> Vec<String> {
     let mut lines = Vec::new();
-    for (resource @ (logical_id, type_name), by_control) in controlled {
-        let Some(by_service) = direct.get(resource) else {
+    for (resource @ (logical_id, type_name), expected) in via_cloud_control {
+        let Some(actual) = direct.get(resource) else {
             lines.push(format!("  `{logical_id}` ({type_name}) is missing"));
             continue;
         };
-        let mut properties: Vec<&String> = [by_control, by_service]
+        let mut properties: Vec<&String> = [expected, actual]
             .into_iter()
             .filter_map(Value::as_object)
             .flat_map(|fields| fields.keys())
             .collect();
         properties.sort();
         properties.dedup();
-        for property in
-            properties.into_iter().filter(|property| by_control[*property] != by_service[*property])
-        {
+        for property in properties.into_iter().filter(|property| expected[*property] != actual[*property]) {
             lines.push(format!(
                 "  `{logical_id}` ({type_name}): `{property}` is {} instead of {}",
-                by_service[property], by_control[property]
+                actual[property], expected[property]
             ));
         }
     }
@@ -136,7 +136,7 @@ mod tests {
                 "QueueName": name, "VisibilityTimeout": seconds, "Policy": { "Actions": actions },
                 "Tags": [{ "Key": "cdkd:token", "Value": name }, { "Key": "team", "Value": "a" }],
             });
-            simplify(&mut model, &[(name.to_owned(), "<Jobs>".to_owned())]);
+            normalize(&mut model, &[(name.to_owned(), "<Jobs>".to_owned())]);
             Models::from([(("Jobs".to_owned(), "AWS::SQS::Queue".to_owned()), model)])
         };
         let first = model("WebApp-Jobs-1", 30, ["a", "b"]);

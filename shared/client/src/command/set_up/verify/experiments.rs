@@ -1,4 +1,7 @@
-//! Scenarios that each settle one question about AWS, with a small template in the place of a sample app.
+//! The *experiments* of `verify`: short scenarios that each test one assumption that cdkd makes about real AWS.
+//!
+//! Unlike the sample apps, an experiment has a small template in `experiments.json` and its own steps. [`Experiment::about`] says what each
+//! one checks, and [`Workbench`] deploys and removes its stacks.
 
 use std::time::Instant;
 
@@ -10,7 +13,7 @@ use serde_json::{Value, json};
 use super::release::release_repository;
 use super::workbench::{PAUSE, Workbench, expect, expect_error};
 
-/// For each experiment its `template`, and the resources that it gets `later`.
+/// For each experiment, its first `template`, and under `later` the resources that a later step adds or changes.
 const TEMPLATES: &str = include_str!("experiments.json");
 
 #[derive(Clone, Copy)]
@@ -73,6 +76,7 @@ impl Experiment {
         TEMPLATES.parse::<Value>().unwrap_or_default()[self.name()][name].take()
     }
 
+    /// Returns the template with the resources of `later` applied.
     fn changed(self) -> Value {
         let mut template = self.part("template");
         for (logical_id, resource) in self.part("later").as_object().into_iter().flatten() {
@@ -101,9 +105,10 @@ impl Experiment {
     }
 }
 
-/// An adoption needs this to leave a proxy stack, and no document of AWS promises it.
+/// Adopts a stack whose export another CloudFormation stack imports. The adoption leaves a *proxy stack* in CloudFormation, which keeps the
+/// export as a literal value. No AWS documentation promises that this is allowed.
 async fn adopt_producer(bench: &mut Workbench<'_>, placeholder: &Value) -> Result<()> {
-    // A proxy stack holds its imports in the same way.
+    // The consumer holds its import in an output, as a proxy stack does.
     let consumer = json!({ "Resources": placeholder, "Outputs": { "Imported": { "Value": { "Fn::ImportValue": bench.name() } } } });
     bench.create_in_cloudformation(format!("{}-Consumer", bench.name()), &consumer).await?;
 
@@ -111,7 +116,7 @@ async fn adopt_producer(bench: &mut Workbench<'_>, placeholder: &Value) -> Resul
     expect_error(bench.run(Machine::Destroy, json!({})).await, Code::StackHasActiveImportsError)
 }
 
-/// Each call of the handler returns another value.
+/// Adopts, updates and releases a custom resource. Each call of its handler returns another value, which reveals any extra call.
 async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result<()> {
     let Workbench { client, key, .. } = bench;
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
@@ -137,7 +142,7 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
     )
 }
 
-/// DynamoDB goes on with the new billing mode of the table, and refuses other changes meanwhile.
+/// Cancels a deploy during an update that cannot be aborted: DynamoDB refuses other changes while it switches a table's billing mode.
 async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
     let client = bench.client;
     let before = cancelled_settings(bench).await?;
@@ -217,7 +222,7 @@ async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()
     )
 }
 
-/// Athena deletes a group with a query only if it gets the option.
+/// Destroys an Athena work group that contains a query, which succeeds only with `RecursiveDeleteOption`.
 async fn delete_with_option(bench: &Workbench<'_>) -> Result<()> {
     let warnings = bench.destroy().await?["warnings"].to_string();
     expect(!warnings.contains("RecursiveDeleteOption"), &warnings)

@@ -1,4 +1,7 @@
-//! Asks AWS at the end what is left of the scenarios: their resources, stacks of CloudFormation, and snapshots of databases.
+//! The last check of `verify`: that the scenarios have left nothing behind that costs money.
+//!
+//! [`Inventory`] collects the resources of all sample stacks while they exist. At the end, it asks AWS whether any of them, a
+//! CloudFormation stack or a database snapshot is still there.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -30,6 +33,7 @@ impl Inventory {
         self.0.borrow_mut().extend(readable.flat_map(|(_, state)| identifiers(state)));
     }
 
+    /// Fails with a list of everything that still exists.
     pub async fn search(self, client: &Client, prefix: &str) -> Result<()> {
         let resources = self.0.into_inner();
         let mut left = stacks(client, prefix).await?;
@@ -59,7 +63,8 @@ impl Inventory {
     }
 }
 
-/// Whether a failed read leaves open that the resource exists. AWS has too many ways to say that it or its parent is gone to list those.
+/// Whether a failed read leaves it open if the resource exists. Any other failure means "gone", because AWS has too many ways to say that
+/// to list them.
 fn is_inconclusive(failure: &Failure) -> bool {
     failure.denied() || failure.throttled() || failure.unknown()
 }
@@ -68,7 +73,7 @@ fn not_read(failure: Failure) -> Error {
     Error::with_code(Code::NotRead, failure.message)
 }
 
-/// The names of single-resource stacks and of temporary ones contain that of their app's stack.
+/// Returns the remaining CloudFormation stacks of the scenarios. cdkd's helper stacks have the name of their app's stack in their own.
 async fn stacks(client: &Client, prefix: &str) -> Result<Vec<String>> {
     let pages = aws_sdk_cloudformation::Client::new(client.config()).list_stacks().into_paginator();
     let mut all =
@@ -77,11 +82,12 @@ async fn stacks(client: &Client, prefix: &str) -> Result<Vec<String>> {
         !matches!(stack.stack_status(), Some(StackStatus::DeleteComplete | StackStatus::DeleteInProgress))
     });
 
-    let is_own = |name: &String| name.trim_start_matches("cdkd-resource-").starts_with(&format!("{prefix}-"));
+    let is_from_scenario =
+        |name: &String| name.trim_start_matches("cdkd-resource-").starts_with(&format!("{prefix}-"));
     Ok(all
         .into_iter()
         .filter_map(|stack| stack.stack_name)
-        .filter(is_own)
+        .filter(is_from_scenario)
         .map(|name| format!("the stack {name}"))
         .collect())
 }

@@ -1,7 +1,8 @@
-//! `verify` takes sample apps through their life with the cdkd that is installed in an account, and shows how long it takes. Nothing of
-//! the apps is left afterwards, even if it is interrupted.
+//! `verify` tests an installation in a real account: it deploys, changes and destroys sample apps, and writes a report with timings.
 //!
-//! The names of all stacks and exports begin with a prefix, so nothing meets what the account has.
+//! `scenarios` lists the sample apps, and `run` takes one through these steps. `experiments` has smaller tests of assumptions about AWS.
+//! Everything is destroyed afterwards, also after Ctrl-C. All stack and export names get a prefix, so they cannot collide with the
+//! account's own.
 
 mod compare;
 mod experiments;
@@ -69,10 +70,10 @@ pub struct Verify {
 }
 
 fn prefix(text: &str) -> std::result::Result<String, String> {
-    let ok = text.len() <= 40
+    let is_valid = text.len() <= 40
         && text.starts_with(|first: char| first.is_ascii_alphabetic())
         && text.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
-    if ok {
+    if is_valid {
         Ok(text.to_owned())
     } else {
         Err("use up to 40 letters, digits and hyphens, first a letter".into())
@@ -83,7 +84,7 @@ impl Verify {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<ExitCode> {
         let scenarios = self.scenarios(config)?;
         let client = connect(config, terminal).await?;
-        // Nothing is announced that could not begin.
+        // Everything that could prevent the start is checked before the announcement.
         let Some(installation) = client.installation().await? else {
             let message =
                 format!("cdkd is not installed in account {}, region {}", client.account, client.region);
@@ -103,12 +104,12 @@ impl Verify {
         let interrupted = &catch_signals();
         let inventory = Inventory::default();
 
-        // If the command is killed, the file has the scenarios that have ended, and says that it is incomplete.
+        // The report is written as "interrupted" after each scenario, so it is useful and truthful even if the command is killed.
         report.was_interrupted = true;
         let mut add = |row: Row| {
             row.in_words().lines().for_each(|line| terminal.row(line));
             report.rows.push(row);
-            // The last write reports a file that cannot be written.
+            // A failure to write is ignored here, because the final write reports it.
             let _written = write(&self.report, &report.markdown());
         };
         for scenario in scenarios.into_iter().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
@@ -124,7 +125,7 @@ impl Verify {
                 inventory: &inventory,
                 timings: Timings::default(),
             };
-            // Whatever happens, nothing may be left.
+            // The clean-up runs even if the scenario has failed.
             let errors = [Box::pin(run.all()).await.err(), run.clean_up().await.err()];
             add(Row::new(scenario.name, run.timings, errors));
         }
@@ -241,7 +242,7 @@ fn catch_signals() -> Arc<AtomicBool> {
     #[cfg(not(unix))]
     let signals = TERM_SIGNALS.iter();
     for signal in signals {
-        // Without a handler, the signal ends the command, and the next one names the stacks that are left.
+        // If the registration fails, the signal ends the command, and the next `verify` names the stacks that were left.
         let _registered = signal_hook::flag::register(*signal, Arc::clone(&interrupted));
     }
     crate::screen::interrupt::end_command_at_second(Arc::clone(&interrupted));

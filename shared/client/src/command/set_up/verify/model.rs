@@ -1,4 +1,6 @@
-//! How long AWS would take by the durations of the emulator, on which the modelled figures of the manual rest.
+//! Predicts how long AWS itself needs for a deploy, so that the report of `verify` can show this next to the measured time.
+//!
+//! The prediction uses the emulator's table of durations per resource type, on which the modelled figures in the manual are based too.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +13,8 @@ const DURATIONS: &str = include_str!("../../../../../../infra/local/localaws/dur
 /// The seconds of an operation that the table lacks, as in the emulator.
 const USUAL_SECONDS: f32 = 3.0;
 
-/// Returns the seconds that take a stack from one record to the other: the longest chain of creates and updates, and then that of the
-/// deletes. `None` stands for a stack that does not exist.
+/// Returns the seconds needed to take a stack from the state `before` to the state `after`: the longest dependency chain of creates and
+/// updates, plus that of the deletes. `None` is a stack that does not exist.
 pub fn critical_path(before: Option<&Record>, after: Option<&Record>) -> f32 {
     let find = |record: Option<&Record>, address: &ResourceAddress| record?.resource(address.as_str());
 
@@ -37,7 +39,8 @@ fn seconds(state: &ResourceState, operation: &str) -> f32 {
     row.and_then(|rest| rest.split('\t').next()?.parse().ok()).unwrap_or(USUAL_SECONDS)
 }
 
-/// Each round finds the chains that have one more resource.
+/// Returns the duration of the longest dependency chain. Each round extends the known chains by one resource, so one round per resource is
+/// enough.
 fn longest_chain(record: &Record, seconds_of: impl Fn(&ResourceAddress, &ResourceState) -> f32) -> f32 {
     let resources: Vec<_> = record
         .resource_states()

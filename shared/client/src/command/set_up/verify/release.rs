@@ -1,5 +1,7 @@
-//! Releases a repository with the policy that Lambda would give it. The import runs the update handler, which deletes a policy that the
-//! template lacks.
+//! The experiment `release` of `verify`: returning a stack to CloudFormation must not change its resources.
+//!
+//! Lambda adds a policy to an ECR repository from which it pulls images. CloudFormation's import runs the update handler, which deletes a
+//! policy that the template lacks. So the experiment sets such a policy, releases the stack, and checks that the policy is still there.
 
 use cdkd_client::{Error, Machine, Result};
 use cdkd_core::Code;

@@ -1,4 +1,6 @@
-//! What `verify` has found, in a form that can be attached to a bug report.
+//! The report of `verify`: one [`Row`] for each scenario, with its timings and errors.
+//!
+//! The Markdown form is meant to be attached to a bug report, so account ids and the caller's name are removed from it.
 
 use std::env::consts::{ARCH, OS};
 use std::path::Path;
@@ -42,8 +44,9 @@ impl Row {
 pub struct Report {
     pub rows: Vec<Row>,
     pub was_interrupted: bool,
+    /// Names and values that describe the installation, such as its region.
     facts: Vec<(&'static str, String)>,
-    /// The name of the user, or of the role with its session.
+    /// The name of the user, or of the role with its session, which is removed from the Markdown.
     caller: String,
 }
 
@@ -88,19 +91,21 @@ impl Report {
         let facts = self.facts.iter().map(|(name, value)| format!("{name}: {value}"));
         let lines: Vec<String> =
             facts.chain([String::new()]).chain(self.rows.iter().map(Row::in_words)).collect();
-        // Indented lines are code, so nothing in an error is taken for markup.
+        // In Markdown, indented lines are a code block, so nothing in an error is interpreted as markup.
         let lines =
             lines.join("\n").replace('\n', "\n    ").replace(&format!("/{}", self.caller), "/<caller>");
         without_accounts(&format!("# cdkdctl verify\n\n{}\n\n    {lines}\n\n{ABOUT_MODEL}\n", self.verdict()))
     }
 }
 
-/// Replaces each number with twelve digits.
+/// Replaces each number with exactly twelve digits, which may be an account id.
 fn without_accounts(text: &str) -> String {
     let letters: Vec<char> = text.chars().collect();
-    let runs = letters.chunk_by(|left, right| left.is_ascii_digit() == right.is_ascii_digit());
-    let is_account = |run: &[char]| run.len() == 12 && run.iter().all(char::is_ascii_digit);
-    runs.map(|run| if is_account(run) { "<account>".to_owned() } else { run.iter().collect() }).collect()
+    let chunks = letters.chunk_by(|left, right| left.is_ascii_digit() == right.is_ascii_digit());
+    let is_account = |chunk: &[char]| chunk.len() == 12 && chunk.iter().all(char::is_ascii_digit);
+    chunks
+        .map(|chunk| if is_account(chunk) { "<account>".to_owned() } else { chunk.iter().collect() })
+        .collect()
 }
 
 #[test]

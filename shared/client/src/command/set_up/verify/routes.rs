@@ -1,4 +1,7 @@
-//! Calls the routes of a sample app. The function behind each responds with the name of its route.
+//! Checks for the scenario `routes` of `verify` that a deployed REST API and HTTP API really serve a route.
+//!
+//! The Lambda function behind each route responds with the name of that route. API Gateway needs some time to serve a new deployment, so
+//! the request is repeated.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +10,7 @@ use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_http::Request;
 
-/// The outputs with the ids of the APIs, each with the path of its stage.
+/// The names of the stack outputs that hold the API ids, each with the path of the API's stage.
 const APIS: [(&str, &str); 2] = [("RestApiId", "/prod"), ("HttpApiId", "")];
 
 /// How long API Gateway may take until a stage serves its new deployment everywhere.

@@ -1,4 +1,6 @@
-//! Takes a sample app through its life.
+//! Runs one scenario of `verify`: deploys a sample app, deploys it again unchanged, deploys a changed version, and destroys it.
+//!
+//! Each step is timed, and must end with the expected outcome. The scenario's [`ScenarioKind`] adds further checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,10 +19,10 @@ use super::{compare, routes, secret};
 use crate::app::settings::unusable;
 use crate::screen::follow::now;
 
-/// How long a run creates resources before it is stopped, in milliseconds. If it has got through in that time, the next one has less.
+/// How many milliseconds a deploy may create resources before it is stopped. If it finishes in that time, the next attempt waits less.
 const PAUSES_BEFORE_STOP: [u64; 3] = [300, 100, 0];
 
-/// After this time, stacks that take turns are taken to wait for each other.
+/// If stacks that are deployed one at a time need longer than this, they are assumed to be deadlocked.
 const LONGEST_IN_ORDER: Duration = Duration::from_mins(15);
 
 /// A scenario that is being carried out.
@@ -78,10 +80,10 @@ impl ScenarioRun<'_> {
         let mut input = self.input(app);
         input["options"] = json!({ "serviceCalls": false });
         self.execute(Machine::Deploy, &input).await?.output()?;
-        let controlled = self.models().await?;
+        let via_cloud_control = self.models().await?;
         self.clean_up().await?;
         self.expect("deploy", "deployed", app).await?;
-        let different = compare::differences(&controlled, &self.models().await?);
+        let different = compare::differences(&via_cloud_control, &self.models().await?);
         if different.is_empty() {
             return Ok(());
         }
@@ -94,7 +96,7 @@ impl ScenarioRun<'_> {
         ))
     }
 
-    /// A stop counts only if it has left work for the next run.
+    /// Stops a deploy half way, and lets a second deploy finish it. Tries again if the stop left no work for the second deploy.
     async fn deploy_after_stop(&self, app: &str) -> Result<()> {
         for pause in PAUSES_BEFORE_STOP {
             let was_stopped = self.stop_half_way(app, Duration::from_millis(pause)).await?;
@@ -112,9 +114,9 @@ impl ScenarioRun<'_> {
     /// Starts a deploy, and stops it while it creates resources. Returns false if it has ended by itself.
     async fn stop_half_way(&self, app: &str, pause: Duration) -> Result<bool> {
         let execution = self.client.start(Machine::Deploy, &self.input(app)).await?;
-        let mut seen = Instant::now();
+        let mut last_response = Instant::now();
         while !self.is_applying(&execution).await? {
-            if let Some(outcome) = self.client.poll_with_retries(&execution, &mut seen).await? {
+            if let Some(outcome) = self.client.poll_with_retries(&execution, &mut last_response).await? {
                 return outcome.output().map(|_| false);
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -155,7 +157,7 @@ impl ScenarioRun<'_> {
         input
     }
 
-    /// Uploads an assembly in which the stacks and their exports have other names.
+    /// Uploads the sample app, or its changed version, with the scenario's prefix added to the names of stacks and exports.
     async fn upload(&self, is_changed: bool) -> Result<String> {
         let folder = self.samples.join(self.scenario.app);
         let read =
@@ -242,7 +244,7 @@ impl ScenarioRun<'_> {
         let run = Box::pin(self.execute(Machine::Destroy, &input));
         let outcome = self.timings.time("destroy", self.client, &stacks, run).await?;
         match outcome.output() {
-            // The first run has failed before it made a stack.
+            // The first deploy failed before it created a stack.
             Err(error) if error.code == "StackNotFound" => Ok(()),
             other => other.map(drop).map_err(|error| {
                 let stacks = self.scenario.stacks(self.prefix);

@@ -1,4 +1,6 @@
-//! Finds the sample apps, or packs them in a checkout.
+//! Finds the already synthesized sample apps that `verify` deploys.
+//!
+//! A published package of cdkd has them in its folder `samples`. In a Git checkout of cdkd, they are built with `cargo xtask package`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -33,8 +35,8 @@ pub fn find(terminal: &Terminal) -> Result<PathBuf> {
 
 /// Returns the checkout in which this program was built, or else the one in which it runs.
 fn checkout() -> Option<PathBuf> {
-    let places = [env::current_exe(), env::current_dir()];
-    let mut folders = places.iter().flatten().flat_map(|place| place.ancestors());
+    let starting_points = [env::current_exe(), env::current_dir()];
+    let mut folders = starting_points.iter().flatten().flat_map(|path| path.ancestors());
     folders.find(|folder| folder.join("xtask/build/src/samples.rs").is_file()).map(Path::to_owned)
 }
 

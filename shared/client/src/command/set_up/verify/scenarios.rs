@@ -1,4 +1,7 @@
-//! The sample apps, and what happens to each of them.
+//! The table of the scenarios of `verify`.
+//!
+//! A scenario deploys a sample app, deploys it again unchanged, deploys a changed version, and destroys it. Its [`ScenarioKind`] adds one
+//! special check. `run` carries the scenarios out.
 
 use std::path::Path;
 
@@ -9,20 +12,21 @@ use crate::app::settings::read_json;
 /// A sample app and what happens to it.
 pub struct Scenario {
     pub name: &'static str,
-    /// The folder among the samples. It has the assembly `cdk.out`, and in `cdk.out.changed` the files that a change gives it.
+    /// The app's folder among the samples. It has the assembly `cdk.out`, and `cdk.out.changed` with the files that differ in the changed
+    /// version.
     pub app: &'static str,
     pub stacks: &'static [&'static str],
     pub about: &'static str,
     pub scenario_kind: ScenarioKind,
 }
 
-/// What a scenario does besides deploying its app, leaving it alone, changing it and destroying it.
+/// What a scenario checks besides the usual steps.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ScenarioKind {
     Plain,
     /// The first deploy is stopped half way. The next one goes on from there.
     Stopped,
-    /// The app is deployed and destroyed through Cloud Control alone. What the other deploy creates has to be equal.
+    /// The app is first deployed and destroyed through Cloud Control alone. The normal deploy must then create equal resources.
     Compared,
     /// At the end, all that cdkd has stored is searched for the app's secret.
     Searched,

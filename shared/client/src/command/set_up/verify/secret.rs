@@ -1,4 +1,5 @@
-//! Checks that the secret of a sample app has reached its function, and nothing that cdkd stores.
+//! The check of the scenario `secret` of `verify`: a secret must reach the Lambda function that uses it, and must not appear in plain text
+//! in cdkd's buckets, execution histories or logs.
 
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ use cdkd_core::value::Secret;
 
 use super::compare;
 
-/// By how much the clock of this machine may be ahead of that of AWS, which accepts requests with such a difference.
+/// How far this machine's clock may be ahead of that of AWS, which accepts requests up to this difference.
 const CLOCK_SKEW: Duration = Duration::from_mins(15);
 
-/// `began` is the time of the first deploy, in milliseconds since 1970.
+/// Searches everything that cdkd has written since `began`, the time of the first deploy.
 pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()> {
     let unexpected = |message: String| Error::with_code(Code::Unexpected, message);
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
@@ -29,7 +30,7 @@ pub async fn search(client: &Client, stack: &str, began: Timestamp) -> Result<()
     let reference = Secret::own(format!("{{{{resolve:secretsmanager:{}}}}}", physical_id("Password")?));
     let plaintext = client.read_secret(&reference, &client.region).await?;
 
-    // The search proves nothing unless cdkd has had the secret.
+    // The search proves something only if cdkd has really handled the secret.
     let function = compare::read(client, FUNCTION, physical_id("Reader")?).await?.unwrap_or_default();
     if function["Environment"]["Variables"]["PASSWORD"] != plaintext {
         return Err(unexpected(

@@ -1,4 +1,6 @@
-//! The measured and the modelled durations of the steps of a scenario.
+//! Collects the durations of the steps of a `verify` scenario, such as "deploy" and "destroy", for the report.
+//!
+//! Each step has a measured time, and a *modelled* time: the prediction from `model` of how long AWS itself needs for the same changes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,7 +27,7 @@ pub struct Timings {
 }
 
 impl Timings {
-    /// Notes how long the work on these stacks takes, and how long AWS would take for the slowest of them by the model.
+    /// Awaits `work`, and records its measured time, and the modelled time of the slowest of these stacks.
     pub async fn time<T>(
         &self,
         step: &'static str,
@@ -45,7 +47,7 @@ impl Timings {
         outcome
     }
 
-    /// Notes a step that has no model.
+    /// Records only the measured time of a step.
     pub fn note(&self, step: &'static str, began: Instant) {
         self.seconds.borrow_mut().insert(step, began.elapsed().as_secs_f32());
     }

@@ -1,4 +1,7 @@
-//! Deploys the single templates of an [experiment](super::experiments), with cdkd or with CloudFormation, and removes them again.
+//! The tools that an [experiment](super::experiments) of `verify` works with.
+//!
+//! A [`Workbench`] deploys a plain template as one stack, with cdkd or with CloudFormation. It reads the live resources, times the steps,
+//! and removes all of its stacks at the end.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -15,18 +18,20 @@ use super::compare;
 use super::leftovers::Inventory;
 use super::timings::Timings;
 
+/// The time between two polls.
 pub const PAUSE: Duration = Duration::from_millis(500);
 
 pub struct Workbench<'w> {
     pub client: &'w Client,
-    /// The stack that cdkd gets.
+    /// The experiment's stack.
     pub key: RecordKey,
     pub inventory: &'w Inventory,
-    /// The stacks that CloudFormation has created.
+    /// The names of the stacks that exist in CloudFormation, and have to be deleted there.
     pub created: Vec<String>,
     pub timings: Timings,
 }
 
+/// Fails with the message `otherwise` unless the condition holds.
 pub fn expect(holds: bool, otherwise: &str) -> Result<()> {
     if holds { Ok(()) } else { Err(Error::with_code(Code::Unexpected, otherwise)) }
 }
@@ -53,7 +58,7 @@ impl Workbench<'_> {
         self.key.stack.to_string()
     }
 
-    /// Returns the execution.
+    /// Uploads the template as a minimal cloud assembly, starts its deploy, and returns the ARN of the execution.
     pub async fn start_deploy(&self, template: &Value) -> Result<String> {
         let stack = json!({
             "type": "aws:cloudformation:stack", "environment": "aws://unknown-account/unknown-region",
@@ -85,13 +90,13 @@ impl Workbench<'_> {
         self.client.follow(&self.client.start(machine, &input).await?).await?.output()
     }
 
-    /// Only the destroy of a stack that is on record is timed.
+    /// Destroys the stack. This is timed only if the stack has a state record.
     pub async fn destroy(&self) -> Result<Value> {
         let run = Box::pin(self.run(Machine::Destroy, json!({})));
         if self.client.record(&self.key).await.is_ok() { self.time("destroy", run).await } else { run.await }
     }
 
-    /// Returns what AWS has for a resource on record.
+    /// Returns the live properties of a resource of the stack, from Cloud Control.
     pub async fn model(&self, logical_id: &str) -> Result<Value> {
         let state = self.client.record(&self.key).await?.resource(logical_id);
         let state = state.ok_or_else(|| {
@@ -112,7 +117,8 @@ impl Workbench<'_> {
     }
 
     pub async fn clean_up(&self) -> Result<()> {
-        let (own, consumers): (Vec<_>, Vec<_>) = self.created.iter().partition(|name| **name == self.name());
+        let (main_stack, consumers): (Vec<_>, Vec<_>) =
+            self.created.iter().partition(|name| **name == self.name());
         for name in consumers {
             self.delete_in_cloudformation(name).await?;
         }
@@ -121,7 +127,7 @@ impl Workbench<'_> {
             Err(error) if !error.is(Code::StackNotFound) => return Err(error),
             _ => {}
         }
-        for name in own {
+        for name in main_stack {
             self.delete_in_cloudformation(name).await?;
         }
         Ok(())

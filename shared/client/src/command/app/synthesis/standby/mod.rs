@@ -1,7 +1,8 @@
-//! Starts the next synthesis while the user of `watch` is still typing.
+//! Speeds up `watch` by starting the next synthesis while the user is still editing.
 //!
-//! The real command of the app starts with a script that loads the libraries, and then pauses before the first module of the user.
-//! After that, only the app itself is left to run. `docs/contributing/decisions/startup.md#watch-starts-the-app-before-the-save` has the reasons.
+//! The app's command is started with a preload script, which loads the CDK libraries and then pauses before the user's entry module. When a
+//! file is saved, only the user's own code is left to run. `docs/contributing/decisions/startup.md#watch-starts-the-app-before-the-save`
+//! has the reasons.
 
 mod process;
 
@@ -20,12 +21,13 @@ use super::type_check::TypeCheck;
 use super::{Runner, inputs, installed};
 use crate::app::relay::Route;
 
+/// Holds at most one paused synthesis. Commands other than `watch` never prepare one.
 #[derive(Default)]
 pub struct Standby(RefCell<State>);
 
 #[derive(Default)]
 struct State {
-    /// The next synthesis will most likely have the arguments of the last one, and use the same files of CDK.
+    /// The next synthesis will most likely have the same arguments as the last one, and load the same modules of CDK.
     last_command: Option<CliCommand>,
     last_modules: Vec<PathBuf>,
     prepared: Option<Prepared>,
@@ -34,8 +36,9 @@ struct State {
 struct Prepared {
     synthesis: PausedSynthesis,
     type_check: Option<TypeCheck>,
+    /// The digest of the configuration files and variables when the process was started. If it changes, the process is discarded.
     inputs: Digest,
-    /// The environment of the app, unless the CLI has started it.
+    /// The cached environment with which the app was started directly, or `None` if the CDK CLI started it.
     recording: Option<Recording>,
 }
 
@@ -47,7 +50,7 @@ impl Standby {
         state.prepared = state.start(runner);
     }
 
-    /// Finishes the prepared synthesis. Returns `None` if there is none that fits.
+    /// Resumes the paused synthesis, and waits for it. Returns `None` if there is none, or if it is outdated.
     pub fn synthesize(&self, runner: &Runner<'_>, command: &CliCommand) -> Option<Result<()>> {
         let mut state = self.0.borrow_mut();
         let is_same_command = state.last_command.replace(command.clone()).as_ref() == Some(command);
@@ -57,7 +60,7 @@ impl Standby {
         }
 
         let outcome = match prepared.recording.take() {
-            // The sign-in runs beside the app.
+            // The account is checked only afterwards, so that the sign-in overlaps with the app.
             Some(recording) => {
                 let outcome = runner.in_place_of_cli(&recording, command, || prepared.finish())?;
                 runner.has_account_of(&recording).then_some(outcome)?
@@ -113,17 +116,17 @@ impl State {
 
 impl Prepared {
     fn finish(&mut self) -> Option<Result<()>> {
-        let (before, beside) = match &self.type_check {
+        let (check_first, check_in_parallel) = match &self.type_check {
             Some(check) if check.runs_first => (Some(check), None),
             check => (None, check.as_ref()),
         };
-        if let Some(Err(error)) = before.map(TypeCheck::run) {
+        if let Some(Err(error)) = check_first.map(TypeCheck::run) {
             return Some(Err(error));
         }
 
         self.synthesis.resume().ok()?;
-        if let Some(Err(error)) = beside.map(TypeCheck::run) {
-            // What the app says would bury the type error. It still has to end before another one writes to its folder.
+        if let Some(Err(error)) = check_in_parallel.map(TypeCheck::run) {
+            // The app's output would bury the type error. The app still has to exit before another synthesis writes to its folder.
             self.synthesis.silence();
             self.synthesis.wait();
             return Some(Err(error));

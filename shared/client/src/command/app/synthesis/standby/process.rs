@@ -1,4 +1,7 @@
-//! One synthesis that has been started early. `preload.cjs` describes the files through which its app is controlled.
+//! The process of a synthesis that `watch` has started in advance, and that is paused until the user saves a file.
+//!
+//! The script `preload.cjs` runs inside the app, and talks to this side through files in a temporary folder. This side creates `go`. The
+//! script creates `started`, `outdated` and `modules.json`, and documents them all.
 
 use std::io::{self, PipeReader};
 use std::path::{Path, PathBuf};
@@ -18,13 +21,13 @@ use crate::screen::print::quoted;
 
 const POLL: Duration = Duration::from_millis(5);
 
-/// What `preload.cjs` has to know.
+/// The settings for `preload.cjs`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Preload<'p> {
     pub parent: u32,
     pub entry: &'p Path,
-    /// The files that the app loads while it waits.
+    /// The modules that the app loads while it is paused.
     pub modules: &'p [PathBuf],
     pub has_cli: bool,
 }
@@ -38,7 +41,7 @@ pub struct PausedSynthesis {
 }
 
 impl PausedSynthesis {
-    /// `launcher` returns what runs the command line of an app.
+    /// Starts the app with the preload script. `launcher` turns the app's command line into a process: the CDK CLI, or a shell.
     pub fn start(
         app: &AppCommand,
         preload: &Preload<'_>,
@@ -66,9 +69,9 @@ impl PausedSynthesis {
         }
     }
 
-    /// Waits for the end. Returns `None` if the synthesis has to start anew.
+    /// Waits for the process to exit. Returns `None` if the caller has to run a fresh synthesis instead.
     pub fn wait(&mut self) -> Option<Result<()>> {
-        // Without this file, CDK has failed before the save, perhaps for a reason that the save has removed.
+        // If the process exits without creating `started`, CDK failed before the save, and the save may have fixed the cause.
         while !self.file("started").exists() {
             if self.is_outdated() || self.process.try_wait().ok()?.is_some() {
                 return None;
@@ -104,7 +107,8 @@ impl PausedSynthesis {
 
 impl Drop for PausedSynthesis {
     fn drop(&mut self) {
-        // If CDK saw its app end, it would remove the lock of the output folder, which the next synthesis may have by then.
+        // The process is killed first. If the CLI saw its app exit, it would remove the lock of the output folder, which may belong to the
+        // next synthesis by then.
         let _ended = self.process.kill().and_then(|()| self.process.wait());
     }
 }
