@@ -60,19 +60,27 @@ impl Error {
                 && !error.details.contains_key("rollback")
         };
         let errors: Vec<_> = errors.filter(|(_, error)| !is_rolled_back(error)).collect();
-        let is_unreported = |(key, error): &&(RecordKey, &Cause)| {
+
+        // A single failed stack is the one that this error reports, unless an alarm or a cancellation has ended the run.
+        let may_have_others =
+            errors.len() > 1 || ["AlarmTriggered", "Cancelled"].contains(&self.code.as_str());
+
+        let mut lines = Vec::new();
+        for (key, error) in errors {
             let is_about_same_stack =
                 self.details.get("stack").is_none_or(|stack| stack == key.stack.as_str());
-            (errors.len() > 1 || ["AlarmTriggered", "Cancelled"].contains(&self.code.as_str()))
-                && !(is_about_same_stack && self.message.contains(&error.message))
-        };
-        let lines = errors.iter().filter(is_unreported).flat_map(|(key, error)| {
-            let head = format!("{key} failed too. {}: {}", error.code, error.message);
-            let rollback = error.details.get("rollback").and_then(|cause| cause["message"].as_str());
-            let rollback = rollback.map(|why| format!("  Its rollback failed: {why}"));
-            std::iter::once(head).chain(diagnosis_of(error).map(|line| format!("  | {line}"))).chain(rollback)
-        });
-        let lines: Vec<String> = lines.collect();
+            let is_reported = is_about_same_stack && self.message.contains(&error.message);
+            if !may_have_others || is_reported {
+                continue;
+            }
+
+            lines.push(format!("{key} failed too. {}: {}", error.code, error.message));
+            lines.extend(diagnosis_of(error).map(|line| format!("  | {line}")));
+            if let Some(why) = error.details.get("rollback").and_then(|cause| cause["message"].as_str()) {
+                lines.push(format!("  Its rollback failed: {why}"));
+            }
+        }
+
         if !lines.is_empty() {
             self.0.details.insert(OTHER_FAILURES.to_owned(), lines.into());
         }

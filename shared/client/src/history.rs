@@ -283,9 +283,10 @@ impl Client {
         let histories = self.log(storage).await?.histories;
         let mut found = Vec::new();
         for (stack, history) in histories.iter().filter(|(stack, _)| wanted(stack)) {
-            found.extend(
-                history.entries.iter().enumerate().map(|(n, key)| (stack, key, history.entries.get(n + 1))),
-            );
+            for (index, key) in history.entries.iter().enumerate() {
+                let next = history.entries.get(index + 1);
+                found.push((stack, key, next));
+            }
         }
         found.sort_by_key(|(_, key, _)| std::cmp::Reverse(key.at));
         let read = async |(stack, key, next): (&RecordKey, &EntryKey, Option<&EntryKey>)| {

@@ -194,7 +194,7 @@ impl Client {
         self.install_with(package, options, log).await
     }
 
-    /// Does the same as [`Client::install`] with more options.
+    /// Like [`Client::install`], with more options.
     ///
     /// # Errors
     /// Fails as [`Client::install`].

@@ -82,7 +82,7 @@ impl Client {
         Self::from_config(&config().await).await
     }
 
-    /// Does the same as [`Client::connect`] with a configuration.
+    /// Like [`Client::connect`], with a configuration.
     ///
     /// # Errors
     /// Fails as [`Client::connect`].

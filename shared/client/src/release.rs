@@ -52,6 +52,7 @@ fn refused(message: String) -> Error {
 /// # Errors
 /// Fails with the code of the first obstacle, if there is one.
 pub fn refuse_release(mut obstacles: Vec<Error>) -> Result<()> {
+    // A single obstacle is returned as it is.
     let [first, _, ..] = &obstacles[..] else { return obstacles.pop().map_or(Ok(()), Err) };
 
     let mut lines = vec![format!(
@@ -82,7 +83,7 @@ impl Client {
         refuse_release(obstacles).map(|()| plans)
     }
 
-    /// Does the same as [`Client::plan_release`], but collects the obstacles. The plans may only be carried out if there is none.
+    /// Like [`Client::plan_release`], but collects the obstacles. The plans may only be carried out if there is none.
     ///
     /// # Errors
     /// Fails if the stack cannot be examined.
@@ -92,6 +93,7 @@ impl Client {
         if stack.is_being_adopted().await? {
             return stack.check_adoption_rollback(root, &records).await.map(|()| Vec::new());
         }
+        // The root stack has the empty path.
         let is_forgotten = match records.get("") {
             // The destroy that forgets the stack has emptied the record, but was stopped before it could delete it.
             Some(record) if record.is_empty() && stack.wait_until_idle().await?.is_some() => {

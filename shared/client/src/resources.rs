@@ -57,6 +57,7 @@ impl DeployedResource {
         };
         let own_service = self.state.type_name().split("::").nth(1).unwrap_or_default().to_ascii_lowercase();
         let id = self.state.id().trim_start_matches('/');
+        // For example, `arn:aws:dynamodb:…:table/NAME`. A global ARN has no region.
         own_service.starts_with(service)
             && ["", self.stack.region.as_str()].contains(&region)
             && resource.strip_suffix(id).is_some_and(|kind| kind.ends_with(['/', ':']))

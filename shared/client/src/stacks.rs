@@ -441,9 +441,9 @@ mod tests {
 
     #[test]
     fn a_listing_tells_which_stacks_are_deployed() {
-        let list_write_times =
+        let times =
             |keys: &[(&str, i64)]| keys.iter().map(|(key, time)| ((*key).to_owned(), *time)).collect();
-        let records = list_write_times(&[
+        let records = times(&[
             ("a/b/Net/eu-west-1/state.json", 5),
             ("a/b/Net/us-east-1/lock.json", 9),
             ("a/b/Net/us-east-1/state.json", 5),
@@ -454,7 +454,7 @@ mod tests {
             ("a/b/Mended/eu-west-1/state.json", 5),
             ("a/b/Scrubbed/eu-west-1/state.json", 9),
         ]);
-        let templates = list_write_times(&[
+        let templates = times(&[
             ("cdkd-templates/a/b/Net/eu-west-1/attempted.json", 4),
             ("cdkd-templates/a/b/Web/eu-west-1/attempted.json", 6),
             ("cdkd-templates/a/b/Mended/eu-west-1/attempted.json", 5),

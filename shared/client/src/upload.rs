@@ -187,7 +187,7 @@ impl Assembly {
         Self::open_telling(folder, &|_, _, _| ())
     }
 
-    /// Does the same as [`Assembly::open`], and reports its progress.
+    /// Like [`Assembly::open`], and also reports its progress.
     ///
     /// # Errors
     /// Fails as [`Assembly::open`].
@@ -370,7 +370,7 @@ impl Client {
         self.upload_below("", assembly, &|_, _, _| ()).await
     }
 
-    /// Does the same as [`Client::upload`] below a prefix of the bucket, and reports its progress.
+    /// Like [`Client::upload`], below a prefix of the bucket, and reports its progress.
     ///
     /// # Errors
     /// Fails as [`Client::upload`].
@@ -419,7 +419,7 @@ impl Client {
         format!("s3://{}/{}.zip", self.bucket("uploads"), Digest::compute(zip))
     }
 
-    /// Does the same as [`Client::upload_zip`] below a prefix of the bucket, and reports its progress.
+    /// Like [`Client::upload_zip`], below a prefix of the bucket, and reports its progress.
     ///
     /// # Errors
     /// Fails as [`Client::upload`].

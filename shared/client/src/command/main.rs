@@ -62,7 +62,7 @@ enum Command {
     List(deploy::list::List),
     /// Synthesizes an app with `cdk synth`
     #[command(alias = "synthesize")]
-    Synth(deploy::list::OfApp),
+    Synth(deploy::list::AppAndStacks),
     /// Publishes the assets of an app, and deploys nothing
     PublishAssets(deploy::request::StackSelection),
     /// Imports existing resources into a stack
@@ -80,19 +80,19 @@ enum Command {
     /// Lists the resources of a stack, or finds the stack of a resource
     Resources(inspect::resources::Resources),
     /// Lists the stacks that import from a stack, or read its outputs
-    Uses(inspect::stacks::OfStack),
+    Uses(inspect::stacks::StackArgument),
     /// Shows a graph of the references between all stacks
     Graph(inspect::stacks::Graph),
     /// Lists recent deploys, destroys and other runs, and who started them
     Runs(inspect::runs::Runs),
     /// Shows what a deploy or another run did, and why it failed
-    Logs(inspect::runs::OfRun),
+    Logs(inspect::runs::RunArgument),
     /// Saves an HTML page that shows how long each step of a deploy took
     Timeline(inspect::runs::Timeline),
     /// Explains an error
     Explain(inspect::explain::Explain),
     /// Removes a stale lock left by a tool that crashed
-    Unlock(inspect::stacks::OfStack),
+    Unlock(inspect::stacks::StackArgument),
     /// Detects changes made outside of cdkd, or reverts them
     Drift(maintain::drift::Drift),
     /// Finds plaintext secrets in the stored state, and removes them
@@ -126,13 +126,13 @@ impl Command {
             | Self::Watch(deploy::Deploy { planning, .. })
             | Self::Plan(deploy::plan::Plan { planning, .. })
             | Self::Import(migrate::import::Import { planning, .. }) => {
-                Names::OfApp(&planning.selection.of.names)
+                Names::AppOrStacks(&planning.selection.positionals.names)
             }
-            Self::PublishAssets(deploy::request::StackSelection { of, .. })
-            | Self::List(deploy::list::List { of, .. })
-            | Self::Synth(of) => Names::OfApp(&of.names),
+            Self::PublishAssets(deploy::request::StackSelection { positionals, .. })
+            | Self::List(deploy::list::List { positionals, .. })
+            | Self::Synth(positionals) => Names::AppOrStacks(&positionals.names),
             Self::Destroy(deploy::destroy::Destroy { stacks, all: true, .. })
-            | Self::Adopt(migrate::adopt::Adopt { stacks, .. }) => Names::OfApp(stacks),
+            | Self::Adopt(migrate::adopt::Adopt { stacks, .. }) => Names::AppOrStacks(stacks),
             Self::Destroy(deploy::destroy::Destroy { stacks, .. })
             | Self::Drift(maintain::drift::Drift { stacks, .. })
             | Self::Release(migrate::release::Release { stacks, .. }) => Names::Deployed(stacks),
@@ -142,12 +142,12 @@ impl Command {
             | Self::Scrub(maintain::scrub::Scrub { stacks, .. }) => Names::OnlyStacks(stacks),
             Self::Outputs(inspect::outputs::Outputs { stack, .. })
             | Self::Resources(inspect::resources::Resources { name: stack, .. })
-            | Self::Uses(inspect::stacks::OfStack { stack })
-            | Self::Unlock(inspect::stacks::OfStack { stack })
+            | Self::Uses(inspect::stacks::StackArgument { stack })
+            | Self::Unlock(inspect::stacks::StackArgument { stack })
             | Self::Cancel(deploy::cancel::Cancel { target: Some(stack) })
-            | Self::Logs(inspect::runs::OfRun { target: Some(stack) })
+            | Self::Logs(inspect::runs::RunArgument { target: Some(stack) })
             | Self::Timeline(inspect::runs::Timeline {
-                of: inspect::runs::OfRun { target: Some(stack) },
+                positionals: inspect::runs::RunArgument { target: Some(stack) },
                 ..
             })
             | Self::State(set_up::storage::State::Restore(maintain::restore::Restore { stack, .. })) => {

@@ -80,6 +80,7 @@ impl<'c> ReleasedStack<'c> {
     pub(super) async fn tree(&self) -> Result<Vec<(StackPath, ReleasedStack<'c>)>> {
         let mut tree = vec![(StackPath::ROOT, self.client.released(&self.region, &self.name))];
         let mut visited = 0;
+        // The list is also the queue of a breadth-first search.
         while let Some((path, parent)) = tree.get(visited) {
             let listed =
                 parent.api.list_stack_resources().stack_name(&parent.name).into_paginator().items().send();

@@ -31,6 +31,7 @@ impl ReleasedStack<'_> {
         resources: &[ImportedResource],
     ) -> Result<String> {
         let change_set = change_set_name();
+        // CloudFormation refuses an import without resources. Only a proxy stack has an owner, and exists already.
         let kind = match (resources.is_empty(), proxy::owner(template)) {
             (false, _) => ChangeSetKind::Import(resources),
             (true, None) => ChangeSetKind::Create,

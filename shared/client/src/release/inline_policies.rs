@@ -61,10 +61,11 @@ impl ReleasedStack<'_> {
 
     /// Calls IAM for an inline policy. `verb` is `Put`, `Get` or `Delete`, and becomes an action such as `PutRolePolicy`.
     async fn iam(&self, verb: &str, policy: &InlinePolicy, name: &str) -> std::result::Result<(), Failure> {
-        let InlinePolicy { of, owner, document, .. } = policy;
+        // `owner_kind` is `Role`, `User` or `Group`.
+        let InlinePolicy { of: owner_kind, owner, document, .. } = policy;
         let mut form = form_urlencoded::Serializer::new(String::new());
-        form.append_pair("Action", &format!("{verb}{of}Policy")).append_pair("Version", "2010-05-08");
-        form.append_pair(&format!("{of}Name"), owner).append_pair("PolicyName", name);
+        form.append_pair("Action", &format!("{verb}{owner_kind}Policy")).append_pair("Version", "2010-05-08");
+        form.append_pair(&format!("{owner_kind}Name"), owner).append_pair("PolicyName", name);
         if verb == "Put" {
             form.append_pair("PolicyDocument", &document.to_string());
         }

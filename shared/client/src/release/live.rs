@@ -26,6 +26,7 @@ impl Client {
     /// Reads the live properties of the resources that an import may change, and whether the stack will keep its `AWS::StackId`.
     pub(super) async fn observe(&self, key: &RecordKey, record: &Record) -> Result<Observed> {
         let stack_id = record.deploy().unwrap_or_default().stack_id;
+        // A stack id is an ARN that ends with `stack/NAME/UUID`.
         let found = match stack_id.split('/').nth(1) {
             Some(name) => self.released(&key.region, name).describe().await?,
             None => None,

@@ -34,7 +34,7 @@ impl Client {
         let stack = self.released(&plan.key.region, &plan.name);
         let found = stack.wait_until_idle().await?;
         let is_new = found.as_ref().is_none_or(|found| status(found) == "REVIEW_IN_PROGRESS");
-        let template = if is_new { None } else { stack.template().await? }.unwrap_or_default();
+        let template = if is_new { Value::Null } else { stack.template().await?.unwrap_or_default() };
 
         let has_macros = UnadoptedResources::from_template(&template).has_macros();
         let processed = if has_macros { stack.template_at(TemplateStage::Processed).await? } else { None };

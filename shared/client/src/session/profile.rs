@@ -126,6 +126,8 @@ async fn load(name: &str, is_explicit: bool) -> SdkConfig {
     match roles.first().filter(|_| uses_profile) {
         Some(first) => {
             let setting = |name: &str| first.get(name).unwrap_or_default();
+            // The first role is assumed with the credentials of its source profile, with its own access keys, or with those of the
+            // environment.
             let source = match first.get("source_profile") {
                 Some(source) if source != first.name() => profile_credentials(source),
                 Some(_) => {

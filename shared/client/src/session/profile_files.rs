@@ -195,8 +195,13 @@ struct Group {
 
 /// A comment begins with `#` or `;`, at the start of a line or after a space.
 fn without_comment(line: &str) -> &str {
-    let mut prefixes = line.match_indices(['#', ';']).map(|(position, _)| &line[..position]);
-    prefixes.find(|before| before.is_empty() || before.ends_with(char::is_whitespace)).unwrap_or(line)
+    for (position, _) in line.match_indices(['#', ';']) {
+        let before = &line[..position];
+        if before.is_empty() || before.ends_with(char::is_whitespace) {
+            return before;
+        }
+    }
+    line
 }
 
 /// Reads `key = value` or `key: value`.

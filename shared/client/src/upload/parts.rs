@@ -41,10 +41,15 @@ impl Assembly {
             owner.files.insert(name.clone(), file.clone());
         }
         let large = worth_a_part(assets.iter().map(|(path, asset)| (*path, asset.size())));
-        let large =
-            large.into_iter().filter_map(|path| Some((path.to_owned(), assets.remove(path)?))).collect();
+        let mut parts = Vec::new();
+        for path in large {
+            if let Some(asset) = assets.remove(path) {
+                parts.push((path.to_owned(), asset));
+            }
+        }
+
         rest.files.extend(assets.into_values().flat_map(|asset| asset.files));
-        (rest, large)
+        (rest, parts)
     }
 }
 

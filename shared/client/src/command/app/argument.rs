@@ -21,7 +21,7 @@ use crate::screen::terminal::Terminal;
 /// The positional arguments of a command.
 pub enum Names<'n> {
     /// The command needs an app, and the first argument may be its path.
-    OfApp(&'n [String]),
+    AppOrStacks(&'n [String]),
     /// The command works on deployed stacks and needs no app, so it prefers to read valid stack names as stacks.
     Deployed(&'n [String]),
     /// No argument can be an app.
@@ -41,21 +41,23 @@ impl AppArgument {
 }
 
 pub fn split(names: &Names<'_>, config: &Config) -> Result<AppArgument> {
-    let (words, may_have_app) = match *names {
-        Names::OfApp(words) => (words, true),
-        Names::Deployed(words) => {
-            let has_options = config.app_options != AppOptions::default();
-            (words, words.len() > 1 && has_options || !words.iter().all(|word| is_stack_name(word)))
+    let (Names::AppOrStacks(words) | Names::Deployed(words) | Names::OnlyStacks(words)) = *names;
+    let may_have_app = match names {
+        Names::AppOrStacks(_) => true,
+        Names::Deployed(_) => {
+            let has_app_options = config.app_options != AppOptions::default();
+            (words.len() > 1 && has_app_options) || !words.iter().all(|word| is_stack_name(word))
         }
-        Names::OnlyStacks(words) => (words, false),
+        Names::OnlyStacks(_) => false,
     };
 
-    Ok(match words.split_first() {
-        Some((first, stacks)) if may_have_app && names_app(first, config)? => {
-            AppArgument { path: Some(first.into()), stacks: stacks.to_vec() }
-        }
-        _ => AppArgument { path: None, stacks: words.to_vec() },
-    })
+    if let Some((first, stacks)) = words.split_first()
+        && may_have_app
+        && names_app(first, config)?
+    {
+        return Ok(AppArgument { path: Some(first.into()), stacks: stacks.to_vec() });
+    }
+    Ok(AppArgument { path: None, stacks: words.to_vec() })
 }
 
 fn is_stack_name(word: &str) -> bool {
@@ -68,6 +70,7 @@ fn names_app(word: &str, config: &Config) -> Result<bool> {
     refuse_template(path)?;
 
     let has_other_app = is_app(Path::new(".")) || config.app_options.app.is_some();
+    // The word cannot be a stack of the current app if there is no such app, or if the word looks like a path.
     if !has_other_app || word.contains(['.', '/']) {
         return Ok(is_app(path) || is_assembly(path));
     }
@@ -129,7 +132,7 @@ mod tests {
         let config = crate::config::parse(["cdkdctl", "deploy"].map(Into::into)).unwrap().config;
         let words = [assembly.to_owned(), "WebApp".to_owned()];
 
-        let named = split(&Names::OfApp(&words), &config).unwrap();
+        let named = split(&Names::AppOrStacks(&words), &config).unwrap();
         assert_eq!(named.path.unwrap(), Path::new(assembly));
         assert_eq!(named.stacks, ["WebApp"]);
         assert_eq!(split(&Names::OnlyStacks(&words), &config).unwrap().stacks, words);

@@ -47,10 +47,13 @@ impl AssemblyLock {
         let lock = Self(Some(path));
         write!(file, "{}", std::process::id()).ok()?;
 
-        let is_reader = |entry: fs::DirEntry| {
-            entry.file_name().to_string_lossy().starts_with("read.") && running_owner(&entry.path()).is_some()
-        };
-        (!fs::read_dir(folder).ok()?.flatten().any(is_reader)).then_some(lock)
+        for entry in fs::read_dir(folder).ok()?.flatten() {
+            let is_read_lock = entry.file_name().to_string_lossy().starts_with("read.");
+            if is_read_lock && running_owner(&entry.path()).is_some() {
+                return None;
+            }
+        }
+        Some(lock)
     }
 }
 

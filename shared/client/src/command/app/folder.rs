@@ -24,22 +24,29 @@ pub fn for_assembly(assembly: &Path) -> Option<PathBuf> {
     if is_app(parent) {
         return Some(parent.to_owned());
     }
-    // A zip of the output usually lies beside it, such as `build/app.zip` beside `build/cdk.out`.
-    let is_zip_beside_output = |app: &Path, output: &Path| {
-        resolved.is_file()
-            && parent.starts_with(app)
-            && output.parent().and_then(|folder| canonicalize(folder).ok()).as_deref() == Some(parent)
-    };
-    let owns_assembly = |app: &PathBuf| {
-        let is_this_assembly = |output: &PathBuf| {
-            canonicalize(output).is_ok_and(|path| path == resolved) || is_zip_beside_output(app, output)
-        };
-        is_app(app) && outputs_of(app).iter().any(is_this_assembly)
-    };
+
     // The output of an app may lie outside of its folder, or be a link to another disk.
     let unresolved = absolute(assembly).ok()?;
     let candidates = parent.ancestors().chain(unresolved.ancestors().skip(1)).chain([Path::new(".")]);
-    candidates.filter_map(|folder| canonicalize(folder).ok()).find(owns_assembly)
+    for candidate in candidates {
+        let Ok(app) = canonicalize(candidate) else { continue };
+        if is_app(&app) && outputs_of(&app).iter().any(|output| is_output(&resolved, &app, output)) {
+            return Some(app);
+        }
+    }
+    None
+}
+
+/// Whether an assembly is this output of an app, or a zip beside it, such as `build/app.zip` beside `build/cdk.out`.
+fn is_output(assembly: &Path, app: &Path, output: &Path) -> bool {
+    if canonicalize(output).is_ok_and(|path| path == assembly) {
+        return true;
+    }
+
+    let Some(folder) = assembly.parent() else { return false };
+    assembly.is_file()
+        && folder.starts_with(app)
+        && output.parent().and_then(|parent| canonicalize(parent).ok()).as_deref() == Some(folder)
 }
 
 /// Returns the paths at which the settings of an app expect its assembly. Returns none if the settings cannot be read.

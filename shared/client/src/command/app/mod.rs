@@ -100,7 +100,7 @@ impl App {
             _ => return Self::from_source(path, stacks, options),
         };
 
-        let stage = Stage::at(&assembly);
+        let stage = Stage::from_folder(&assembly);
         let is_whole_stage = stage.is_some() && stacks.is_empty();
         let (assembly, stacks) = match stage {
             Some(stage) => (stage.assembly.clone(), stage.select(&stacks)?),

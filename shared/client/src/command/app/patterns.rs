@@ -49,7 +49,7 @@ pub fn top_level(assembly: &Assembly) -> Indices {
 }
 
 /// Returns the stacks with these indices.
-pub fn at<'a>(assembly: &'a Assembly, indices: &Indices) -> impl Iterator<Item = &'a AssemblyStack> {
+pub fn stacks_at<'a>(assembly: &'a Assembly, indices: &Indices) -> impl Iterator<Item = &'a AssemblyStack> {
     indices.iter().filter_map(|index| assembly.stacks.get(*index))
 }
 
@@ -146,7 +146,8 @@ pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result
         // Stacks of other accounts are included only if a word is more specific than `*` or `**`.
         let names_stacks =
             words.iter().any(|word| !is_exclusion(word) && !["*", "**"].contains(&word.as_str()));
-        let stacks = at(assembly, &selected).filter(|stack| names_stacks || is_in_account(stack, account));
+        let stacks =
+            stacks_at(assembly, &selected).filter(|stack| names_stacks || is_in_account(stack, account));
 
         let names: Vec<String> = stacks.map(name).collect();
         return if names.is_empty() {
@@ -162,7 +163,7 @@ pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result
         if matched.iter().eq(&find_stacks(assembly, word)) {
             names.push(word.clone());
         } else {
-            names.extend(at(assembly, &matched).map(name));
+            names.extend(stacks_at(assembly, &matched).map(name));
         }
     }
     Ok(names)

@@ -26,12 +26,13 @@ impl Settings {
     pub fn read_folder(folder: &Path) -> Result<Self> {
         let user_file = std::env::home_dir().map(|home| home.join(".cdk.json"));
         // In containers, the home directory is often missing, or belongs to another user.
-        let files = [folder.join(CDK_JSON)]
-            .into_iter()
-            .chain(user_file)
-            .filter(|file| file.symlink_metadata().is_ok());
-        let files = files.map(|file| Ok((file.clone(), read_json(&file)?)));
-        Ok(Self { folder: folder.to_owned(), files: files.collect::<Result<_>>()? })
+        let candidates = [folder.join(CDK_JSON)].into_iter().chain(user_file);
+        let mut files = Vec::new();
+        for file in candidates.filter(|file| file.symlink_metadata().is_ok()) {
+            let content = read_json(&file)?;
+            files.push((file, content));
+        }
+        Ok(Self { folder: folder.to_owned(), files })
     }
 
     /// Returns a setting. `form` describes the expected value for the error message, such as "a string".
@@ -64,8 +65,8 @@ impl Settings {
 
     /// Returns `appName` from `cdk.json`. The user's file is ignored, because it applies to all apps.
     pub fn app_name(&self) -> Result<Option<String>> {
-        let own = self.files.iter().filter(|(file, _)| file.ends_with(CDK_JSON)).cloned().collect();
-        Self { folder: self.folder.clone(), files: own }.text("appName")
+        let app_files = self.files.iter().filter(|(file, _)| file.ends_with(CDK_JSON)).cloned().collect();
+        Self { folder: self.folder.clone(), files: app_files }.text("appName")
     }
 
     pub fn has(&self, name: &str) -> bool {

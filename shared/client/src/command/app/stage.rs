@@ -23,7 +23,7 @@ pub struct Stage {
 
 impl Stage {
     /// Returns the stage whose nested assembly is `folder`, or `None` if no enclosing assembly has stacks there.
-    pub fn at(folder: &Path) -> Option<Self> {
+    pub fn from_folder(folder: &Path) -> Option<Self> {
         let folder = fs::canonicalize(folder).ok()?;
         let enclosing_assemblies =
             folder.ancestors().skip(1).take_while(|parent| parent.join("manifest.json").is_file());
@@ -39,7 +39,9 @@ impl Stage {
         if selected.is_empty() {
             return Err(stack_not_found(&self.stacks, &words.join(" ")).into());
         }
-        Ok(patterns::at(&self.stacks, &selected).map(|stack| stack.artifact.display_name.clone()).collect())
+        Ok(patterns::stacks_at(&self.stacks, &selected)
+            .map(|stack| stack.artifact.display_name.clone())
+            .collect())
     }
 }
 
@@ -73,12 +75,12 @@ mod tests {
         write("assembly-Dev2", json!({ "Dev2Api": stack("Dev2/Api") }));
         write("download", json!({ "Other": stack("Other") }));
 
-        let dev = Stage::at(&root.join("assembly-Dev")).unwrap();
+        let dev = Stage::from_folder(&root.join("assembly-Dev")).unwrap();
         assert_eq!(dev.assembly, root);
         assert_eq!(dev.select(&[]).unwrap(), ["Dev/Api", "Dev/Data"]);
         assert_eq!(dev.select(&["*Api".to_owned()]).unwrap(), ["Dev/Api"]);
         assert_eq!(dev.select(&["Top".to_owned()]).unwrap_err().code, "StackNotFound");
-        assert!(Stage::at(&root).is_none());
-        assert!(Stage::at(&root.join("download")).is_none());
+        assert!(Stage::from_folder(&root).is_none());
+        assert!(Stage::from_folder(&root.join("download")).is_none());
     }
 }

@@ -38,7 +38,7 @@ fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w
         flag.is_some_and(|Flag { name, .. }| {
             let commands = [root].into_iter().chain(root.find_subcommand("deploy"));
             match own_flag(commands, &name) {
-                Some(own) => own.get_action().takes_values(),
+                Some(own_argument) => own_argument.get_action().takes_values(),
                 None => cdk_options::find(&name, "deploy").is_some_and(CdkOption::takes_value),
             }
         })
@@ -216,6 +216,7 @@ impl<'c> CommandLine<'c> {
 
     /// Adds a flag to `own` if `cdkdctl` has it, and returns whether it does. A boolean flag may exist as `--x`, as `--no-x`, or as both.
     fn take_own_flag(&mut self, flag: &Flag, rest: &mut Words) -> bool {
+        // `on` is the argument `--x`, and `off` is the argument `--no-x`.
         let on = self.own(&flag.name);
         let off = flag.name.strip_prefix("--").and_then(|long| self.own(&format!("--no-{long}")));
         if on.is_some_and(|on| on.get_action().takes_values()) {
@@ -273,9 +274,11 @@ impl<'c> CommandLine<'c> {
         match usage {
             Use::Ignored => {}
             Use::PassedOn => self.for_cdk.push(spelling),
+            // The flag has a harmless value, such as `--execute=true`.
             Use::Refused { unless, .. }
                 if unless.split(' ').any(|spelling| spelling == value && !spelling.is_empty()) => {}
             Use::Refused { unless, instead } => {
+                // The message shows the value only if the value is what makes the flag unsupported.
                 let shown =
                     if unless.is_empty() || !word.contains('=') && value == (!flag.is_negated).to_string() {
                         word.split('=').next().unwrap_or_default()

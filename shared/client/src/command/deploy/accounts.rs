@@ -200,7 +200,8 @@ async fn in_order<T, Work: Future<Output = Result<Ended>>>(
     let mut running = FuturesUnordered::new();
     loop {
         let is_ready = |run: &mut &T| {
-            account_and_needs(run).1.iter().all(|need| results.get(need).is_some_and(is_usable))
+            let (_, needs) = account_and_needs(run);
+            needs.iter().all(|need| results.get(need).is_some_and(is_usable))
         };
         for ready in waiting.extract_if(.., is_ready) {
             let work = Box::pin(start(ready, &results));
@@ -216,6 +217,7 @@ async fn in_order<T, Work: Future<Output = Result<Ended>>>(
     }
 }
 
+/// Returns the stack in a key such as `STACK:NAME`.
 fn stack_of(key: &str) -> &str {
     key.split_once(':').map_or(key, |(stack, _)| stack)
 }
@@ -246,13 +248,14 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
         _ => Vec::new(),
     };
     let mut stacks = input.parameters.keys().chain(adopted).map(|key| stack_of(key));
-    stacks.find(|name| !runs.iter().any(|run| has_stack(run, name))).map_or(Ok(()), |name| {
+    if let Some(name) = stacks.find(|name| !runs.iter().any(|run| has_stack(run, name))) {
         let message = format!(
             "parameters or resources to adopt are given for stack `{name}`, which is not part of this deploy"
         );
-        Err(Error::with_code(Code::UnknownParameter, message)
-            .hint("correct the stack name in `--parameter` or `--adopt`, or add that stack to the deploy"))
-    })
+        return Err(Error::with_code(Code::UnknownParameter, message)
+            .hint("correct the stack name in `--parameter` or `--adopt`, or add that stack to the deploy"));
+    }
+    Ok(())
 }
 
 /// Returns the part of an input that belongs to one account, so that no account sees the parameter values of another.

@@ -48,7 +48,7 @@ pub struct Approver {
     /// The level from `--require-approval` or `cdk.json`.
     pub approval: Option<Approval>,
     /// Whether `--yes` has approved all changes in advance.
-    pub is_agreed: bool,
+    pub has_yes_flag: bool,
     /// Whether an earlier deploy of this `watch` has shown that the installed version of cdkd obeys the same guards.
     pub is_installation_proven: bool,
 }
@@ -56,6 +56,7 @@ pub struct Approver {
 /// What happened in this command before its latest plan, as far as that affects the question.
 #[derive(Clone, Copy)]
 struct Earlier<'p> {
+    /// Whether an earlier run of this command has already waited in line.
     has_lost_place: bool,
     /// Whether a person has agreed to a plan that does not cover the latest one.
     has_confirmed_other_plan: bool,
@@ -85,16 +86,16 @@ enum Consent {
 impl Approver {
     /// Returns the changes that need an approval even without a terminal.
     pub fn demanded(self) -> Approval {
-        if self.is_agreed { Approval::default() } else { self.approval.unwrap_or_default() }
+        if self.has_yes_flag { Approval::default() } else { self.approval.unwrap_or_default() }
     }
 
     pub fn asks(self, terminal: &Terminal) -> bool {
-        terminal.can_ask() && !self.is_agreed && self.approval != Some(Approval::Never)
+        terminal.can_ask() && !self.has_yes_flag && self.approval != Some(Approval::Never)
     }
 
     /// Whether the user has set no approval level. The deploy then needs an approval only if a stack would pass to another owner.
     const fn is_undecided(self) -> bool {
-        self.approval.is_none() && !self.is_agreed
+        self.approval.is_none() && !self.has_yes_flag
     }
 
     /// Returns the input of a run that refuses by itself whatever would need an approval.
@@ -125,7 +126,7 @@ impl Approver {
         }
         let rule = saved_plans::reason(planned);
         if let Some(rule) = &rule
-            && !saved_plans::can_be_confirmed(self.is_agreed, terminal)
+            && !saved_plans::can_be_confirmed(self.has_yes_flag, terminal)
         {
             show();
             return Err(saved_plans::refusal(rule, NextCommand::deploy(), planned.plan_id()));
@@ -151,12 +152,18 @@ impl Approver {
         }
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend(rule);
-        concerns.extend((!predictions.is_empty()).then(|| approval::PREDICTED_REFUSAL.to_owned()));
-        concerns.extend(earlier.has_lost_place.then(|| LOST_PLACE.to_owned()));
+        if !predictions.is_empty() {
+            concerns.push(approval::PREDICTED_REFUSAL.to_owned());
+        }
+        if earlier.has_lost_place {
+            concerns.push(LOST_PLACE.to_owned());
+        }
         if earlier.has_confirmed_other_plan && planned.shown().iter().any(|plan| plan.changes) {
             concerns.push(OTHER_PLAN.to_owned());
         }
-        concerns.extend(matches!(earlier.moves, Moves::Impossible).then(|| CANNOT_MOVE.to_owned()));
+        if matches!(earlier.moves, Moves::Impossible) {
+            concerns.push(CANNOT_MOVE.to_owned());
+        }
         if let Moves::Offered { without } = earlier.moves {
             show();
             return ask_about_moves(planned, without, &concerns, terminal);
@@ -345,6 +352,7 @@ async fn plan_and_deploy(
         }
 
         let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
+        // A saved plan would be outdated after a wait in line. If nobody had to confirm it, the run plans again when its turn comes.
         let replans_after_waiting = consent == Consent::NotNeeded && request.waits_in_line();
         let mut ended = if replans_after_waiting {
             Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?

@@ -18,7 +18,7 @@ use crate::account::connect;
 use crate::config::Config;
 use crate::deploy::rollback::Rollback;
 use crate::deployed::Deployed;
-use crate::screen::follow::{Ended, folder_of, look_on, stacks_of_run};
+use crate::screen::follow::{Ended, folder_of, follow_as_onlooker, stacks_of_run};
 use crate::screen::leave::has_begun;
 use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
@@ -111,7 +111,7 @@ impl Cancel {
             client.stop(execution).await?;
         }
 
-        let ended = Box::pin(look_on(&client, execution, terminal)).await?;
+        let ended = Box::pin(follow_as_onlooker(&client, execution, terminal)).await?;
         // After the question above, the rollback command is only printed, so that the user is not asked twice.
         let terminal = &if asks_first { terminal.without_questions() } else { terminal.clone() };
         Box::pin(report_result(&client, &run, ended, config, terminal)).await

@@ -94,6 +94,7 @@ impl Destroy {
         let among = if waits_for_queued_deploys { Stacks::AlsoAwaited } else { Stacks::OnRecord };
         let deployed = Deployed { client: &client, config, terminal };
         let existing = Box::pin(deployed.existing(self.all, among)).await?;
+        // Without the app, a name may hit the wrong stack, and with `--yes` nobody would notice.
         if matches!(existing, Existing::Guessed(_))
             && self.yes
             && self.plan.is_none()
@@ -485,12 +486,13 @@ impl Destroy {
         };
         let (with_data, others): (Vec<_>, Vec<_>) = resources.iter().partition(|resource| has_data(resource));
         let more = others.len().saturating_sub(MAX_LISTED_RESOURCES);
-        let lines = others
-            .into_iter()
-            .take(MAX_LISTED_RESOURCES)
-            .map(line)
-            .chain((more > 0).then(|| format!("  and {more} more without data")));
-        lines.chain(with_data.into_iter().map(line)).collect()
+
+        let mut lines: Vec<String> = others.into_iter().take(MAX_LISTED_RESOURCES).map(line).collect();
+        if more > 0 {
+            lines.push(format!("  and {more} more without data"));
+        }
+        lines.extend(with_data.into_iter().map(line));
+        lines
     }
 
     /// Describes what is deleted with a stack, and who imports from it. `all` are the stacks that are destroyed together. Also returns the

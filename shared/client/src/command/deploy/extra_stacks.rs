@@ -71,7 +71,7 @@ fn expected_exports(request: assembly::Request, documents: Documents<'_>) -> Vec
 }
 
 fn names(assembly: &Assembly, stacks: &Indices) -> String {
-    let paths: Vec<&str> = patterns::at(assembly, stacks)
+    let paths: Vec<&str> = patterns::stacks_at(assembly, stacks)
         .take(MAX_NAMED_STACKS)
         .map(|stack| stack.artifact.display_name.as_str())
         .collect();

@@ -76,21 +76,31 @@ impl FileChanges {
 /// Returns a file that was added, changed or removed. A file that was saved with the same content is a change only if that happened after
 /// the deploy, because the synthesis may rewrite it each time.
 fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: SystemTime) -> Option<&'s Path> {
-    let is_changed = |path: &&PathBuf| match (before.files.get(*path), after.files.get(*path)) {
-        (Some(old), Some(new)) => {
-            old.content() != new.content() || old != new && new.modified > Some(idle_since)
+    for path in before.files.keys().chain(after.files.keys()) {
+        let is_changed = match (before.files.get(path), after.files.get(path)) {
+            (Some(old), Some(new)) => {
+                let was_saved_since_deploy = old != new && new.modified > Some(idle_since);
+                old.content() != new.content() || was_saved_since_deploy
+            }
+            _ => true,
+        };
+        if is_changed {
+            return Some(path.as_path());
         }
-        _ => true,
-    };
-    before.files.keys().chain(after.files.keys()).find(is_changed).map(PathBuf::as_path)
+    }
+    None
 }
 
 /// Returns a file whose content was different in one of the intermediate snapshots.
 fn edited_file<'s>(before: &Snapshot, intermediate: &'s [Snapshot]) -> Option<&'s Path> {
-    let is_edited = |(path, state): &(&PathBuf, &FileState)| {
-        before.files.get(*path).is_some_and(|old| old.content() != state.content())
-    };
-    intermediate.iter().flat_map(|snapshot| &snapshot.files).find(is_edited).map(|(path, _)| path.as_path())
+    for snapshot in intermediate {
+        for (path, state) in &snapshot.files {
+            if before.files.get(path).is_some_and(|old| old.content() != state.content()) {
+                return Some(path.as_path());
+            }
+        }
+    }
+    None
 }
 
 /// Sends a snapshot whenever the files have changed and then stayed the same for a moment.
@@ -118,6 +128,7 @@ fn send_snapshots(
             let _may_have_ended = sender.send(Ok(now));
         }
 
+        // Blocks until the next event that is not a mere read.
         let _first_write =
             events.iter().find(|event| !event.as_ref().is_ok_and(|event| event.kind.is_access()));
         last = files.snapshot(&last);

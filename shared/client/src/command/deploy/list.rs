@@ -18,7 +18,7 @@ use crate::screen::terminal::Terminal;
 
 /// An app, and stacks of it.
 #[derive(Args, Debug, Default, PartialEq, Eq)]
-pub struct OfApp {
+pub struct AppAndStacks {
     /// The app, followed by the stacks; defaults to the app in the current folder and all its stacks. The app is a folder with a
     /// `cdk.json`, which is synthesized first, or a cloud assembly (folder or zip)
     #[arg(value_name = "APP | STACK")]
@@ -28,7 +28,7 @@ pub struct OfApp {
 #[derive(Args)]
 pub struct List {
     #[command(flatten)]
-    pub of: OfApp,
+    pub positionals: AppAndStacks,
     /// Shows the account and the region of each stack, too
     #[arg(long, short)]
     long: bool,
@@ -46,7 +46,7 @@ impl List {
             with_dependencies(&assembly, patterns::select(&assembly, &app.stacks, Wildcards::AlsoNames)?);
         let mut rows = Vec::new();
         for AssemblyStack { artifact, dependencies, .. } in
-            listed.into_iter().filter_map(|n| assembly.stacks.get(n))
+            listed.into_iter().filter_map(|index| assembly.stacks.get(index))
         {
             let path = &artifact.display_name;
             let name = &artifact.name;

@@ -261,7 +261,7 @@ impl Deploy {
         };
         Approver {
             approval: self.require_approval.filter(applies).or(level_for_prune),
-            is_agreed: self.yes,
+            has_yes_flag: self.yes,
             is_installation_proven: false,
         }
     }

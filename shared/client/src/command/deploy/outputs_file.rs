@@ -47,10 +47,12 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
         let Some(text) = lift(value, note.as_ref()).scalar_text() else { continue };
 
         let why = match Box::pin(plaintext(&text, key, client)).await {
-            Ok(plain) if plain.contains(MASK) => notes.as_ref().map_or_else(
-                |error| error.message.clone(),
-                |_| format!("it contains `{MASK}`, so it may be a masked secret; read the secret from where it is stored"),
-            ),
+            Ok(plain) if plain.contains(MASK) => match &notes {
+                Err(error) => error.message.clone(),
+                Ok(_) => format!(
+                    "it contains `{MASK}`, so it may be a masked secret; read the secret from where it is stored"
+                ),
+            },
             Ok(plain) => {
                 *value = plain.into();
                 continue;

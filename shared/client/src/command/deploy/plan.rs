@@ -116,10 +116,9 @@ impl Plan {
         if let Some(refusal) = ended.succeeded()?.refusals().into_iter().next() {
             return Err(refusal.into());
         }
-        reason.map_or(Ok(()), |reason| {
-            Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason}"))
+        let Some(reason) = reason else { return Ok(()) };
+        Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason}"))
                 .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))
-        })
     }
 }
 

@@ -34,7 +34,7 @@ use crate::app::synthesis::{Runner, Standby, Synthesis, unbundled};
 use crate::assignment;
 use crate::config::Config;
 use crate::deploy::accounts::{Installations, check_input};
-use crate::deploy::list::{OfApp, top_level};
+use crate::deploy::list::{AppAndStacks, top_level};
 use crate::deploy::moves;
 use crate::deploy::no_echo::GivenParameters;
 use crate::screen::follow::{Ended, follow};
@@ -50,7 +50,7 @@ const PLAN_UPLOAD_PREFIX: &str = "plans/";
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct StackSelection {
     #[command(flatten)]
-    pub of: OfApp,
+    pub positionals: AppAndStacks,
     /// Selects all stacks that are not in a stage, as the CDK CLI does
     #[arg(long)]
     pub all: bool,
@@ -313,7 +313,7 @@ fn refuse_warnings(
     request: &assembly::Request,
     documents: Documents<'_>,
 ) -> Result<()> {
-    let stacks: Vec<_> = patterns::at(assembly, &chosen(assembly, request, documents)).collect();
+    let stacks: Vec<_> = patterns::stacks_at(assembly, &chosen(assembly, request, documents)).collect();
     let Some(warning) = Findings::from_stacks(&stacks, documents).warnings.into_iter().next() else {
         return Ok(());
     };

@@ -203,7 +203,7 @@ impl Rollback {
         let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
         let approver = Approver {
             approval: self.require_approval.or(Some(default)),
-            is_agreed: self.yes,
+            has_yes_flag: self.yes,
             is_installation_proven: false,
         };
         if config.print {

@@ -37,9 +37,9 @@ pub fn is_demanded_by(error: &Error) -> bool {
     error.is(Code::RefusedByRule) && error.details.get("rule").is_some_and(|rule| rule == "savedPlan")
 }
 
-/// Whether a person can be asked to confirm a plan. `--yes` (`is_agreed`) forbids questions, and does not approve any particular plan.
-pub fn can_be_confirmed(is_agreed: bool, terminal: &Terminal) -> bool {
-    terminal.can_ask() && !is_agreed
+/// Whether a person can be asked to confirm a plan. `--yes` forbids questions, and does not approve any particular plan.
+pub fn can_be_confirmed(has_yes_flag: bool, terminal: &Terminal) -> bool {
+    terminal.can_ask() && !has_yes_flag
 }
 
 /// Returns the error for a plan that was printed but not confirmed. The hint is `command` with the id of the plan added.

@@ -11,7 +11,7 @@ use cdkd_core::assembly::stacks::select::stack_not_found;
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 
-use super::{Deployed, Lookup, is_plain, refuse_namesakes, with_hint_to_use_names};
+use super::{Deployed, Lookup, is_exact_name, refuse_namesakes, with_hint_to_use_names};
 use crate::app::App;
 use crate::app::patterns;
 use crate::app::patterns::Wildcards;
@@ -67,14 +67,14 @@ impl Deployed<'_> {
     /// Returns the names of the selected stacks, and their region if they share one. Without arguments, the list is empty.
     pub async fn find(&self) -> Result<NamedStacks> {
         if self.config.stacks.is_empty() && self.config.app_path.is_none() {
-            return Ok(self.as_named(&[]));
+            return Ok(self.as_names_in_aws(&[]));
         }
 
         match Box::pin(self.existing(false, Stacks::OnRecord)).await? {
             Existing::Named(named) | Existing::Guessed(named) => Ok(named),
             // A missing stack that the user has named exactly stays in the list, so that the command reports it as missing.
             Existing::Found { mut stacks, missing, on_record } => {
-                if self.config.stacks.iter().all(|word| is_plain(word)) {
+                if self.config.stacks.iter().all(|word| is_exact_name(word)) {
                     stacks.extend(missing.into_iter().map(|key| (key, BTreeSet::new())));
                 }
                 if stacks.is_empty() {
@@ -109,13 +109,13 @@ impl Deployed<'_> {
             named_or_only(&app, &assembly, self.config)?
         };
         let Lookup { in_app: mut stacks, others } = self.look_up(&assembly, &words, Wildcards::OnlyPaths)?;
-        if let Some(word) = others.iter().find(|word| !is_plain(word)) {
+        if let Some(word) = others.iter().find(|word| !is_exact_name(word)) {
             return Err(Box::pin(self.not_in_app(&assembly, word)).await);
         }
         if stacks.is_empty() {
             // No word matches the app. If the app's own stacks are all deployed, the named stack has simply been removed from the app.
             // Otherwise the app may be running with other stack names, as in a preview, and the name is only a guess.
-            let named = self.as_named(&others);
+            let named = self.as_names_in_aws(&others);
             let is_deployed = Box::pin(self.is_deployed(&assembly)).await;
             return Ok(if is_deployed { Existing::Named(named) } else { Existing::Guessed(named) });
         }
@@ -155,7 +155,7 @@ impl Deployed<'_> {
     async fn not_in_app(&self, assembly: &Assembly, word: &str) -> Error {
         let error = Error::from(stack_not_found(assembly, word));
         let name = word.replace('/', "-");
-        if !is_plain(&name) || self.client.find_stack(&name, self.config.only_region()).await.is_err() {
+        if !is_exact_name(&name) || self.client.find_stack(&name, self.config.only_region()).await.is_err() {
             return with_hint_to_use_names(error);
         }
 
@@ -191,5 +191,5 @@ fn named_or_only(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<
             ),
         ));
     }
-    Ok(patterns::at(assembly, &top_level).map(|stack| stack.artifact.display_name.clone()).collect())
+    Ok(patterns::stacks_at(assembly, &top_level).map(|stack| stack.artifact.display_name.clone()).collect())
 }

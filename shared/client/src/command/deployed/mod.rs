@@ -74,18 +74,18 @@ impl Deployed<'_> {
     pub async fn names(&self) -> Result<NamedStacks> {
         let words = &self.config.stacks;
         if words.is_empty() {
-            return Ok(self.as_named(words));
+            return Ok(self.as_names_in_aws(words));
         }
         let assembly = match self.app()? {
             Ok((_, assembly)) => assembly,
             Err(error) => {
                 self.refuse_paths_of_other_stacks(&error).await?;
-                return Ok(self.as_named(words));
+                return Ok(self.as_names_in_aws(words));
             }
         };
         let Lookup { mut in_app, others } = self.look_up(&assembly, words, Wildcards::AlsoNames)?;
         if in_app.is_empty() {
-            return Ok(self.as_named(&others));
+            return Ok(self.as_names_in_aws(&others));
         }
 
         let on_record = self.on_record(&in_app).await?;
@@ -95,7 +95,7 @@ impl Deployed<'_> {
         }
 
         let mut named = NamedStacks::from_keys(in_app.keys());
-        let others = self.as_named(&others);
+        let others = self.as_names_in_aws(&others);
         if !others.stacks.is_empty() && others.region != named.region {
             named.region = None;
         }
@@ -117,7 +117,7 @@ impl Deployed<'_> {
     }
 
     /// Treats words as stack names in AWS. A construct path such as `Dev/Api` becomes CDK's default name for it, `Dev-Api`.
-    fn as_named(&self, words: &[String]) -> NamedStacks {
+    fn as_names_in_aws(&self, words: &[String]) -> NamedStacks {
         let region = if words.is_empty() { self.config.only_region() } else { self.config.region.as_deref() };
         NamedStacks {
             stacks: words.iter().map(|word| word.replace('/', "-")).collect(),
@@ -130,7 +130,7 @@ impl Deployed<'_> {
         for word in words.iter().filter(|word| !patterns::is_exclusion(word)) {
             let found = patterns::matches(assembly, std::slice::from_ref(word), wildcards)?.stacks;
             let obstacles: Option<Vec<Error>> =
-                patterns::at(assembly, &found).map(|stack| self.reachable_key(stack).err()).collect();
+                patterns::stacks_at(assembly, &found).map(|stack| self.reachable_key(stack).err()).collect();
             // Only another account is an error here, because `--region` may legitimately exclude some of the named stacks.
             if let Some(error) = obstacles.into_iter().flatten().find(|error| error.is(Code::WrongAccount)) {
                 return Err(error);
@@ -140,7 +140,7 @@ impl Deployed<'_> {
         let found = patterns::matches(assembly, words, wildcards)?;
         let in_app = self.keys(assembly, &found.stacks);
         let mut obstacles =
-            patterns::at(assembly, &found.stacks).filter_map(|stack| self.reachable_key(stack).err());
+            patterns::stacks_at(assembly, &found.stacks).filter_map(|stack| self.reachable_key(stack).err());
         if in_app.is_empty() && found.unknown.is_empty() {
             return Err(obstacles
                 .next()
@@ -226,16 +226,16 @@ impl Deployed<'_> {
     pub async fn in_cloudformation(&self) -> Result<(Vec<NamedStacks>, Option<App>)> {
         let client = self.client;
         let words = &self.config.stacks;
-        let are_plain = !words.is_empty() && words.iter().all(|word| is_plain(word));
+        let are_exact_names = !words.is_empty() && words.iter().all(|word| is_exact_name(word));
         let (app, assembly) = match self.app()? {
-            Err(_) if are_plain => return Ok((vec![self.as_named(words)], None)),
+            Err(_) if are_exact_names => return Ok((vec![self.as_names_in_aws(words)], None)),
             listed => listed?,
         };
 
         let Lookup { in_app: mut stacks, others } =
             self.look_up(&assembly, &app.stacks, Wildcards::AlsoNames)?;
         for name in &others {
-            if !is_plain(name) {
+            if !is_exact_name(name) {
                 return Err(stack_not_found(&assembly, name).into());
             }
             let region = self.config.region.as_deref().unwrap_or(client.region.as_str());
@@ -243,7 +243,8 @@ impl Deployed<'_> {
         }
 
         // A stack that is named has to exist, but an app may have others that were never deployed.
-        let optional: Vec<RecordKey> = if are_plain { Vec::new() } else { stacks.keys().cloned().collect() };
+        let optional: Vec<RecordKey> =
+            if are_exact_names { Vec::new() } else { stacks.keys().cloned().collect() };
         for key in optional {
             if client.in_cloudformation(&key).await? == InCloudFormation::Nothing
                 && client.record(&key).await.is_err()
@@ -266,7 +267,7 @@ impl Deployed<'_> {
 }
 
 /// Whether a word can be the name of a stack in AWS.
-fn is_plain(word: &str) -> bool {
+fn is_exact_name(word: &str) -> bool {
     !is_pattern(word) && !word.contains('/')
 }
 

@@ -9,7 +9,7 @@ use cdkd_client::{Error, Result};
 use cdkd_core::name::RecordKey;
 use cdkd_core::{Code, NextCommand};
 
-use super::{Deployed, Existing, Stacks, is_plain};
+use super::{Deployed, Existing, Stacks, is_exact_name};
 use crate::deploy::region_runs::{Dependencies, NamedStacks};
 
 impl Deployed<'_> {
@@ -21,7 +21,7 @@ impl Deployed<'_> {
         };
 
         // A missing stack is kept if it was named exactly, or was released earlier. A pattern may also match stacks that cdkd never had.
-        let are_named = self.config.stacks.iter().all(|word| is_plain(word));
+        let are_named = self.config.stacks.iter().all(|word| is_exact_name(word));
         for key in missing {
             if are_named
                 || self.client.find_released(key.stack.as_str(), Some(key.region.as_str())).await?.is_some()

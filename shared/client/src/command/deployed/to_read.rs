@@ -46,7 +46,7 @@ impl StackFilter {
 impl Deployed<'_> {
     pub async fn filter(&self) -> Result<StackFilter> {
         if self.has_patterns_without_app() {
-            return Ok(StackFilter(self.as_named(&self.config.stacks)));
+            return Ok(StackFilter(self.as_names_in_aws(&self.config.stacks)));
         }
         Ok(StackFilter(Box::pin(self.names()).await?))
     }

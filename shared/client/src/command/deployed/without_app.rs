@@ -10,7 +10,7 @@ use cdkd_core::Code;
 use cdkd_core::name::{RecordKey, StackName};
 use futures::{StreamExt as _, stream};
 
-use super::{Deployed, Stacks, is_plain};
+use super::{Deployed, Stacks, is_exact_name};
 use crate::deploy::region_runs::NamedStacks;
 
 const STACKS_AT_A_TIME: usize = 8;
@@ -20,8 +20,8 @@ impl Deployed<'_> {
     /// command may destroy the stack.
     pub(super) async fn without_app(&self, among: Stacks) -> Option<NamedStacks> {
         let words = &self.config.stacks;
-        if !words.is_empty() && words.iter().all(|word| is_plain(word)) {
-            return Some(self.as_named(words));
+        if !words.is_empty() && words.iter().all(|word| is_exact_name(word)) {
+            return Some(self.as_names_in_aws(words));
         }
 
         let mut keys = BTreeSet::new();
@@ -81,7 +81,7 @@ impl Deployed<'_> {
     /// Refuses a name that is also the construct path of a differently named stack. For example, `Api` may be the production stack, and
     /// also the path of the preview `Api-pr7`. Only the app could tell which one is meant, and with `--yes` nobody would read a warning.
     pub(super) async fn refuse_paths_of_other_stacks(&self, app_error: &Error) -> Result<()> {
-        let names: Vec<&String> = self.config.stacks.iter().filter(|word| is_plain(word)).collect();
+        let names: Vec<&String> = self.config.stacks.iter().filter(|word| is_exact_name(word)).collect();
         if names.is_empty() || app_error.is(Code::AppNotFound) || !self.config.is_confirmed_in_advance() {
             return Ok(());
         }

@@ -150,6 +150,8 @@ fn changes(entry: &Entry, name_of: impl Fn(&str) -> String, limit: usize) -> Str
         .map(|change| format!("{} {}", show::plain(&json!(change.operation)), name_of(&change.logical_id)));
     let mut all: Vec<String> = moves.chain(steps).collect();
     let more = all.split_off(limit.min(all.len())).len();
-    all.extend((more > 0).then(|| format!("and {more} more")));
+    if more > 0 {
+        all.push(format!("and {more} more"));
+    }
     if all.is_empty() { "no resource changes".to_owned() } else { all.join(", ") }
 }

@@ -59,10 +59,12 @@ impl Outputs {
                 stack_outputs.into_iter().map(|(name, value)| (format!("{name_prefix}{name}"), value)),
             );
         }
-        let lines = match (config.json && !config.print, self.env) {
-            (true, _) => vec![format!("{:#}", Value::Object(outputs))],
-            (false, true) => export_commands(&outputs, &self.prefix)?,
-            (false, false) => output_lines(outputs.iter(), terminal).collect(),
+        let lines = if config.json && !config.print {
+            vec![format!("{:#}", Value::Object(outputs))]
+        } else if self.env {
+            export_commands(&outputs, &self.prefix)?
+        } else {
+            output_lines(outputs.iter(), terminal).collect()
         };
         for line in lines {
             terminal.print(&line);

@@ -73,8 +73,9 @@ impl OutputReads {
         // `lock_of` returns the root stack, which holds the lock for its nested stacks.
         self.all().filter(move |(reader, read)| {
             let source = RecordKey::parse(&read.stack, &read.region);
-            source.is_ok_and(|source| source == *producer || lock_of(&source) == *producer)
-                && lock_of(reader) != lock_of(producer)
+            let reads_from_producer =
+                source.is_ok_and(|source| source == *producer || lock_of(&source) == *producer);
+            reads_from_producer && lock_of(reader) != lock_of(producer)
         })
     }
 

@@ -92,9 +92,16 @@ impl Resources {
                 terminal.paint_result(Color::Bold, &one_line(resource.name())),
                 resource.state.type_name().to_string(),
             ];
-            head.extend(terminal.is_verbose().then(|| resource.logical_id.clone()));
-            head.extend(spans_stacks.then(|| format!("in {}", resource.stack)));
-            head.extend(resource.is_pending_delete.then(|| "waits to be deleted".to_owned()));
+            if terminal.is_verbose() {
+                head.push(resource.logical_id.clone());
+            }
+            if spans_stacks {
+                head.push(format!("in {}", resource.stack));
+            }
+            if resource.is_pending_delete {
+                head.push("waits to be deleted".to_owned());
+            }
+
             terminal.print(&format!("{}\n  {}", head.join("  "), one_line(resource.state.id())));
             if let Some(link) = resource.link() {
                 terminal.print(&format!("  {}", terminal.paint_result(Color::Gray, &link)));

@@ -16,7 +16,7 @@ use crate::account::connect;
 use crate::app::settings::write;
 use crate::config::Config;
 use crate::deployed::{Deployed, StackFilter};
-use crate::screen::follow::{folder_of, look_on, read_result, stacks_of_run, steps_of_ended};
+use crate::screen::follow::{folder_of, follow_as_onlooker, read_result, stacks_of_run, steps_of_ended};
 use crate::screen::print;
 use crate::screen::show;
 use crate::screen::show::RunRow;
@@ -90,7 +90,7 @@ async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
 }
 
 #[derive(Args)]
-pub struct OfRun {
+pub struct RunArgument {
     /// A run id as `runs` lists it, a prefix of one, or an execution ARN. A stack name or pattern selects its last deploy or
     /// destroy. Defaults to the
     /// latest run
@@ -98,7 +98,7 @@ pub struct OfRun {
     pub target: Option<String>,
 }
 
-impl OfRun {
+impl RunArgument {
     pub async fn logs(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
         let execution = self.find(Deployed { client: &client, config, terminal }, true).await?;
@@ -119,7 +119,7 @@ impl OfRun {
                 }
                 ended
             }
-            None => look_on(&client, &execution, terminal).await?,
+            None => follow_as_onlooker(&client, &execution, terminal).await?,
         };
         if let Some(plan) = ended.plan.as_ref()
             && !config.json
@@ -229,7 +229,7 @@ fn no_run(message: &str) -> Error {
 #[derive(Args)]
 pub struct Timeline {
     #[command(flatten)]
-    pub of: OfRun,
+    pub positionals: RunArgument,
     /// The file for the page; defaults to `timeline-RUN.html`
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -238,7 +238,7 @@ pub struct Timeline {
 impl Timeline {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
-        let execution = self.of.find(Deployed { client: &client, config, terminal }, false).await?;
+        let execution = self.positionals.find(Deployed { client: &client, config, terminal }, false).await?;
         let name = show::short(execution_name(&execution));
         let key = format!("{}/timeline.html", folder_of(&execution));
         if config.print {

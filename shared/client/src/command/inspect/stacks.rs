@@ -21,7 +21,7 @@ use crate::screen::terminal::{Color, Terminal};
 
 /// A deployed stack.
 #[derive(Args)]
-pub struct OfStack {
+pub struct StackArgument {
     /// The name or the construct path of the stack
     pub stack: String,
 }
@@ -57,8 +57,10 @@ pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
         let (consumers, warnings) = client.consumers(key).await?;
         if config.json {
             let mut stack_rows = json_rows(key, &consumers, &reads);
-            for row in stack_rows.iter_mut().filter(|_| has_pattern) {
-                row["producer"] = json!(key);
+            if has_pattern {
+                for row in &mut stack_rows {
+                    row["producer"] = json!(key);
+                }
             }
             rows.extend(stack_rows);
             continue;
@@ -138,11 +140,13 @@ pub async fn unlock(config: &Config, terminal: &Terminal) -> Result<()> {
     let key = client.find_stack(&stack, region.as_deref()).await?;
     payload["region"] = json!(key.region);
     let response = client.invoke("cdkd-save-state", &payload).await?;
-    terminal.print(&match (config.json, response["unlocked"] == true) {
-        (true, _) => format!("{response:#}"),
-        (false, true) => format!("{key} is unlocked; {} held the lock", plain(&response["holder"])),
-        (false, false) => format!("{key} was not locked"),
-    });
+    if config.json {
+        terminal.print(&format!("{response:#}"));
+    } else if response["unlocked"] == true {
+        terminal.print(&format!("{key} is unlocked; {} held the lock", plain(&response["holder"])));
+    } else {
+        terminal.print(&format!("{key} was not locked"));
+    }
     Ok(())
 }
 

@@ -112,20 +112,20 @@ impl Details {
             client.live_deploys(),
             client.lost_records()
         );
-        let lost = or_note(lost, "stacks whose state file was deleted or damaged", terminal);
-        let graph = or_note(
+        let lost = or_default_with_note(lost, "stacks whose state file was deleted or damaged", terminal);
+        let graph = or_default_with_note(
             unless_lost(graph, &lost, terminal),
             "removed exports that are still imported, and outdated `Fn::GetStackOutput` references,",
             terminal,
         );
-        let endings = or_note(
+        let endings = or_default_with_note(
             unless_lost(endings, &lost, terminal),
             "incomplete destroys, pending deletes and expiries",
             terminal,
         );
 
         // A deploy that still holds its locks is in progress, and is not reported as unfinished.
-        let mut deploys = or_note(unless_lost(deploys, &lost, terminal), "commits", terminal);
+        let mut deploys = or_default_with_note(unless_lost(deploys, &lost, terminal), "commits", terminal);
         deploys.partial.retain(|deploy| {
             !stacks
                 .iter()
@@ -134,7 +134,7 @@ impl Details {
 
         let mut expired = Vec::new();
         if endings.expiring.values().any(|end| *end <= now().as_secs()) {
-            expired = or_note(
+            expired = or_default_with_note(
                 client.expired_stacks(now().as_millis()).await,
                 "the reasons why expired stacks were not destroyed",
                 terminal,
@@ -148,6 +148,7 @@ impl Details {
             endings,
             deploys,
             expired,
+            // `lock_of` returns the root stack, which holds the lock for its nested stacks.
             lost_roots: lost.iter().map(|lost| lock_of(&lost.key)).collect(),
             lost,
         }
@@ -313,7 +314,7 @@ impl Details {
 
 /// Returns an optional detail. If it could not be read, prints a note and returns the default, because the rest of the output is still
 /// useful.
-pub fn or_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
+pub fn or_default_with_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
     read.unwrap_or_else(|error| {
         terminal.note(&format!(
             "{what} are not shown, because cdkdctl could not check for them: {}",

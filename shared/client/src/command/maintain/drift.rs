@@ -178,7 +178,10 @@ impl Drift {
         // Drift that an earlier check has saved is not in the report, so the user is asked about the plan instead.
         let asks_about_plan =
             !self.yes && terminal.can_ask() && !checked.iter().any(CheckedStack::has_drifted);
-        if names.is_empty() || !self.yes && !asks_about_plan && !terminal.confirm(&question)? {
+        if names.is_empty() {
+            return Ok(());
+        }
+        if !self.yes && !asks_about_plan && !terminal.confirm(&question)? {
             return Ok(());
         }
 
@@ -194,8 +197,11 @@ impl Drift {
             }
             .into();
             if asks_about_plan {
-                let confirmation =
-                    Confirmation { question: "Deploy this plan?", is_agreed: false, confirmed_drift: None };
+                let confirmation = Confirmation {
+                    question: "Deploy this plan?",
+                    has_yes_flag: false,
+                    confirmed_drift: None,
+                };
                 Box::pin(plan_and_run(client, &redeploy, confirmation, config, terminal)).await?;
                 continue;
             }
@@ -212,7 +218,7 @@ impl Drift {
 
             let confirmation = Confirmation {
                 question: "The plan has more changes than you have confirmed. Deploy it?",
-                is_agreed: self.yes,
+                has_yes_flag: self.yes,
                 // With `--json`, nobody has seen the report.
                 confirmed_drift: (!config.json).then_some(checked.as_slice()),
             };

@@ -47,16 +47,22 @@ struct Restored {
     records: Vec<RestoreReport>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    DryRun,
+    Apply,
+}
+
 impl Restore {
     pub async fn run(mut self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
         (self.stack, self.region) = Deployed { client: &client, config, terminal }.name().await?;
         if config.print {
-            print::invoke(config, terminal, FUNCTION, &self.payload(false));
+            print::invoke(config, terminal, FUNCTION, &self.payload(Mode::Apply));
             return Ok(());
         }
 
-        let (response, planned) = invoke(&client, &self.payload(true)).await?;
+        let (response, planned) = invoke(&client, &self.payload(Mode::DryRun)).await?;
         let key = &planned.key;
         if planned.records.is_empty() {
             let text = format!(
@@ -81,12 +87,13 @@ impl Restore {
             return Ok(());
         }
 
-        let (response, _) = invoke(&client, &self.payload(false)).await?;
+        let (response, _) = invoke(&client, &self.payload(Mode::Apply)).await?;
         terminal.print(&if config.json { format!("{response:#}") } else { done });
         Ok(())
     }
 
-    fn payload(&self, dry_run: bool) -> Value {
+    fn payload(&self, mode: Mode) -> Value {
+        let dry_run = mode == Mode::DryRun;
         let mut payload =
             json!({ "action": "restore", "stack": self.stack, "accept": self.accept, "dryRun": dry_run });
         if let Some(region) = &self.region {

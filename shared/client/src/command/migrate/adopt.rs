@@ -70,7 +70,7 @@ impl Adopt {
                 stacks.stacks.join(", ")
             );
             let confirmation =
-                Confirmation { question: &question, is_agreed: self.yes, confirmed_drift: None };
+                Confirmation { question: &question, has_yes_flag: self.yes, confirmed_drift: None };
             match Box::pin(plan_and_run(&client, &input, confirmation, config, terminal)).await {
                 Ok(()) => {}
                 // A dry run lists the obstacles of all regions.
@@ -133,12 +133,17 @@ fn non_ascii_texts(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<Stri
     let templates = selected.iter().flat_map(SelectedStack::all_templates);
     let texts = templates.filter_map(|template| serde_json::from_slice(template).ok());
     let texts: BTreeSet<String> = texts.flat_map(|template| outside_ascii(&template)).collect();
+
+    let mut fitting = Vec::new();
     let mut size = 0;
-    let fits = |text: &String| {
+    for text in texts {
         size += text.len();
-        size <= MAX_TEXT_BYTES
-    };
-    texts.into_iter().take_while(fits).collect()
+        if size > MAX_TEXT_BYTES {
+            break;
+        }
+        fitting.push(text);
+    }
+    fitting
 }
 
 /// Adds to an error how to undo the adoption, if it has already begun to change any of the stacks.
@@ -167,7 +172,7 @@ async fn add_rollback_hint(error: Error, client: &Client, stacks: &NamedStacks) 
 pub struct Confirmation<'q> {
     pub question: &'q str,
     /// Whether `--yes` has answered the question.
-    pub is_agreed: bool,
+    pub has_yes_flag: bool,
     /// The drift report that the user has already agreed to revert. A plan that does nothing more needs no second question.
     pub confirmed_drift: Option<&'q [CheckedStack]>,
 }
@@ -185,7 +190,7 @@ pub async fn plan_and_run(
         print::start(config, terminal, client, Machine::Deploy, &json!(input));
         return Ok(());
     }
-    if confirmation.is_agreed && !input.start.options.dry_run {
+    if confirmation.has_yes_flag && !input.start.options.dry_run {
         return Box::pin(run_confirmed(client, input, confirmation, config, terminal)).await;
     }
     Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
@@ -228,12 +233,12 @@ async fn run_after_plan(
             return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
         }
         if let Some(rule) = saved_plans::reason(&planned)
-            && !saved_plans::can_be_confirmed(confirmation.is_agreed, terminal)
+            && !saved_plans::can_be_confirmed(confirmation.has_yes_flag, terminal)
         {
             let unconfirmed = || saved_plans::refusal(&rule, NextCommand::deploy(), planned.plan_id());
             return Err(refusal.map_or_else(unconfirmed, Error::from));
         }
-        if confirmation.is_agreed {
+        if confirmation.has_yes_flag {
             return run(client, input, config, terminal).await;
         }
         let is_confirmed =

@@ -88,7 +88,7 @@ impl Import {
 
         let approver = Approver {
             approval: Some(Approval::AnyChange),
-            is_agreed: self.yes,
+            has_yes_flag: self.yes,
             is_installation_proven: false,
         };
         Box::pin(deploy(request, approver, terminal)).await
@@ -158,7 +158,9 @@ async fn ask_for_ids(request: &mut Request, terminal: &Terminal) -> Result<Map<S
                 "The physical id of {name} ({}), or leave empty to create it: ",
                 resource.type_name
             ))?;
-            ids.extend((!id.is_empty()).then(|| (name, json!(id))));
+            if !id.is_empty() {
+                ids.insert(name, json!(id));
+            }
         }
     }
     Ok(ids)

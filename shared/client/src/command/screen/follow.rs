@@ -184,7 +184,7 @@ pub async fn follow_with(
 }
 
 /// Like [`follow`], for a run that another command has started.
-pub async fn look_on(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
+pub async fn follow_as_onlooker(client: &Client, execution: &str, terminal: &Terminal) -> Result<Ended> {
     Box::pin(follow_as(Follower::Onlooker, client, execution, Constructs::default(), terminal)).await
 }
 
@@ -560,16 +560,17 @@ impl RunView {
     ) -> Vec<String> {
         let ended = self.ended(stack, &progress.ended, &progress.failed, terminal);
         let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
-        let is_hidden = !terminal.is_interactive();
+        let has_no_live_display = !terminal.is_interactive();
         let takes_long = |step: &&RunningStep| step.awaits_service || now.since(step.started) > SLOW_STEP;
-        for step in progress.running.iter().filter(|step| is_hidden && takes_long(step)) {
+        for step in progress.running.iter().filter(|step| has_no_live_display && takes_long(step)) {
             if self.announced.insert((
                 stack.to_owned(),
                 step.address.to_string(),
                 step.started,
                 step.awaits_service,
             )) {
-                let of_type = step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+                let type_suffix =
+                    step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
                 let usual = self.estimates.step(step.type_name.as_deref(), step.operation);
                 let takes = if usual > SLOW_STEP {
                     format!("about {}", span(usual))
@@ -579,7 +580,7 @@ impl RunView {
                 let name = name_of(stack);
                 let resource = self.constructs.name(stack, &step.address);
                 let outlook = reason_for_waiting(step, &self.run).unwrap_or_else(|| format!("takes {takes}"));
-                lines.push(format!("{name}  working on {resource}{of_type}, which {outlook}"));
+                lines.push(format!("{name}  working on {resource}{type_suffix}, which {outlook}"));
             }
         }
         lines
@@ -666,7 +667,7 @@ impl RunView {
         let sum = |count: fn(&Progress) -> usize| self.progress.values().map(count).sum::<usize>();
         let done = sum(|progress| progress.done);
         let left = sum(|progress| progress.left);
-        let last = if done + left == 0 {
+        let overall = if done + left == 0 {
             format!("running for {}", span(elapsed))
         } else {
             let rest = self.progress.values().map(|progress| self.estimates.left(progress, now)).max();
@@ -675,7 +676,7 @@ impl RunView {
                 if rest.as_secs() > 9 { format!(", about {} left", span(rest)) } else { String::new() };
             format!("{done} of {} steps done after {}{rest}", done + left, span(elapsed))
         };
-        table(&rows) + &others + &terminal.paint(Color::Gray, &last)
+        table(&rows) + &others + &terminal.paint(Color::Gray, &overall)
     }
 }
 

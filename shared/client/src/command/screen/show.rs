@@ -120,10 +120,10 @@ fn counts_in_words(counts: &Counts) -> String {
 
 /// Returns the outputs of all stacks by stack, as `cdk deploy --outputs-file` writes them.
 pub fn outputs_of_stacks(result: &ResultView) -> Value {
-    let of_stack = |stack: &StackResult| {
+    let name_and_outputs = |stack: &StackResult| {
         Some((stack.summary.stack.to_string(), stack.outputs.clone().filter(|outputs| !outputs.is_empty())?))
     };
-    result.stacks.iter().filter_map(of_stack).collect()
+    result.stacks.iter().filter_map(name_and_outputs).collect()
 }
 
 /// Returns a text as it is, and anything else as JSON.

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::account::{sign_in, warn_of_profiles};
 use crate::config::Config;
-use crate::inspect::status::or_note;
+use crate::inspect::status::or_default_with_note;
 use crate::screen::follow::now;
 use crate::screen::terminal::{Color, Terminal, date};
 use crate::screen::{print, show};
@@ -99,16 +99,20 @@ async fn examine(client: &Client, installation: &Installation, terminal: &Termin
     findings.extend(check_rules(&installation.parameters));
 
     // These checks are optional: the caller may lack the permissions, and an earlier installation may not support them.
-    findings.extend(or_note(expired, "expired stacks", terminal).iter().map(expiry_finding));
+    findings.extend(or_default_with_note(expired, "expired stacks", terminal).iter().map(expiry_finding));
     findings.extend(
-        or_note(lost, "stacks whose state file was deleted or damaged", terminal)
+        or_default_with_note(lost, "stacks whose state file was deleted or damaged", terminal)
             .iter()
             .map(|lost| Finding::problem(lost.text())),
     );
-    findings.extend(or_note(twins, "stacks that exist both in cdkd and in CloudFormation", terminal));
-    findings.extend(or_note(scrub, "failed scans for secrets", terminal));
+    findings.extend(or_default_with_note(
+        twins,
+        "stacks that exist both in cdkd and in CloudFormation",
+        terminal,
+    ));
+    findings.extend(or_default_with_note(scrub, "failed scans for secrets", terminal));
     findings.extend(
-        or_note(index, "problems of the queue `cdkd-index-events`", terminal)
+        or_default_with_note(index, "problems of the queue `cdkd-index-events`", terminal)
             .map(|why| Finding::problem(format!("nothing reads the queue `cdkd-index-events`: {why}"))),
     );
     findings

@@ -61,10 +61,14 @@ impl Install {
         if !self.trust.is_empty() {
             parameters.insert("TrustedAccounts".to_owned(), self.trust.join(","));
         }
-        let may_build = |question: &str| match (config.print, self.yes) {
-            (true, _) => Err(not_built("`--print` does not build them")),
-            (_, true) => Ok(true),
-            _ => terminal.confirm(question),
+        let may_build = |question: &str| {
+            if config.print {
+                Err(not_built("`--print` does not build them"))
+            } else if self.yes {
+                Ok(true)
+            } else {
+                terminal.confirm(question)
+            }
         };
         let functions = self.package.clone().map_or_else(Functions::find, Functions::Built);
         let Some(package) = functions.open(terminal, may_build)? else { return Ok(()) };

@@ -91,10 +91,10 @@ impl Synthesis<'_> {
         let file = |path: &str| self.runner.app.file(path);
         // A stack joins the run if it has an export that is needed and missing. Only the run knows which exports exist, so every stack that
         // might join is bundled.
-        let widest = &Request { exporters: Exporters::All, ..request.clone() };
+        let with_all_exporters = &Request { exporters: Exporters::All, ..request.clone() };
 
         if let Bundled::Only(paths) = bundled {
-            self.bundle_the_rest(paths, widest)?;
+            self.bundle_the_rest(paths, with_all_exporters)?;
             if let Err(error) = AssemblyReader::read(request.clone(), file)
                 && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
             {
@@ -102,11 +102,14 @@ impl Synthesis<'_> {
                 return Err(failed.hint(error.hint_text().unwrap_or_default()));
             }
         }
-        let assembly = self.runner.app.assembly.is_dir().then(|| self.runner.app.all_stacks().ok()).flatten();
-        Ok(assembly.map(|assembly| {
-            let stacks = chosen(&assembly, widest, &file).into_iter().filter_map(|n| assembly.stacks.get(n));
-            stacks.flat_map(|stack| stack.asset_manifests.clone()).collect()
-        }))
+        if !self.runner.app.assembly.is_dir() {
+            return Ok(None);
+        }
+        let Ok(assembly) = self.runner.app.all_stacks() else { return Ok(None) };
+        let stacks = chosen(&assembly, with_all_exporters, &file)
+            .into_iter()
+            .filter_map(|index| assembly.stacks.get(index));
+        Ok(Some(stacks.flat_map(|stack| stack.asset_manifests.clone()).collect()))
     }
 
     fn bundle_the_rest(&self, mut bundled: Paths, request: &Request) -> Result<()> {
@@ -197,7 +200,10 @@ fn describe_duration(time: Duration, command: &str) -> String {
 }
 
 fn paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -> Paths {
-    stacks.into_iter().filter_map(|n| Some(assembly.stacks.get(*n)?.artifact.display_name.clone())).collect()
+    stacks
+        .into_iter()
+        .filter_map(|index| Some(assembly.stacks.get(*index)?.artifact.display_name.clone()))
+        .collect()
 }
 
 /// Escapes a construct path, so that as a pattern of the CDK CLI it matches only itself.

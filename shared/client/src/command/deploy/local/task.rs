@@ -96,7 +96,7 @@ fn start_ready_containers(
     containers: &mut [TaskContainer<'_>],
 ) -> Result<Option<ExitStatus>> {
     for index in 0..containers.len() {
-        let (earlier, [current, ..]) = containers.split_at_mut(index) else { continue };
+        let (earlier_containers, [current, ..]) = containers.split_at_mut(index) else { continue };
         let local::Container { name, depends_on, ports, is_essential, .. } = current.definition;
         if let Some((process, _)) = &mut current.process {
             if let Some(status) = process.status()
@@ -109,7 +109,7 @@ fn start_ready_containers(
         }
         let mut is_ready = true;
         for (other, condition) in depends_on {
-            for other in earlier.iter_mut().filter(|earlier| earlier.definition.name == *other) {
+            for other in earlier_containers.iter_mut().filter(|earlier| earlier.definition.name == *other) {
                 is_ready &= other.meets(*condition)?;
             }
         }

@@ -71,8 +71,9 @@ pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<
 fn names(logical_id: &str, state: &ResourceState) -> Vec<(String, String)> {
     let attributes = state.attributes();
     let texts = attributes.values().filter_map(Value::as_str).chain([state.id().as_str()]);
-    let last = texts.filter_map(|text| text.rsplit(['/', ':']).next()).filter(|name| name.len() > 8);
-    last.map(|name| (name.to_owned(), format!("<{logical_id}>"))).collect()
+    // The last segment of an ARN or id is the name. Short ones could also occur by chance.
+    let last_segments = texts.filter_map(|text| text.rsplit(['/', ':']).next()).filter(|name| name.len() > 8);
+    last_segments.map(|name| (name.to_owned(), format!("<{logical_id}>"))).collect()
 }
 
 /// Normalizes a model for the comparison: replaces generated names, removes cdkd's own tags, and sorts lists.

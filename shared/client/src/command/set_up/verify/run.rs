@@ -36,10 +36,18 @@ pub struct ScenarioRun<'p> {
     pub timings: Timings,
 }
 
+/// The two versions of a sample app.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Version {
+    Original,
+    Changed,
+}
+
 impl ScenarioRun<'_> {
+    /// Runs all steps except the destroy, which is [`Self::clean_up`].
     pub async fn all(&self) -> Result<()> {
         let began = now();
-        let app = self.upload(false).await?;
+        let app = self.upload(Version::Original).await?;
         match self.scenario.scenario_kind {
             ScenarioKind::Compared => self.deploy_in_both_ways(&app).await?,
             ScenarioKind::Stopped => self.deploy_after_stop(&app).await?,
@@ -56,7 +64,7 @@ impl ScenarioRun<'_> {
         }
 
         self.expect("unchanged", "unchanged", &app).await?;
-        let changed = self.upload(true).await?;
+        let changed = self.upload(Version::Changed).await?;
         self.expect("change", "deployed", &changed).await?;
         if self.scenario.scenario_kind == ScenarioKind::Called {
             self.call_route("second").await?;
@@ -158,12 +166,12 @@ impl ScenarioRun<'_> {
     }
 
     /// Uploads the sample app, or its changed version, with the scenario's prefix added to the names of stacks and exports.
-    async fn upload(&self, is_changed: bool) -> Result<String> {
+    async fn upload(&self, version: Version) -> Result<String> {
         let folder = self.samples.join(self.scenario.app);
         let read =
             |name: &str| Archive::from_folder(&folder.join(name)).map_err(|error| unusable(&folder, &error));
         let mut archive = read("cdk.out")?;
-        if is_changed {
+        if version == Version::Changed {
             archive = read("cdk.out.changed")?
                 .files()
                 .fold(archive, |all, (name, content)| all.file(name, content.to_vec()));
@@ -194,6 +202,7 @@ impl ScenarioRun<'_> {
         Ok(outcome.output()?["outcome"].take())
     }
 
+    /// Deploys an assembly as the timed step `step`, and fails unless its outcome is `expected`.
     async fn expect(&self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
         let outcome = self.timed(step, assembly).await?;
         if outcome == expected {

@@ -39,9 +39,10 @@ pub fn expect(holds: bool, otherwise: &str) -> Result<()> {
 pub fn expect_error(outcome: Result<Value>, code: Code) -> Result<()> {
     match outcome {
         Err(error) if error.is(code) => Ok(()),
-        other => other.and(expect(
-            false,
-            &format!(
+        Err(error) => Err(error),
+        Ok(_) => Err(Error::with_code(
+            Code::Unexpected,
+            format!(
                 "a deploy or destroy of the scenario succeeded, but should have failed with `{}`",
                 code.name()
             ),

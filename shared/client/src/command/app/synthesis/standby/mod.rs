@@ -116,10 +116,9 @@ impl State {
 
 impl Prepared {
     fn finish(&mut self) -> Option<Result<()>> {
-        let (check_first, check_in_parallel) = match &self.type_check {
-            Some(check) if check.runs_first => (Some(check), None),
-            check => (None, check.as_ref()),
-        };
+        let check_first = self.type_check.as_ref().filter(|check| check.runs_first);
+        let check_in_parallel = self.type_check.as_ref().filter(|check| !check.runs_first);
+
         if let Some(Err(error)) = check_first.map(TypeCheck::run) {
             return Some(Err(error));
         }
