@@ -135,6 +135,7 @@ impl Error {
 
 const OTHER_FAILURES: &str = "otherFailures";
 
+/// Returns the diagnosis in the details of an error, or else in those of its first nested error.
 fn diagnosis_of(cause: &Cause) -> impl Iterator<Item = &str> {
     let first = cause.details.get("errors").and_then(|errors| errors[0]["details"].get(DIAGNOSIS));
     let lines = cause.details.get(DIAGNOSIS).or(first).and_then(Value::as_array);

@@ -67,6 +67,7 @@ pub struct LiveDeploys {
     pub partial: Vec<PartialDeploy>,
 }
 
+/// Gives the core's searches in the log access to the state bucket.
 struct StoredLog<'a> {
     client: &'a Client,
     storage: &'a StateStorage,
@@ -108,7 +109,7 @@ impl Client {
         self.before(LastDeploy { deployer: Deployer::AppOfStacks, stacks }).await
     }
 
-    /// Does the same as [`Client::before_last_deploy`], among the deploys of the app with this name.
+    /// Like [`Client::before_last_deploy`], but only among the deploys of the app with this name.
     ///
     /// # Errors
     /// Fails as [`Client::before_last_deploy`].

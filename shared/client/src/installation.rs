@@ -160,7 +160,7 @@ impl Client {
         aws_sdk_cloudformation::Client::new(&self.config)
     }
 
-    /// Returns the place to which [`Client::install`] uploads a package.
+    /// Returns the S3 location to which [`Client::install`] uploads a package.
     pub fn artifact_storage(&self, package: &Package) -> ArtifactStorage {
         ArtifactStorage {
             bucket: self.bucket("artifacts"),
@@ -306,6 +306,7 @@ impl Client {
         Ok(response)
     }
 
+    /// Uploads the files of a package, unless an earlier upload of the same package was completed.
     async fn upload_package(
         &self,
         package: &Package,
@@ -401,6 +402,7 @@ impl Client {
         self.stack_driver(&self.region, stack)
     }
 
+    /// Creates the stack `cdkd`, or updates it if it was `found`, and waits for the end.
     async fn deploy_stack(
         &self,
         found: Option<Installation>,
@@ -485,6 +487,7 @@ impl Client {
         Ok(events)
     }
 
+    /// Returns the error for a failed operation, with the reasons from its events. `verb` names the operation in the message.
     async fn stack_failure(&self, stack_id: &str, earlier: &BTreeSet<String>, verb: &str) -> Error {
         let mut events = self.events(stack_id).await.unwrap_or_default();
         events.retain(|event| is_new(event, earlier));

@@ -176,7 +176,7 @@ impl Client {
         self.import_stacks_recreating(plans, &[], begin).await
     }
 
-    /// Does the same as [`Client::import_stacks`]. `accepted` names custom resources that may be created a second time.
+    /// Like [`Client::import_stacks`]. `accepted` names custom resources that may be created a second time.
     ///
     /// # Errors
     /// Fails as [`Client::import_stacks`].
@@ -345,6 +345,7 @@ impl Client {
         finished.and(restored).map(|()| Vec::new())
     }
 
+    /// Returns a handle for the CloudFormation stack of this name, which need not exist.
     fn released(&self, region: &Region, name: &str) -> ReleasedStack<'_> {
         let config = self.config.to_builder().region(aws_config::Region::new(region.to_string())).build();
         let api = CloudFormation::new(&config);

@@ -124,7 +124,7 @@ impl Client {
         self.list_executions(machine, machine.name(), None, most).await
     }
 
-    /// Returns the newest executions of `cdkd-plan`. They count as dry runs of [`Machine::Deploy`].
+    /// Returns the most recent executions of `cdkd-plan`. They are listed as dry runs of [`Machine::Deploy`].
     ///
     /// # Errors
     /// Fails if Step Functions refuses to list them.
@@ -179,7 +179,7 @@ impl Client {
         self.start_whole_plan(input.clone().into()).await
     }
 
-    /// Does the same as [`Client::start_plan`], also with the fields that [`StartDeploy`] lacks.
+    /// Like [`Client::start_plan`], for an input that also has the fields that [`StartDeploy`] lacks.
     ///
     /// # Errors
     /// Fails as [`Client::start`].

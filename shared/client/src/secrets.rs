@@ -176,7 +176,7 @@ impl Client {
         Ok(states.filter_map(|(_, state)| state.attribute_store()).map(str::to_owned).collect())
     }
 
-    /// Deletes an attribute store of a stack that CloudFormation has got back.
+    /// Deletes an attribute store of a stack that was returned to CloudFormation.
     ///
     /// # Errors
     /// Fails if AWS refuses.

@@ -171,6 +171,7 @@ impl File {
         Ok(())
     }
 
+    /// Whether an archive already has this file, with the same content and mode.
     fn is_in(&self, name: &str, archive: &ZipIndex) -> bool {
         archive.get(name).is_some_and(|entry| {
             entry.crc == self.crc && entry.size == self.size && entry.mode & 0o777 == self.mode && !entry.link
@@ -195,8 +196,8 @@ impl Assembly {
         Self::open_for(folder, None, report)
     }
 
-    /// Does the same as [`Assembly::open_telling`]. If there are `asset_manifests`, it reads only the assets that these name.
-    /// They are paths in the assembly.
+    /// Like [`Assembly::open_telling`]. If `asset_manifests` is given, only the assets that these manifests name are read. The manifests
+    /// are given as paths in the assembly.
     ///
     /// # Errors
     /// Fails as [`Assembly::open`].

@@ -154,6 +154,7 @@ impl<'c> ReleasedStack<'c> {
         Ok(())
     }
 
+    /// Gives one stack its original template, stack policy and termination protection back.
     async fn restore(&self, found: &Stack, adoption_template: &Value) -> Result<()> {
         if StackProtection::from_template(adoption_template).termination_protection {
             self.protect().await?;
@@ -254,6 +255,7 @@ fn has_other_parameters(stack: &Stack, revision: &Revision) -> bool {
     })
 }
 
+/// Whether an entry of a change set would really change a resource, and not only its metadata or the spelling of a value.
 fn changes_resource(change: &ResourceChange, template: &Value) -> bool {
     let changes_property = |detail: &ResourceChangeDetail| {
         let Some(target) = detail.target() else { return false };

@@ -66,6 +66,7 @@ impl ReleasedStack<'_> {
         self.send_update(template, previous_settings(&found, template), &[]).await
     }
 
+    /// Updates the stack with a template, unless that would replace a resource. `policies` are the inline policies that it creates.
     async fn send_update(
         &self,
         template: &Value,

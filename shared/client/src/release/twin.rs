@@ -99,6 +99,7 @@ fn unique_ids(record: &Record) -> BTreeSet<String> {
 }
 
 impl ReleasedStack<'_> {
+    /// Whether the stack exists and was deployed by somebody other than cdkd.
     async fn has_resources_of_app(&self) -> Result<bool> {
         let is_empty = |found: &_| ["REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE"].contains(&status(found));
         if self.describe().await?.as_ref().is_none_or(is_empty) {

@@ -37,6 +37,7 @@ impl ProfileFiles {
             .build()
     }
 
+    /// Whether either file contains the name of a setting.
     pub fn mention(&self, setting: &str) -> bool {
         self.config.plain.contains(setting) || self.credentials.plain.contains(setting)
     }
@@ -219,6 +220,7 @@ fn lacks_prefix(kind: EnvConfigFileKind, section: &str) -> bool {
     matches!(kind, EnvConfigFileKind::Config) && !section.contains(' ') && !WITHOUT_PREFIX.contains(&section)
 }
 
+/// Returns the header of a section, without its brackets, as the SDK expects it.
 fn plain_section(kind: EnvConfigFileKind, section: &str) -> String {
     let section = section.trim();
     let kind_and_name = section.split_once(char::is_whitespace);

@@ -22,7 +22,7 @@ use crate::package::unusable;
 /// Maps each path in the assembly to its path on this machine, and to a mode if it is a symbolic link or an empty folder.
 pub(super) type Files = BTreeMap<String, (PathBuf, Option<u32>)>;
 
-/// Returns the documents of an assembly, and the assets that its asset manifests name, or only those of the `wanted` ones.
+/// Returns the documents of an assembly, and the assets that its asset manifests name. `wanted` restricts which manifests are used.
 pub(super) fn to_upload(folder: &Path, wanted: Option<&BTreeSet<String>>) -> Result<Files> {
     // The first walk enters no asset, and only finds the asset manifests.
     let mut manifests = Vec::new();

@@ -82,6 +82,7 @@ fn names_app(word: &str, config: &Config) -> Result<bool> {
     Ok(read_json(&path.join("manifest.json")).is_ok_and(|manifest| manifest["artifacts"].is_object()))
 }
 
+/// Whether the app in the current folder has a stack of this name. This has to run the app.
 fn is_stack_of_this_app(name: &str, config: &Config) -> Result<bool> {
     let stacks = App::find(None, &[], &config.app_options).and_then(|mut app| {
         app.list(None, config, &Terminal::new(config))?;

@@ -137,6 +137,7 @@ impl App {
         git(&["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])?.lines().next().map(str::to_owned)
     }
 
+    /// Describes the app in a folder with a `cdk.json`, and works out where its assembly is written.
     fn from_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
         let settings = Settings::read_folder(&source)?;
         // The CDK CLI synthesizes nothing if the setting `app` is the path of an assembly.

@@ -78,6 +78,7 @@ pub fn glob(word: &str) -> Option<GlobMatcher> {
     )
 }
 
+/// Returns the stacks that one word matches.
 fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
     let glob = glob(word);
     let by_path = indices(assembly, |stack| {

@@ -89,6 +89,7 @@ impl Approver {
         if self.has_yes_flag { Approval::default() } else { self.approval.unwrap_or_default() }
     }
 
+    /// Whether the user may be asked about a plan.
     pub fn asks(self, terminal: &Terminal) -> bool {
         terminal.can_ask() && !self.has_yes_flag && self.approval != Some(Approval::Never)
     }
@@ -302,6 +303,7 @@ fn has_guards(request: &Request, approver: Approver) -> bool {
     approver.demanded() != Approval::Never || needs_recent_installation(&request.input)
 }
 
+/// Whether the command has to show a plan before it starts a deploy, instead of leaving the checks to the run.
 async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
     // No account may change if the plan of another one is refused.
     if request.has_other_accounts() {
@@ -383,6 +385,7 @@ async fn plan_and_deploy(
     }
 }
 
+/// Deploys the saved plan with this id, and leaves the input of the request as it was.
 pub async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
     let input_for_plan = input_for_plan(&request.input, id);
     let input = std::mem::replace(&mut request.input, input_for_plan);

@@ -237,6 +237,7 @@ impl Destroy {
         Ok(())
     }
 
+    /// Carries out `--dry-run`. If the installation has no dry run for a destroy, only lists the stacks.
     async fn plan_only(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
         let Some(execution) = start_dry_run(client, &json!(self.input(client)), terminal).await? else {
             return list_stacks(client, &[self], terminal).await;
@@ -301,6 +302,7 @@ impl Destroy {
         follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()
     }
 
+    /// Shows the saved plan of a destroy, and returns its id if the user confirms it. `refusal` says why a plan is needed.
     fn confirm_plan(&self, planned: &Ended, refusal: Error, terminal: &Terminal) -> Result<String> {
         if planned.destroy_text(terminal).is_none() {
             return Err(refusal);

@@ -67,6 +67,7 @@ impl GivenParameters<'_> {
         Ok(())
     }
 
+    /// Checks the values against the templates of the CloudFormation stacks that are to be adopted.
     pub async fn check_in_cloudformation(&self, client: &Client, named: &NamedStacks) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
@@ -85,6 +86,7 @@ impl GivenParameters<'_> {
         Ok(())
     }
 
+    /// Checks the values against one template. `applies_to_stack` says whether the `STACK` of an argument selects this stack.
     fn check(&self, stack: &str, template: &Value, applies_to_stack: impl Fn(&str) -> bool) -> Result<()> {
         for (key, value) in self.0 {
             let name = match key.rsplit_once(':') {

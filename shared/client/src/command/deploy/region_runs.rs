@@ -33,7 +33,7 @@ impl NamedStacks {
 pub fn split(mut remaining: Dependencies) -> Vec<NamedStacks> {
     let mut runs = Vec::new();
     while let Some(first) = remaining.keys().next() {
-        // CDK allows no cycle. If there is one all the same, any stack may go first.
+        // The next region is one with a stack that nothing depends on. CDK allows no cycles, but if there is one, any stack may go first.
         let region = remaining.keys().find(|key| !is_needed(key, &remaining)).unwrap_or(first).region.clone();
         let mut run: BTreeSet<RecordKey> =
             remaining.keys().filter(|key| key.region == region).cloned().collect();

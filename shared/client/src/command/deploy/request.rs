@@ -138,6 +138,7 @@ pub struct PlanArguments {
     role_path: Option<String>,
 }
 
+/// Checks the value of `--expire-in`.
 fn expiry(text: &str) -> std::result::Result<String, String> {
     Expiry::parse(text)
         .map(|_| text.to_owned())
@@ -156,6 +157,7 @@ fn tag(text: &str) -> std::result::Result<(String, String), String> {
     if text.is_empty() { Ok(Default::default()) } else { assignment(text) }
 }
 
+/// Parses `[STACK:]NAME=VALUE`. Without a stack, the key gets the prefix for all stacks.
 pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
     let (name, value) = assignment(text)?;
     Ok((if name.contains(':') { name } else { format!("{ALL_STACKS}:{name}") }, value))
@@ -512,7 +514,7 @@ impl Request {
         Ok(types)
     }
 
-    /// Returns the client of an account that the request concerns. `None` stands for that of the caller.
+    /// Returns the client for one of the request's accounts. `None` is the caller's own account.
     pub fn client_of(&self, account: Option<&str>) -> Result<&Client> {
         match self.installations.as_ref().zip(account) {
             Some((installations, account)) => installations.client(&account.parse()?),

@@ -44,7 +44,7 @@ fn list(patterns: Option<Patterns>) -> Vec<String> {
 #[derive(Debug)]
 struct Pattern {
     base: PathBuf,
-    /// What a path has to match below `base`. Without wildcards, `base` itself is meant.
+    /// What a path has to match below `base`. A pattern without wildcards has none, and matches only `base` itself.
     glob: Option<GlobMatcher>,
 }
 

@@ -194,6 +194,7 @@ async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) 
     Ok(None)
 }
 
+/// Whether a run includes a stack of the filter, and is not a dry run.
 async fn has_stack(client: &Client, run: &Execution, filter: &StackFilter) -> Result<bool> {
     let selected = stacks_of_run(client, &folder_of(&run.arn)).await?;
     let mut keys = Vec::new();

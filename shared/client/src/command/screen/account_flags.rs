@@ -59,6 +59,7 @@ impl AccountFlags {
         result
     }
 
+    /// Adds `--profile` to each command of the AWS CLI that does not have it yet.
     fn add_to_aws_commands(&self, text: &str) -> String {
         let Some(profile) = &self.profile_for_aws else { return text.to_owned() };
 

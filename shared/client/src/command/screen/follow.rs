@@ -231,7 +231,7 @@ async fn follow_as(
             if let Some(found) = earlier.take_if(|found| found.is_finished()) {
                 run_view.estimates = found.await.unwrap_or_default();
             }
-            // Without the permission to read the progress, the run is followed all the same.
+            // A failure to read the progress, such as a missing permission, is ignored.
             let found = progress(client, &folder, &mut run_view).await.unwrap_or_default();
             if found.is_empty() && began.elapsed() > USUAL_START {
                 run_view.note_wait(client, &folder).await;
@@ -337,7 +337,7 @@ fn watched_alarms(config: &Value) -> Option<RollbackTriggers> {
     RollbackTriggers::deserialize(&config["task"]["deploy"]["review"]["triggers"]).ok()
 }
 
-/// Says why a deploy will go on after its last step, if it watches alarms.
+/// Returns a note that the deploy will monitor its alarms after its last step, if it will.
 fn note_on_alarms(config: &Value) -> Option<String> {
     let minutes = watched_alarms(config)?.monitoring_time_minutes;
     let time = span(Duration::from_mins(minutes.into()));
@@ -466,7 +466,7 @@ impl RunView {
         }
     }
 
-    /// Prints the steps of stacks that were too quick to report progress, and says which stacks are live while others go on.
+    /// Prints the steps of stacks that were too quick to report progress, and announces each stack that has finished before the others.
     async fn show_ended_stacks(&mut self, client: &Client, folder: &str, terminal: &Terminal) {
         let stacks = self.stacks.clone().filter(|stacks| stacks.len() > 1).unwrap_or_default();
 
@@ -529,7 +529,7 @@ impl RunView {
         let document = client.document(&format!("{folder}/{stack}/plan.json")).await.ok().flatten();
         let plan: PlanView = document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         self.constructs.add_paths(stack, plan.deleted_paths);
-        // The end of the run may cancel the read, so the plan counts as read only now.
+        // The end of the run may cancel the read above, so the plan is marked as read only now.
         self.read_plans.insert(stack.to_owned());
     }
 
@@ -729,7 +729,7 @@ fn line(
     terminal: &Terminal,
 ) -> Option<String> {
     let (past, present, _) = verb_forms(step.operation)?;
-    // Columns of the same width stand at the front, because rows are printed one by one.
+    // The fixed-width columns come first, because rows are printed one at a time and cannot be aligned afterwards.
     let did = if has_failed {
         terminal.paint(Color::Red, &format!("could not {present}"))
     } else {

@@ -76,7 +76,7 @@ impl Install {
         let client = connect(config, terminal).await?;
         let found = client.installation().await;
         let is_first = found.as_ref().is_ok_and(|found| found.as_ref().is_none_or(Installation::is_fragment));
-        // Whoever only prints the commands may lack the permission to describe the stack.
+        // With `--print`, the caller may lack the permission to describe the stack.
         let before = if config.print { found.unwrap_or_default() } else { found? };
         if let Some(before) = &before {
             keep_custom_asset_storage(&client, before, &mut parameters, terminal).await;

@@ -85,7 +85,7 @@ pub fn program(folder: &Path) -> Result<PathBuf> {
     })
 }
 
-/// Returns a command of the CLI for an app. `app_command` takes the place of the command that runs the app.
+/// Returns a command of the CLI for an app. If `app_command` is given, the CLI runs it instead of the app's own command.
 pub fn command(app: &App, arguments: &[&str], app_command: Option<&str>, config: &Config) -> Result<Command> {
     let folder = app.source.as_ref().unwrap_or(&app.settings.folder);
     let mut cdk = Command::new(program(folder)?);

@@ -112,6 +112,7 @@ impl Synthesis<'_> {
         Ok(Some(stacks.flat_map(|stack| stack.asset_manifests.clone()).collect()))
     }
 
+    /// Runs the app again until every stack that the request needs is among the `bundled` ones.
     fn bundle_the_rest(&self, mut bundled: Paths, request: &Request) -> Result<()> {
         let file = |path: &str| self.runner.app.file(path);
         for _ in 0..MAX_RUNS {

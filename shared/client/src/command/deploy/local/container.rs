@@ -84,6 +84,7 @@ pub struct Launch<'l> {
 pub struct Container(String);
 
 impl Container {
+    /// Creates a container, without starting it.
     pub fn create(Launch { image, entry_point, command, environment, options }: Launch<'_>) -> Result<Self> {
         let configures_docker = |name: &str| {
             DOCKER_VARIABLES.iter().any(|reserved| {

@@ -84,6 +84,7 @@ impl Environment {
 }
 
 impl<'t> Target<'t> {
+    /// Synthesizes the app, and finds the resource that has this construct path or logical id and one of the `types`.
     pub async fn find(
         local: &Local,
         name: &str,
@@ -122,6 +123,7 @@ impl<'t> Target<'t> {
         Ok(target)
     }
 
+    /// Reads the deployed stack for `--from-state`, and warns if the resource is not deployed or was edited since.
     async fn read_state(&mut self, client: Client) -> Result<()> {
         let root = client.find_stack(&self.resource.template().stack, self.known.region.as_deref()).await?;
         let mut records = BTreeMap::new();

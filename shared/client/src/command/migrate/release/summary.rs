@@ -94,6 +94,7 @@ impl<'p> Summary<'p> {
         lines.join("\n")
     }
 
+    /// Returns a line for each resource that CloudFormation cannot import, and therefore creates again.
     fn created_again(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for (id, type_name) in &self.plan.anew {

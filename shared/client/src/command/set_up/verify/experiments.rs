@@ -72,6 +72,7 @@ impl Experiment {
         self.changed()["Resources"].as_object().map_or(0, serde_json::Map::len)
     }
 
+    /// Returns the field `template` or `later` of this experiment.
     fn part(self, name: &str) -> Value {
         TEMPLATES.parse::<Value>().unwrap_or_default()[self.name()][name].take()
     }
@@ -180,6 +181,7 @@ async fn cancelled_settings(bench: &Workbench<'_>) -> Result<Value> {
     }))
 }
 
+/// Deletes the state record of a stack, and checks that deploys are refused until it is restored.
 async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
     let (s3, bucket, key) = bench.client.locate_record(&bench.key).await?;
     let versioning = s3.head_object().bucket(&bucket).key(&key).send().await;
@@ -205,6 +207,7 @@ async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
     )
 }
 
+/// Checks that the rollback of a failed deploy restores the outbound rules of a security group.
 async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()> {
     let before = bench.model("Closed").await?["SecurityGroupEgress"].take();
     expect(

@@ -84,6 +84,7 @@ impl ScenarioRun<'_> {
         Ok(())
     }
 
+    /// Deploys through Cloud Control alone, destroys, deploys normally, and compares the resources of the two deploys.
     async fn deploy_in_both_ways(&self, app: &str) -> Result<()> {
         let mut input = self.input(app);
         input["options"] = json!({ "serviceCalls": false });
@@ -229,6 +230,7 @@ impl ScenarioRun<'_> {
         }
     }
 
+    /// Returns only when the user interrupts the command, or when the scenario has taken too long.
     async fn reason_to_give_up(&self) -> Error {
         let began = Instant::now();
         while !self.interrupted.load(Ordering::Relaxed) {

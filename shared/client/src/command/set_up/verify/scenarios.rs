@@ -24,7 +24,7 @@ pub struct Scenario {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ScenarioKind {
     Plain,
-    /// The first deploy is stopped half way. The next one goes on from there.
+    /// The first deploy is stopped half way, and the next one has to finish its work.
     Stopped,
     /// The app is first deployed and destroyed through Cloud Control alone. The normal deploy must then create equal resources.
     Compared,
@@ -32,7 +32,7 @@ pub enum ScenarioKind {
     Searched,
     /// After each deploy, the routes of its APIs are called.
     Called,
-    /// Only one stack is deployed at a time, so none may start before those from which it imports.
+    /// Only one stack is deployed at a time, so no stack may start before the stacks from which it imports.
     InOrder,
 }
 

@@ -115,6 +115,7 @@ impl State {
 }
 
 impl Prepared {
+    /// Runs the type check and the rest of the app. Returns `None` if a fresh synthesis is needed instead.
     fn finish(&mut self) -> Option<Result<()>> {
         let check_first = self.type_check.as_ref().filter(|check| check.runs_first);
         let check_in_parallel = self.type_check.as_ref().filter(|check| !check.runs_first);

@@ -57,7 +57,7 @@ impl PausedSynthesis {
         Some(Self { process, messages: Some(messages), folder })
     }
 
-    /// Lets the app go on.
+    /// Lets the paused app continue.
     pub fn resume(&self) -> io::Result<()> {
         fs::write(self.file("go"), "")
     }
