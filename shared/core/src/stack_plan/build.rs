@@ -1,4 +1,7 @@
-//! Makes the plan of a stack from its template and its record.
+//! Makes the plan of a stack by comparing its template with its state record, which lists the deployed resources.
+//!
+//! [`build`] visits the resources in the order of their dependencies, and `Planner` decides the step of each: create, update,
+//! replace, or none. Later resources are evaluated with the values that earlier steps will produce. Deletes are planned last.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -50,14 +53,17 @@ pub fn build(
     imports: &dyn Imports,
     recreate: &[ResourceAddress],
 ) -> Result<Plan> {
-    build_for_rollback(tree, record, imports, recreate, None, false)
+    let is_adoption = false;
+    build_for_rollback(tree, record, imports, recreate, None, is_adoption)
 }
 
-/// Like [`build`]. In a rollback, it takes the resources of the earlier deploy into use again. `is_adoption` says that the run takes
-/// the stack over from CloudFormation.
+/// Like [`build`], but also plans a rollback or an adoption.
+///
+/// In a rollback, `rollback_resources` lists the resources of the earlier deploy, which are reused where possible. `is_adoption`
+/// says that the run takes the stack over from CloudFormation.
 ///
 /// # Errors
-/// Returns those of [`build`], and `CannotRollBack` for a resource with data that exists and cannot return.
+/// Returns the errors of [`build`], and `CannotRollBack` if an earlier resource with data still exists but cannot be reused.
 pub(crate) fn build_for_rollback(
     tree: &StackTree<'_>,
     record: &Record,
@@ -117,7 +123,7 @@ pub(crate) fn build_for_rollback(
                 step.weight = weights.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
 
-                let likelihood = planned_values.met.get();
+                let likelihood = planned_values.likelihood_of_used_values.get();
                 planned_values.note(&step, likelihood);
                 if let Some(likelihood) = likelihood {
                     change_likelihoods.insert(id.clone(), likelihood);
@@ -196,7 +202,7 @@ pub(super) struct Planner<'p> {
     rollback_resources: Option<&'p RollbackResources>,
     is_adoption: bool,
     pins: Pins<'p>,
-    /// The warnings about resources that stay although they no longer fit.
+    /// The warnings about earlier resources that may be reused, and about outdated snapshots that are kept.
     warnings: RefCell<Vec<String>>,
 }
 
@@ -221,10 +227,10 @@ pub fn is_wanted(template: &Template, conditions: &IndexMap<String, bool>, logic
     })
 }
 
-/// Whether a resource is neither deployed nor recorded: the metadata of CDK, and what adds the stack of CloudFormation to an
-/// application.
+/// Whether cdkd skips a resource, so that it is neither deployed nor recorded. Examples are the metadata of CDK, and a resource
+/// that adds the CloudFormation stack itself to an application.
 pub(super) fn is_passed_over(resource: &Resource) -> bool {
-    facts(&resource.type_name).plan.is_passed_over.is_some_and(|is| is(&resource.properties))
+    facts(&resource.type_name).plan.is_passed_over.is_some_and(|applies_to| applies_to(&resource.properties))
 }
 
 /// Returns the warning that the type of a resource has about its properties.
@@ -232,15 +238,15 @@ fn warning_of_type(step: &Step) -> Option<String> {
     facts(&step.type_name).plan.warning?(&step.id, &step.desired)
 }
 
-/// Says that a resource which an earlier deploy has left may be taken into use again, instead of a new one. `left` is its delete.
-fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
-    let state = left.before.as_ref()?;
-    let is_pending_delete = left.id != left.address;
+/// Warns that a step may reuse a resource that an earlier deploy failed to delete. `delete` is the delete step of that resource.
+fn warning_about_revival(delete: &Step, applies: &[Step]) -> Option<String> {
+    let state = delete.before.as_ref()?;
+    let is_pending_delete = delete.id != delete.address;
     if !is_pending_delete || Taint::from_state(state).is_some() {
         return None;
     }
 
-    let step = applies.iter().find(|step| step.id == left.address && step.type_name == left.type_name)?;
+    let step = applies.iter().find(|step| step.id == delete.address && step.type_name == delete.type_name)?;
     let needs_resource = step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace);
     if !needs_resource || step.is_forced() || step.restores.is_some() || !step.provisioner.can_import() {
         return None;
@@ -257,7 +263,7 @@ fn warning_about_revival(left: &Step, applies: &[Step]) -> Option<String> {
 
 impl Planner<'_> {
     /// Returns where expressions get their values: from the record and the steps that are planned so far, and from other stacks.
-    pub fn known(&self) -> ValueSources<'_> {
+    pub fn value_sources(&self) -> ValueSources<'_> {
         ValueSources { resources: self.planned_values, imports: self.imports }
     }
 
@@ -273,26 +279,28 @@ impl Planner<'_> {
         let type_name = &resource.type_name;
         let properties = &resource.properties;
         let schema = &*schema_of(type_name)?;
-        let same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
-        let provider = choose(Subject::Planned { type_name, properties, state: same_type });
-        // While the properties are evaluated, `met` notes whether they use a value that an earlier step may change.
-        self.planned_values.met.set(None);
+        let state_of_same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
+        let provider = choose(Subject::Planned { type_name, properties, state: state_of_same_type });
+        // The evaluation of the properties sets this cell if they use a value that an earlier step may change.
+        self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.desired(address, schema)?;
 
-        // A resource that remains in a stack of CloudFormation may have properties that cdkd could not give to a new one.
+        // An adoption leaves some resources in their CloudFormation stack. They may have properties that cdkd could not set on a
+        // new resource, so the second check fails the plan only if the resource is replaced.
         let is_unadopted =
-            self.is_adoption || same_type.is_some_and(|state| Address::from_state(state).is_some());
+            self.is_adoption || state_of_same_type.is_some_and(|state| Address::from_state(state).is_some());
         check_service_only(type_name, &desired, is_unadopted)?;
-        let as_new_resource = check_service_only(type_name, &desired, self.is_adoption);
-        let uses_changing_value = self.planned_values.met.get().is_some();
+        let check_for_new_resource = check_service_only(type_name, &desired, self.is_adoption);
+        let uses_changing_value = self.planned_values.likelihood_of_used_values.get().is_some();
 
         // The record and the template are brought into the same form, so that they can be compared.
-        let tags = self.tree.tags(&address.stack(), self.known())?;
+        let tags = self.tree.tags(&address.stack(), self.value_sources())?;
         let state = self.record.view(address);
-        let unread = self.unread(&desired);
+        let with_unread_attributes = self.properties_with_unread_attributes(&desired);
         let is_certain = desired.unknown().is_none();
         let with_unknowns = (!is_certain).then(|| desired.clone());
-        // A rollback often follows a cancellation at once, while the handler is still at work. So the deploy after it repeats the rollback.
+        // A rollback ignores an update to which the handler of a custom resource has not responded. It often follows a
+        // cancellation at once, while the handler is still working, so the next deploy repeats the rollback.
         let rolled_back =
             self.rollback_resources.and(state).and_then(ResourceState::without_unanswered_update);
         let before = rolled_back
@@ -300,13 +308,16 @@ impl Planner<'_> {
             .or(state)
             .map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
         let mut desired = in_recorded_form(schema, desired, &tags);
-        for name in unread {
+
+        // A property that uses an attribute which cdkd has yet to read is treated as unchanged.
+        for name in with_unread_attributes {
             if let Some(value) = before.get(&name) {
                 desired[name.as_str()] = value.clone();
             }
         }
 
-        // Where the record has only a mask, the values are assumed to be the same, and the update finds out.
+        // The record has a mask (`***`) in place of some secrets. The plan assumes that such a value is the same, and the update
+        // compares it.
         let mut undecided = masked::undecided_pointers(&before, &desired);
         if let Some(desired) = &with_unknowns {
             undecided
@@ -316,20 +327,21 @@ impl Planner<'_> {
         let as_stored = PropertyChange { provider, schema, before: &before, desired: &desired };
         let change = PropertyChange { before: assumed.as_ref().unwrap_or(&before), ..as_stored };
 
-        if let Some(earlier) = self.returning(address, change, is_certain)? {
+        if let Some(earlier) = self.earlier_resource_to_restore(address, change, is_certain)? {
             return self.rollback_step(address, resource, provider, desired, earlier).map(Some);
         }
 
-        // A resource whose only change is the place of its assets is shown as such.
+        // The plan points out a resource that changes only because its assets have moved to another bucket or repository.
         let repoints = state.is_some()
             && self.tree.assets().repointed(&before).is_some_and(|moved| {
                 PropertyChange { before: &moved, ..change }.required() == RequiredChange::Same
             });
 
+        // `--recreate` replaces an unchanged resource. So does a change of a resource that it is a snapshot of (see `freshness`).
         let is_forced = self.recreate.iter().any(|forced| forced == address);
         let is_replaced = || is_forced || matches!(change.required(), RequiredChange::Replace { .. });
-        let freshness =
-            same_type.and_then(|state| self.freshness(address, state, dependencies, earlier, &is_replaced));
+        let freshness = state_of_same_type
+            .and_then(|state| self.freshness(address, state, dependencies, earlier, &is_replaced));
         let is_doubtful = matches!(freshness, Some(Freshness::Doubtful(_)));
         let outdated_by = if let Some(Freshness::Outdated(source)) = freshness { Some(source) } else { None };
 
@@ -348,7 +360,7 @@ impl Planner<'_> {
         };
 
         if operation == Operation::Replace {
-            as_new_resource?;
+            check_for_new_resource?;
         }
         if matches!(operation, Operation::Create | Operation::Update | Operation::Replace) {
             check_parts(type_name, &desired)?;
@@ -372,7 +384,7 @@ impl Planner<'_> {
         };
 
         let action = Action { provider, operation, why };
-        let mut step = self.step_of(address, resource, action, desired, self.record.resource(address))?;
+        let mut step = self.new_step(address, resource, action, desired, self.record.resource(address))?;
         if may_replace && let Some(old) = &step.before {
             let given = resource.update_replace_policy;
             step.policy = Some(replacement_policy(given, old, &resource.type_name));
@@ -388,7 +400,7 @@ impl Planner<'_> {
         change: PropertyChange<'_>,
         tags: &Map<String, Value>,
     ) -> bool {
-        let evaluate = || self.tree.properties(address, self.known());
+        let evaluate = || self.tree.properties(address, self.value_sources());
         let Ok(worst_case) = self.planned_values.with_unknown_up_to(ChangeLikelihood::Unexpected, evaluate)
         else {
             return true;
@@ -398,9 +410,13 @@ impl Planner<'_> {
         PropertyChange { desired: &desired, ..change }.may_replace(state)
     }
 
-    /// Evaluates the properties of a resource. A hidden attribute can be split, or name something, if its handler runs first.
+    /// Evaluates the properties of a resource.
+    ///
+    /// An attribute of a custom resource may be stored as a secret, and then can neither be split nor become part of a name. If
+    /// the handler runs again in this deploy, it returns the attribute anew. So after such an error, the properties are evaluated
+    /// again with the attribute as an unknown value.
     fn desired(&self, address: &ResourceAddress, schema: &TypeSchema) -> Result<Node> {
-        let evaluate = || self.tree.properties(address, self.known());
+        let evaluate = || self.tree.properties(address, self.value_sources());
         let mut desired = evaluate();
 
         let needs_new_response = match &desired {
@@ -421,9 +437,9 @@ impl Planner<'_> {
         check_names(schema, &desired).map(|()| desired)
     }
 
-    /// Returns the earlier resource that a rollback gives back to a logical id, if there is one and it fits the template. `is_certain`
-    /// says that all desired values are known.
-    fn returning(
+    /// In a rollback, returns the earlier resource that the logical id gets back, if that resource exists and fits the template.
+    /// `is_certain` says that all desired values are known.
+    fn earlier_resource_to_restore(
         &self,
         address: &ResourceAddress,
         change: PropertyChange<'_>,
@@ -438,7 +454,8 @@ impl Planner<'_> {
 
         let earlier = rollback_resources.earlier(address, self.record);
         let Some(earlier) = earlier else {
-            // The logical id may still have the resource of the earlier deploy. Then nothing returns, but that must not be replaced.
+            // The logical id may still have the resource of the earlier deploy. Then there is nothing to get back, but the
+            // rollback must not replace that resource.
             if let Some(current) = self.record.view(address)
                 && rollback_resources.has(address, current)
                 && is_certain
@@ -458,7 +475,7 @@ impl Planner<'_> {
             return refusal(cannot_return(state));
         }
 
-        // Of some earlier resources, only the id is known. The deploy finds out whether they fit.
+        // For some earlier resources, cdkd knows only the id. The deploy finds out whether they fit.
         if !earlier.has_properties() {
             return Ok(Some(state));
         }
@@ -470,7 +487,7 @@ impl Planner<'_> {
             return Ok(Some(state));
         };
 
-        // It does not fit. The rollback goes on without it only if the app does not need its data, and it stays in AWS.
+        // The resource does not fit. The rollback may go on without it if the app does not need its data and it stays in AWS.
         if is_certain {
             return if earlier.is_dispensable() {
                 Ok(None)
@@ -505,7 +522,7 @@ impl Planner<'_> {
             Some(_) => Action { provider, operation: Operation::Replace, why: vec![ROLLBACK.to_owned()] },
             None => Action { provider, operation: Operation::Create, why: Vec::new() },
         };
-        let step = self.step_of(address, resource, action, desired, current)?;
+        let step = self.new_step(address, resource, action, desired, current)?;
         Ok(Step { restores: Some(earlier.id().to_owned()), ..step })
     }
 
@@ -535,9 +552,9 @@ impl Planner<'_> {
         None
     }
 
-    /// Returns the properties with attributes that are not on record although their resources exist. They count as unchanged until the
-    /// attributes are read.
-    fn unread(&self, desired: &Node) -> Vec<String> {
+    /// Returns the names of the properties that use an attribute which is not recorded, but can be read from an existing
+    /// resource.
+    fn properties_with_unread_attributes(&self, desired: &Node) -> Vec<String> {
         let Node::Map(properties) = desired else { return Vec::new() };
         let is_unread = |reason: &Reason| match reason {
             Reason::Pending { address, attribute: Some(name) } => {
@@ -551,7 +568,7 @@ impl Planner<'_> {
     }
 
     /// Creates a step. The caller sets `needs` and `weight`, which come from the dependency graph.
-    pub(crate) fn step_of(
+    pub(crate) fn new_step(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
@@ -616,7 +633,8 @@ fn in_recorded_form(schema: &TypeSchema, properties: Node, tags: &Map<String, Va
     properties
 }
 
-/// Whether the dependencies or policies on record differ from those in the template, or the record has the resource as a leftover.
+/// Whether only the record needs an update: the recorded dependencies or policies differ from the template, or a failed delete is
+/// still noted for the resource.
 pub(crate) fn differs_on_record(
     state: &ResourceState,
     resource: &Resource,

@@ -1,5 +1,8 @@
-//! A revert of drift repeats a revision, and so gets today's values of imports and SSM parameters. It may change only what the check
-//! for drift has shown, and what refers to a resource that is created again.
+//! Checks that a revert of drift changes nothing but the drift.
+//!
+//! A revert deploys the last template again, and so gets today's values of imports and SSM parameters. These could change
+//! properties that the user has not seen in the drift report. A revert may change only the drifted properties, and references to
+//! deleted resources that it creates again.
 
 use std::borrow::Cow;
 
@@ -14,7 +17,8 @@ use crate::schema;
 /// Returns the properties that a step would change for another reason than drift, if there are any.
 pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
     let state = step.before.as_ref()?;
-    // CloudFormation creates again what was deleted in a single-resource stack, and its record is altered for that.
+    // A resource in a CloudFormation stack of its own is exempt. Its record is altered on purpose, so that CloudFormation
+    // recreates it if it was deleted.
     if !matches!(step.operation, Operation::Update | Operation::Replace) || state.stack().is_some() {
         return None;
     }
@@ -32,14 +36,15 @@ pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
 
     // Items that were added by hand are put on record, so that the update removes them.
     let has_accepted_items =
-        |name: &str| deployed[name].is_array() && state.changed_by_hand().any(|own| own == name);
+        |name: &str| deployed[name].is_array() && state.changed_by_hand().any(|drifted| drifted == name);
     let mut changed = schema::changed(&step.type_name, &deployed, &step.desired);
     changed.retain(|name| step.why.iter().any(|path| path.starts_with(name)) && !has_accepted_items(name));
 
     (!changed.is_empty()).then(|| changed.join(", "))
 }
 
-/// Gives the deployed properties each desired value that differs only in unknown parts. Those come from resources that are created again.
+/// Copies a desired value into `deployed` if the two differ only in parts that are not known yet. Such parts come from resources
+/// that the revert creates again.
 fn assume_unknowns(deployed: &mut Value, desired: &Value) {
     match (deployed, desired) {
         (deployed, Value::String(text)) => {

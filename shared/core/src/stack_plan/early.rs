@@ -1,7 +1,8 @@
-//! Decides which resources may start although AWS still works on one that they need (requirement P30).
+//! Decides which steps may start while AWS still works on a resource that they depend on (requirement P30). This makes deploys
+//! faster.
 //!
-//! AWS works for minutes on some resources that others can use after a second. A load balancer takes two and
-//! a half minutes, and its listeners only need its ARN.
+//! For example, a load balancer takes two and a half minutes, but its listeners need only its ARN, which is known after a second.
+//! So a step waits for each dependency either until it is *done*, or only until it is *usable*.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -37,53 +38,62 @@ pub(crate) fn early_needs(
     let steps: HashMap<&ResourceAddress, &Step> = applies.iter().map(|step| (&step.id, step)).collect();
     // For each step, the resources that AWS may still work on when the step is done.
     let mut unfinished: HashMap<&ResourceAddress, BTreeSet<&ResourceAddress>> = HashMap::new();
-    let mut all = Vec::new();
+    let mut needs_of_steps = Vec::new();
     for step in applies {
-        let named: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
+        let explicit: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
         let has_callers = has_callers(step);
-        let referred_to = step.needs.iter().filter(|need| !named.contains(*need));
+        let referred_to = step.needs.iter().filter(|need| !explicit.contains(*need));
         let reads_new_queue = reads_new_queue(step, referred_to.filter_map(|need| steps.get(need).copied()));
-        let early = |address: &ResourceAddress| {
+        let may_use_early = |address: &ResourceAddress| {
             !has_callers
                 && steps.get(address).is_some_and(|needed| can_use_early(&step.type_name, &needed.type_name))
-                && !named.contains(address)
+                && !explicit.contains(address)
         };
+
         let mut done = BTreeSet::new();
         let mut usable = BTreeSet::new();
-        let mut open = BTreeSet::new();
+        let mut not_awaited = BTreeSet::new();
         for need in &step.needs {
-            if early(need) {
+            if may_use_early(need) {
                 usable.insert(need);
-                open.insert(need);
+                not_awaited.insert(need);
             } else {
                 done.insert(need);
             }
-            for behind in unfinished.get(need).into_iter().flatten() {
-                if early(behind) || reads_new_queue {
-                    open.insert(*behind)
+
+            // The dependency may itself have started before its own dependencies were done.
+            for indirect_need in unfinished.get(need).into_iter().flatten() {
+                if may_use_early(indirect_need) || reads_new_queue {
+                    not_awaited.insert(*indirect_need);
                 } else {
-                    done.insert(*behind)
-                };
+                    done.insert(*indirect_need);
+                }
             }
         }
-        open.retain(|address| !done.contains(address));
+
+        // If one path to a resource requires it to be done, the step waits for that.
+        not_awaited.retain(|address| !done.contains(address));
         usable.retain(|address| !done.contains(address));
-        unfinished.insert(&step.id, open);
-        let list = |ids: BTreeSet<&ResourceAddress>| ids.into_iter().cloned().collect();
-        all.push(Needs { done: list(done), usable: list(usable) });
+
+        unfinished.insert(&step.id, not_awaited);
+        needs_of_steps.push(Needs {
+            done: done.into_iter().cloned().collect(),
+            usable: usable.into_iter().cloned().collect(),
+        });
     }
-    all
+    needs_of_steps
 }
 
-/// Whether a step passes requests on to its targets at once. They would fail until those work.
+/// Whether the resource of a step passes live requests on to its targets as soon as the step ends. The targets then have to be
+/// done first, or the requests would fail.
 fn has_callers(step: &Step) -> bool {
     let facts = facts(&step.type_name);
     let takes_stage = facts.update.served_stage.is_some() && step.desired.get("StageName").is_some();
     takes_stage || step.operation != Operation::Create && facts.timing.passes_on_requests
 }
 
-/// Whether a step connects a function with a queue that the same plan creates. It need not wait for what is behind the function: the
-/// queue has no backlog, and keeps a message whose processing fails.
+/// Whether a step connects a function with a queue that the same plan creates. It need not wait for the dependencies of the
+/// function, because a new queue is empty, and keeps a message whose processing fails.
 fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s Step>) -> bool {
     step.operation == Operation::Create
         && referred_to.any(|needed| {

@@ -1,5 +1,7 @@
-//! Finds the resources that use permissions which a run has just changed. It takes some seconds until all services know a new
-//! role or policy (requirements P18 and P25).
+//! Finds the resources that depend on a role or policy which the same run creates or changes (requirements P18 and P25).
+//!
+//! IAM is eventually consistent: it takes some seconds until all services know a new role or policy. The deploy uses these sets
+//! to tell where an error may only mean that a new permission or resource is not visible yet.
 
 use std::collections::BTreeSet;
 
@@ -44,36 +46,44 @@ pub(crate) fn with_new_dependencies(
     })
 }
 
-/// Returns the ids of the steps for which `counts` holds, and of all resources that depend on them.
+/// Returns the ids of the steps that `is_selected` accepts, and of all resources that depend on them.
 fn dependents(
     applies: &[Step],
     needs: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     reads_from_run: bool,
-    counts: impl Fn(&Step) -> bool,
+    is_selected: impl Fn(&Step) -> bool,
 ) -> BTreeSet<ResourceAddress> {
     if reads_from_run {
         return needs.keys().cloned().collect();
     }
-    let ids = applies.iter().filter(|step| counts(step)).flat_map(|step| with_parents(&step.address));
-    let mut found: BTreeSet<ResourceAddress> = ids.collect();
+
+    let selected = applies.iter().filter(|step| is_selected(step));
+    let mut affected: BTreeSet<ResourceAddress> =
+        selected.flat_map(|step| with_parents(&step.address)).collect();
+
+    // Each round adds the resources that depend on an affected resource, or that are inside an affected nested stack.
     loop {
-        let uses = |address: &ResourceAddress, needs: &[ResourceAddress]| {
-            needs.iter().any(|need| found.contains(need))
-                || with_parents(address).any(|parent| found.contains(&parent))
-        };
-        let more: Vec<ResourceAddress> = needs
-            .iter()
-            .filter(|(address, needs)| !found.contains(*address) && uses(address, needs))
-            .map(|(address, _)| address.clone())
-            .collect();
-        if more.is_empty() {
-            return found;
+        let mut newly_affected = Vec::new();
+        for (address, dependencies) in needs {
+            if affected.contains(address) {
+                continue;
+            }
+
+            if dependencies.iter().any(|dependency| affected.contains(dependency))
+                || with_parents(address).any(|parent| affected.contains(&parent))
+            {
+                newly_affected.push(address.clone());
+            }
         }
-        found.extend(more);
+
+        if newly_affected.is_empty() {
+            return affected;
+        }
+        affected.extend(newly_affected);
     }
 }
 
-/// Returns an id and those of the nested stacks around it.
+/// Returns the addresses of the nested stacks that contain a resource, and then its own address.
 fn with_parents(address: &ResourceAddress) -> impl Iterator<Item = ResourceAddress> {
     address.ancestors().chain([address.clone()])
 }

@@ -1,6 +1,8 @@
-//! Says which physical resources a resource state stands for, whatever its type and logical id.
+//! Finds out which physical resources in AWS an entry of the state record stands for, whatever its type and logical id.
 //!
-//! An `AWS::IAM::Policy`, an `AWS::IAM::RolePolicy` and an item in the `Policies` of a role may all be the same inline policy.
+//! Several entries can stand for the same physical resource: an `AWS::IAM::Policy`, an `AWS::IAM::RolePolicy` and an item in the
+//! `Policies` of a role may all be the same inline policy. cdkd compares identities so that it does not delete a resource that
+//! another entry still uses. An *attachment* is a resource that only exists on another one, as that policy does on its role.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +28,7 @@ pub fn kind_of(type_name: &ResourceType) -> &str {
     facts(type_name).identity.same_as.unwrap_or(type_name)
 }
 
-/// Whether a physical id means the resource of a state, under another type than that has.
+/// Whether `type_name` and `physical_id` name the recorded resource under another type, as a global table can name a table.
 pub(crate) fn is_other_type_of(
     state: &ResourceState,
     type_name: &ResourceType,
@@ -38,14 +40,14 @@ pub(crate) fn is_other_type_of(
 }
 
 impl ResourceIdentity {
-    /// Returns the identity of a resource. Returns `None` if only its create will tell.
+    /// Returns the identity of a resource, or `None` if it is known only after the resource is created.
     pub fn from_properties(
         type_name: &ResourceType,
         identifier: Option<&PhysicalId>,
         properties: &Value,
     ) -> Option<Self> {
         let facts = facts(type_name);
-        // The stored form of a secret does not tell whether two are the same.
+        // A mask or a dynamic reference does not tell whether two values are the same.
         let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
         let values: Option<Vec<String>> = facts
             .identity
@@ -53,6 +55,8 @@ impl ResourceIdentity {
             .iter()
             .map(|name| json::scalar(&properties[name]).filter(is_plain))
             .collect();
+
+        // Some types are identified by their properties. All others are identified by their physical id.
         let mut name = values
             .filter(|values| !values.is_empty())
             .map(|values| values.join("|"))
@@ -60,6 +64,7 @@ impl ResourceIdentity {
         if let Some(scope) = facts.hidden_scope(properties) {
             name = format!("{scope}|{name}");
         }
+
         let kind = kind_of(type_name).to_owned();
         // IAM does not tell names apart by their case.
         if is_of_iam(&kind) {
@@ -84,7 +89,7 @@ impl ResourceIdentity {
     }
 }
 
-/// A physical resource that exists, and that a call deletes when its state goes.
+/// An existing physical resource. cdkd deletes it with one call when its entry leaves the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PhysicalResource {
     pub identity: ResourceIdentity,
@@ -92,30 +97,30 @@ pub(crate) struct PhysicalResource {
     pub identifier: PhysicalId,
 }
 
-/// Returns the physical resource that a resource state names, or its parts.
+/// Returns the physical resources of a recorded resource. There are several if cdkd deploys it in parts, such as a policy on
+/// several roles.
 pub(crate) fn physical_resources(address: &ResourceAddress, state: &ResourceState) -> Vec<PhysicalResource> {
     let properties = state.properties();
-    let physical = |(type_name, identifier): (ResourceType, PhysicalId)| {
+
+    let mut resources = Vec::new();
+    for (type_name, identifier) in provider::identifiers(state) {
         // Handlers may give several custom resources the same physical id, and delete each of them.
         let name = if schema::is_custom(&type_name) {
             format!("{address}|{identifier}")
         } else {
             identifier.to_string()
         };
-        Some(PhysicalResource {
-            identity: ResourceIdentity::from_properties(
-                &type_name,
-                Some(PhysicalId::borrowed(&name)),
-                properties,
-            )?,
-            type_name,
-            identifier,
-        })
-    };
-    provider::identifiers(state).into_iter().filter_map(physical).collect()
+
+        let identity =
+            ResourceIdentity::from_properties(&type_name, Some(PhysicalId::borrowed(&name)), properties);
+        if let Some(identity) = identity {
+            resources.push(PhysicalResource { identity, type_name, identifier });
+        }
+    }
+    resources
 }
 
-/// A physical resource that properties describe, with its own properties.
+/// A physical resource as a template describes it. It need not exist yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
     pub identity: ResourceIdentity,
@@ -144,8 +149,7 @@ pub fn described(type_name: &ResourceType, properties: &Value) -> Vec<Described>
     }
 }
 
-/// Returns the attachments that a resource has in a list if it has these properties, such as the policies of
-/// a role.
+/// Returns the attachments that are declared as list items in these `properties` of a resource, such as the `Policies` of a role.
 pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
     let Some(embedded) = &facts(state.type_name()).identity.embedded else { return Vec::new() };
     let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
@@ -161,10 +165,10 @@ pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Describ
 /// added.
 pub fn identities(address: &ResourceAddress, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
-    let lists =
+    let embedded_items =
         [state.properties(), &attempted].into_iter().flat_map(|properties| embedded(state, properties));
-    let own = physical_resources(address, state).into_iter().map(|physical| physical.identity);
-    own.chain(lists.map(|list| list.identity)).collect()
+    let direct = physical_resources(address, state).into_iter().map(|physical| physical.identity);
+    direct.chain(embedded_items.map(|item| item.identity)).collect()
 }
 
 /// Whether a text in some properties is a physical id, or an ARN that ends with it.

@@ -1,8 +1,9 @@
-//! Chooses the properties with which a resource is imported into a [temporary stack](crate::provider::temporary_stack).
+//! Chooses the properties with which a resource is imported into a [temporary stack](crate::provider::temporary_stack). cdkd uses
+//! such a CloudFormation stack for the updates and deletes that Cloud Control cannot make.
 //!
-//! An import may write its template to the resource, so the template has what is live. That also lets the update correct a drift,
-//! because CloudFormation changes only what differs between two templates. Where no template can say what is live, the functions
-//! here return the reason, and no temporary stack is used.
+//! An import may write its template to the resource, so the template must have the values that are live in AWS. That also lets
+//! the update correct a drift, because CloudFormation changes only what differs between two templates. If no template can express
+//! the live values, these functions return the reason as their error, and no temporary stack is used.
 
 use serde_json::Value;
 
@@ -17,10 +18,11 @@ use crate::secrets::dynamic_reference::HEAD;
 use crate::state::ResourceState;
 use crate::value::{MASK, Node, Piece, Secret};
 
-/// Returns the names of the recorded properties in which CloudFormation would not find the real values: they have a mask, a reference
-/// into another account or region, or a text that only looks like a reference.
+/// Returns the names of the recorded properties that CloudFormation could not resolve to their real values. Such a property has a
+/// mask, a dynamic reference into another account or region, or a text that only looks like a reference.
 ///
-/// Old records do not tell a mask from asterisks that the app has written, so these count as its own if the `app` has any.
+/// In old records, a mask looks like asterisks that the app has written. They are taken as literal text if `app`, the properties
+/// from the template, has asterisks too.
 pub fn properties_with_placeholders(state: &ResourceState, app: &Value) -> Vec<String> {
     let Node::Map(properties) = state.lifted() else { return Vec::new() };
 
@@ -56,18 +58,19 @@ pub(crate) fn before_update(
     live: &Value,
 ) -> Result<LiveProperties, String> {
     let model = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings);
-    let mut found = model.properties();
-    check_is_true(state, &found, &properties_with_placeholders(state, &Value::Null))?;
+    let mut import = model.properties();
+    check_matches_aws(state, &import, &properties_with_placeholders(state, &Value::Null))?;
 
-    let is_same = |name: &str, one: &Value| {
-        ValueType::from_schema(schema).member(name).is_same(&one[name], &desired[name])
+    let has_desired_value = |name: &str, properties_to_compare: &Value| {
+        ValueType::from_schema(schema).member(name).is_same(&properties_to_compare[name], &desired[name])
     };
     let unconfirmed = unconfirmed_properties(schema, desired, live);
 
-    // The update has to set these again, which it does only where the two templates differ.
+    // The update has to set drifted properties again, and those that a failed update has tried to set. CloudFormation does so
+    // only if the template of the import differs from the desired one, so the import gets the live value.
     let drifted = state.changed_by_hand().map(|name| (name, false));
     for (name, was_attempted) in drifted.chain(state.attempted().map(|(name, _)| (name, true))) {
-        if !is_same(name, state.properties()) {
+        if !has_desired_value(name, state.properties()) {
             continue;
         }
         if was_attempted && schema.write_only.iter().any(|path| path.top() == name) {
@@ -89,22 +92,24 @@ pub(crate) fn before_update(
                  that change by hand"
             ));
         }
-        if !is_same(name, &found.properties) {
+        if !has_desired_value(name, &import.properties) {
             continue;
         }
 
-        let is_hidden = schema.write_only.iter().any(|path| path.top() == name);
+        let is_write_only = schema.write_only.iter().any(|path| path.top() == name);
+
+        // Use the live value, or leave the property out if AWS has none.
         if live.get(name).is_some() {
-            found.properties[name] = model.whole_value(name).ok_or_else(|| withheld(name))?;
-        } else if is_hidden || schema.required.iter().any(|required| required == name) {
+            import.properties[name] = model.whole_value(name).ok_or_else(|| withheld(name))?;
+        } else if is_write_only || schema.required.iter().any(|required| required == name) {
             return Err(format!(
                 "AWS does not report the resource's {name}; deploy another value for {name} first"
             ));
-        } else if let Some(properties) = found.properties.as_object_mut() {
+        } else if let Some(properties) = import.properties.as_object_mut() {
             properties.shift_remove(name);
         }
     }
-    Ok(found)
+    Ok(import)
 }
 
 /// Returns the properties of the import before a delete that needs these `options`. The delete may fail, and leave the resource.
@@ -114,32 +119,34 @@ pub(crate) fn before_delete(
     options: &[String],
     live: &Value,
 ) -> Result<Value, String> {
-    let mut found = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings).properties();
+    let mut import = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings).properties();
     let mut placeholders = properties_with_placeholders(state, &Value::Null);
 
-    // An import resolves references, and a secret may be gone by now. A handler sets no password that it does not get.
+    // An import resolves dynamic references, and fails if a secret is gone by now. So optional write-only secrets are left out. A
+    // resource handler does not change a password that it does not get.
     for path in &schema.write_only {
         let name = path.top().to_owned();
         let is_needed = schema.required.contains(&name) || options.contains(&name);
-        if !is_needed && path.first(&found.properties).is_some_and(has_hidden_text) {
-            path.remove(&mut found.properties);
+        if !is_needed && path.first(&import.properties).is_some_and(has_hidden_text) {
+            path.remove(&mut import.properties);
         }
     }
-    placeholders.retain(|name| has_hidden_text(&found.properties[name]));
+    placeholders.retain(|name| has_hidden_text(&import.properties[name]));
 
-    check_is_true(state, &found, &placeholders)?;
-    Ok(found.properties)
+    check_matches_aws(state, &import, &placeholders)?;
+    Ok(import.properties)
 }
 
-fn check_is_true(
+/// Refuses an import whose template would misstate a live value, and so might overwrite it.
+fn check_matches_aws(
     state: &ResourceState,
-    found: &LiveProperties,
+    import: &LiveProperties,
     placeholders: &[String],
 ) -> Result<(), String> {
     if let Some(name) = placeholders.first() {
         return Err(format!("the resource's {name} contains a secret that a template cannot refer to"));
     }
-    match found.withheld.first() {
+    match import.withheld.first() {
         Some(name) if !import_writes_nothing(state.type_name()) => Err(withheld(name)),
         _ => Ok(()),
     }

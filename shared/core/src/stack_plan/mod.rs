@@ -1,6 +1,11 @@
-//! The plan of one stack. Its template is compared with its record, and the steps are put into the order of their dependencies.
+//! The plan of one stack: the steps that bring its resources from the *state record*, which lists what is deployed, to the
+//! template.
 //!
-//! [`view`] has the plan as people and the review function get it. [`crate::run::plan`] combines the plans of all stacks of a run.
+//! This file has the types [`Plan`] and [`Step`], and `build.rs` makes them. A deploy has two phases. The *apply* creates,
+//! updates and replaces resources, and the *clean-up* then deletes the removed and replaced ones. A *pending delete* is a
+//! recorded resource that waits for the clean-up.
+//!
+//! [`view`] has the plan as it is shown to people. [`crate::run::plan`] combines the plans of all stacks of a run.
 
 mod adoption;
 mod build;
@@ -131,12 +136,13 @@ pub struct Step {
     pub type_name: ResourceType,
     /// The provider of the resource as a whole.
     pub provisioner: ProviderKind,
-    /// Who makes the calls of the step, if it has any.
+    /// The provider that is predicted to get the calls of this step. It is `None` if the step makes no calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider: Option<ProviderKind>,
     /// The physical id on record.
     pub identifier: Option<PhysicalId>,
-    /// The desired properties in stored form. Unknown parts are replaced by their reason in parentheses.
+    /// The desired properties, with dynamic references in place of secrets. An unknown part is replaced by its reason in
+    /// parentheses.
     pub desired: Value,
     /// The resource state on record before the step.
     pub before: Option<ResourceState>,
@@ -164,14 +170,16 @@ pub struct Step {
     /// The exports that name a resource which may be replaced. They are withdrawn before it is (requirement E24).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<ExportName>,
-    /// Whether the step may delete a resource that other stacks may hold (requirement E48).
+    /// Whether the step may delete a resource whose values other stacks may use (requirement E48).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exposed: bool,
-    /// Whether a retained store leaves while its stage gets a new one of the same kind, or the resource gives up such a store of
-    /// another stack. Only the plan of the whole run knows that.
+    /// Whether the app would start over without its data, because an empty resource of the same kind succeeds a retained one in
+    /// the same stage. It is also set on a resource that switches from such a resource of another stack. Only the plan of the
+    /// whole run knows this.
     #[serde(skip)]
     pub has_empty_successor: bool,
-    /// The resource with data that the logical id has retained earlier, if the step creates an empty one all the same.
+    /// If the step creates an empty resource although the logical id has earlier retained one with data, the physical id of that
+    /// one.
     #[serde(skip)]
     pub leaves_behind: Option<PhysicalId>,
     /// Whether the resource is an instance with a further volume, which EC2 deletes together with it.
@@ -225,7 +233,8 @@ pub struct Plan {
     pub deletes: Vec<Step>,
     /// The number of resources that stay as they are.
     pub unchanged: usize,
-    /// For each step that was planned with values which may still change, how likely the least stable one is to. It is not stored.
+    /// For each step whose inputs may still change in the deploy, how likely a change of its least stable input is. This is not
+    /// stored.
     pub change_likelihoods: BTreeMap<ResourceAddress, ChangeLikelihood>,
     /// What the stack reads from other stacks, with the values.
     pub imports: Imported,
@@ -235,19 +244,21 @@ pub struct Plan {
     pub publishes: bool,
     /// The paths of the templates that the stored revision of the stack has already. There are none if that revision is lost.
     pub stored_templates: Vec<StackPath>,
-    /// The values of exports that stay on record when they change.
+    /// The values of exports that a consumer uses without knowing all resources that they name. They stay in this stack's record
+    /// when the exports change.
     pub untraced: Vec<UntracedValue>,
-    /// Where the values on record seem to come from, if the record does not say.
+    /// The resources that the recorded exports seem to come from, if the record does not say.
     pub inferred: Provenances,
     pub restored_responses: restored_response::RestoredResponses,
     /// The resources that were moved here, by this run or by one that has not succeeded.
     pub moved_resources: Vec<ResourceAddress>,
-    /// What happens to the proxy stack, if the stack has one or gets one.
+    /// What happens to the proxy stack, a CloudFormation stack that offers this stack's exports to other CloudFormation stacks.
     pub proxy: Option<ProxyPlan>,
     /// The exports that stay for their importers although the template no longer has them.
     pub retired: RetiredExports,
     /// The resources that the stack has retained, and that steps reuse instead of creating them.
     pub reused: rollback::retained::RetainedResources,
+    /// The resources that an earlier deploy failed to delete, and that this run does not try to delete.
     pub spared_leftovers: removal::leftovers::SparedLeftovers,
     pub coordination: Coordination,
     pub warnings: Vec<String>,
@@ -341,13 +352,15 @@ impl Plan {
     /// Returns a warning about the resources that change only because their assets moved to another storage
     /// (requirement A29).
     fn repointed(&self) -> Option<String> {
-        let list = |(operation, verb): (Operation, &str)| {
+        let mut parts = Vec::new();
+        for (operation, verb) in [(Operation::Update, "updated"), (Operation::Replace, "replaced")] {
             let steps = self.applies.iter().filter(|step| step.repoints && step.operation == operation);
             let ids: Vec<String> = steps.map(|step| format!("`{}`", step.id)).collect();
-            (!ids.is_empty()).then(|| format!("{verb}: {}", crate::text::listed(&ids)))
-        };
-        let operations = [(Operation::Update, "updated"), (Operation::Replace, "replaced")];
-        let parts: Vec<String> = operations.into_iter().filter_map(list).collect();
+            if !ids.is_empty() {
+                parts.push(format!("{verb}: {}", crate::text::listed(&ids)));
+            }
+        }
+
         (!parts.is_empty()).then(|| {
             format!(
                 "some resources of {} change only because their assets moved to another bucket or \
@@ -428,18 +441,18 @@ impl Step {
         self.why == [FORCED]
     }
 
-    /// Whether the step ends a resource's time in the stack, or may do so.
+    /// Whether the step deletes, retains or replaces its resource, or may replace it.
     pub fn removes(&self) -> bool {
         self.may_replace && !self.refuses_replacement
             || matches!(self.operation, Operation::Delete | Operation::Replace | Operation::Retain)
     }
 
-    /// Whether other stacks have to be looked at before the step replaces its resource.
+    /// Whether the deploy has to check that no other stack uses the resource, before the step replaces it.
     pub fn may_be_held(&self) -> bool {
         self.may_replace && self.is_exposed || !self.exports.is_empty()
     }
 
-    /// Whether the step takes a resource off the record that has left for another stack.
+    /// Whether the step only removes the record entry of a resource that has moved to another stack.
     pub fn lets_go(&self) -> bool {
         self.phase == Phase::CleanUp
             && self.before.as_ref().is_some_and(|state| state.destination().is_some())

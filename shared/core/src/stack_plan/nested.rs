@@ -1,9 +1,9 @@
-//! Plans nested stacks: where their steps are in the graph of the whole tree, and what their own resource states need.
+//! Plans nested stacks. cdkd plans a stack and all its nested stacks as one graph, and this module adds the edges between them.
 //!
-//! Everything in a nested stack waits for what its parent passes to it. The step of the nested stack itself
-//! comes last and writes the outputs, and whatever reads these outputs waits for that step. Deletes go the
-//! other way, and the resource state of the nested stack is deleted last: as long as anything of a nested stack is on
-//! record, its parent has a resource state for it (requirement E8).
+//! Every resource in a nested stack waits for the values that the parent passes in. The step of the nested stack itself comes
+//! last and records its outputs, and the readers of these outputs wait for that step. Deletes run in the opposite order, but the
+//! nested stack's own entry is still last: the parent's record lists a nested stack as long as any resource of it is recorded
+//! (requirement E8).
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
@@ -20,23 +20,28 @@ use crate::state::tree::NESTED;
 use crate::state::{Record, ResourceState};
 use crate::template::{Resource, StackTree};
 
-/// Returns the dependencies of each resource in the whole tree. `own` has those within its own stack.
+/// Returns the dependencies of each resource across all nested stacks. `within_stack` has its dependencies in its own stack.
 pub(super) fn graph(
     tree: &StackTree<'_>,
-    own: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
+    within_stack: &IndexMap<ResourceAddress, Vec<ResourceAddress>>,
 ) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
-    own.iter()
-        .map(|(id, needs)| {
-            let mut needs = needs.clone();
-            for path in id.ancestors() {
-                needs.extend(own.get(&path).into_iter().flatten().cloned());
-            }
-            if tree.stack(&id.nested_stack()).is_ok() {
-                needs.extend(own.keys().filter(|other| other.stack() == id.nested_stack()).cloned());
-            }
-            (id.clone(), needs)
-        })
-        .collect()
+    let mut graph = IndexMap::new();
+    for (id, needs) in within_stack {
+        let mut needs = needs.clone();
+
+        // A resource needs everything that the nested stacks around it need.
+        for path in id.ancestors() {
+            needs.extend(within_stack.get(&path).into_iter().flatten().cloned());
+        }
+
+        // A nested stack needs all resources in it.
+        if tree.stack(&id.nested_stack()).is_ok() {
+            needs.extend(within_stack.keys().filter(|other| other.stack() == id.nested_stack()).cloned());
+        }
+
+        graph.insert(id.clone(), needs);
+    }
+    graph
 }
 
 /// Returns the `AWS::StackId` of each nested stack, by path.
@@ -50,10 +55,10 @@ pub(super) fn stack_ids(tree: &StackTree<'_>) -> IndexMap<StackPath, String> {
 /// Refuses to replace a resource by a nested stack, or the reverse, because a nested stack consists of many
 /// resources.
 pub(super) fn check_type(before: &ResourceType, after: &ResourceType) -> Result<()> {
-    // A handler may answer with the same physical id, and the clean-up would then delete what is in use. CloudFormation refuses
-    // every change of a type.
-    let is_renamed = crate::schema::is_custom(before) && crate::schema::is_custom(after);
-    if (before == NESTED) == (after == NESTED) && !is_renamed {
+    // A custom resource may not change its type either, as in CloudFormation. Its handler may respond with the same physical id,
+    // and the delete of the old resource would then remove what is still in use.
+    let are_both_custom = crate::schema::is_custom(before) && crate::schema::is_custom(after);
+    if (before == NESTED) == (after == NESTED) && !are_both_custom {
         return Ok(());
     }
     let message = format!("the type of a resource cannot change from {before} to {after}");
@@ -63,7 +68,7 @@ pub(super) fn check_type(before: &ResourceType, after: &ResourceType) -> Result<
 
 /// Returns the properties of a nested stack that are compared. Its template is compared resource by resource,
 /// so the location of the template's copy does not matter.
-fn compared(properties: &Value) -> Value {
+fn without_template_url(properties: &Value) -> Value {
     let mut properties = properties.clone();
     if let Some(properties) = properties.as_object_mut() {
         properties.shift_remove("TemplateURL");
@@ -72,40 +77,52 @@ fn compared(properties: &Value) -> Value {
 }
 
 impl Planner<'_> {
-    /// Plans the step for the resource state of a nested stack itself. `inside` says whether there are steps for
-    /// resources in it.
+    /// Plans the step of the `AWS::CloudFormation::Stack` resource itself, if it needs one.
     pub fn nested(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
-        own: &[ResourceAddress],
-        inside: bool,
+        dependencies: &[ResourceAddress],
+        has_steps_inside: bool,
     ) -> Result<Option<Step>> {
-        self.planned_values.met.set(None);
-        let desired = self.tree.properties(address, self.known())?.preview();
-        let outputs = self.tree.attributes(&address.nested_stack(), self.known())?;
-        let known: Option<Map<String, Value>> =
+        // The evaluation sets this cell if it uses a value that an earlier step may change.
+        self.planned_values.likelihood_of_used_values.set(None);
+        let desired = self.tree.properties(address, self.value_sources())?.preview();
+        let outputs = self.tree.attributes(&address.nested_stack(), self.value_sources())?;
+        let known_outputs: Option<Map<String, Value>> =
             outputs.into_iter().map(|(name, value)| Some((name, value.stored().ok()?))).collect();
-        let may_change = inside || known.is_none() || self.planned_values.met.get().is_some();
+        let may_change = has_steps_inside
+            || known_outputs.is_none()
+            || self.planned_values.likelihood_of_used_values.get().is_some();
+
         // A nested stack that an earlier run began and did not finish still has to be created.
         let state = self.record.resource(address).filter(|state| !state.is_unfinished());
         let (operation, why) = match &state {
             None => (Operation::Create, Vec::new()),
             Some(state) => {
                 check_type(state.type_name(), &resource.type_name)?;
-                let mut why = changed(state.type_name(), &compared(state.properties()), &compared(&desired));
-                if known.is_some_and(|known| known != state.attributes()) {
+                let mut why = changed(
+                    state.type_name(),
+                    &without_template_url(state.properties()),
+                    &without_template_url(&desired),
+                );
+                if known_outputs.is_some_and(|outputs| outputs != state.attributes()) {
                     why.push("Outputs".to_owned());
                 }
-                match why.is_empty() {
-                    false => (Operation::Update, why),
-                    true if may_change => (Operation::Check, why),
-                    true if differs_on_record(state, resource, own) => (Operation::Note, why),
-                    true => return Ok(None),
+
+                if !why.is_empty() {
+                    (Operation::Update, why)
+                } else if may_change {
+                    (Operation::Check, why)
+                } else if differs_on_record(state, resource, dependencies) {
+                    (Operation::Note, why)
+                } else {
+                    return Ok(None);
                 }
             }
         };
-        self.step_of(
+
+        self.new_step(
             address,
             resource,
             Action { provider: ProviderKind::Nested, operation, why },
@@ -116,39 +133,57 @@ impl Planner<'_> {
     }
 }
 
-/// Returns for each resource in `gone` those that are deleted after it, because it was built on them. The
-/// resources in a nested stack are deleted before its state. What was built on the nested stack is deleted
-/// before all of these, and what the nested stack was built on is deleted after all of them.
+/// Whether a dependency on a logical id also stands for the old resources of its replacements.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReplacedResources {
+    Included,
+    LeftOut,
+}
+
+/// Returns, for each delete step, the steps that have to wait for it. `gone` has the address and the state of the resource by the
+/// id of each step.
 ///
-/// With `replaced`, the resources that were replaced have their places too. The dependencies of an earlier template may be the
-/// other way round, and then there are cycles.
+/// A resource is deleted before its dependencies, and before the nested stacks that contain it. A dependency on a nested stack
+/// stands for all resources in it, and each of these resources shares the dependencies of the nested stack.
+///
+/// Including the `replaced` resources can cause cycles, because an earlier template may have had its dependencies the other way
+/// round.
 pub(super) fn before_delete(
     record: &Record,
     gone: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
-    replaced: bool,
+    replaced: ReplacedResources,
 ) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
-    let whole = |address: ResourceAddress, list: &mut Vec<ResourceAddress>| {
-        let belongs = |inner: &ResourceAddress| inner.is_inside(&address) || replaced && inner == address;
-        list.extend(gone.iter().filter(|(_, (inner, _))| belongs(inner)).map(|(address, _)| address.clone()));
-        list.push(address);
+    let add_dependency = |dependency: ResourceAddress, deleted_later: &mut Vec<ResourceAddress>| {
+        for (step_id, (address, _)) in gone {
+            if address.is_inside(&dependency)
+                || replaced == ReplacedResources::Included && address == dependency
+            {
+                deleted_later.push(step_id.clone());
+            }
+        }
+        deleted_later.push(dependency);
     };
-    gone.iter()
-        .map(|(address, (logical_id, state))| {
-            let mut list = Vec::new();
-            for need in state.dependency_list() {
-                whole(need, &mut list);
+
+    let mut order = IndexMap::new();
+    for (step_id, (address, state)) in gone {
+        let mut deleted_later = Vec::new();
+        for dependency in state.dependency_list() {
+            add_dependency(dependency, &mut deleted_later);
+        }
+
+        for stack in address.ancestors() {
+            deleted_later.push(stack.clone());
+            let dependencies =
+                record.resource(&stack).map(|state| state.dependency_list()).unwrap_or_default();
+            for dependency in dependencies {
+                add_dependency(dependency, &mut deleted_later);
             }
-            for path in logical_id.ancestors() {
-                list.push(path.clone());
-                let needs = record.resource(&path).map(|state| state.dependency_list()).unwrap_or_default();
-                for need in needs {
-                    whole(need, &mut list);
-                }
-            }
-            list.retain(|other| other != address);
-            (address.clone(), list)
-        })
-        .collect()
+        }
+
+        deleted_later.retain(|other| other != step_id);
+        order.insert(step_id.clone(), deleted_later);
+    }
+    order
 }
 
 /// Creates the `AWS::StackId` of a new nested stack, in the form that CloudFormation uses. `seed` is the ARN
@@ -180,7 +215,7 @@ mod tests {
     use super::*;
     use crate::assets::table::AssetRedirections;
     use crate::name::LogicalId;
-    use crate::stack_plan::removal::deletes::{Retained, deletes_but};
+    use crate::stack_plan::removal::deletes::{Retained, deletes_except};
     use crate::state::PendingDelete;
     use crate::template::{
         BoundParameters, DeletionPolicy, Lookups, NestedStack, NoImports, PseudoParameters, RootStack,
@@ -426,7 +461,7 @@ mod tests {
         let ids = |retain: &[&str], record: &Record| -> Vec<String> {
             let retain: Vec<LogicalId> = retain.iter().map(|id| id.parse().unwrap()).collect();
             let steps =
-                deletes_but(&key(), record, |_| false, &Retained { listed: &retain, all: false }).unwrap();
+                deletes_except(&key(), record, |_| false, &Retained { listed: &retain, all: false }).unwrap();
             steps.iter().map(|step| format!("{} {}", step.operation.name(), step.id)).collect()
         };
         let all = ids(&[], &case.record);

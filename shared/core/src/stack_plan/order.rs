@@ -1,4 +1,7 @@
-//! Sorts resources by their dependencies, and finds the critical path.
+//! Sorts resources by their dependencies, and gives each a weight.
+//!
+//! The weight is the duration of the longest chain of resources that waits for it. The deploy starts the heaviest step first, so
+//! that the critical path, such as a database and its users, is not delayed by quick resources.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -48,10 +51,10 @@ pub fn weights(
     let mut weights: HashMap<ResourceAddress, u64> =
         order.iter().map(|id| (id.clone(), seconds(id))).collect();
     for id in order.iter().rev() {
-        let own = weights.get(id).copied().unwrap_or(1);
+        let own_weight = weights.get(id).copied().unwrap_or(1);
         for need in needs.get(id).into_iter().flatten() {
             if let Some(weight) = weights.get_mut(need) {
-                *weight = (*weight).max(own + seconds(need));
+                *weight = (*weight).max(own_weight + seconds(need));
             }
         }
     }

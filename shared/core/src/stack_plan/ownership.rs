@@ -182,8 +182,8 @@ pub(crate) fn by_marks(
     None
 }
 
-/// Whether more than a name says that the resource in AWS is the one on record. `live` is null if cdkd cannot read the resource.
-/// `stack_id` is the `AWS::StackId`, which a stack keeps in an adoption.
+/// Whether there is proof, beyond an equal name, that the resource in AWS is the recorded one. `live` is null if cdkd cannot read
+/// the resource. `stack_id` is the `AWS::StackId`, which a stack keeps when cdkd adopts it from CloudFormation.
 pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &str) -> bool {
     let schema = schema::lookup(state.type_name()).unwrap_or_default();
     let has_tag = |key: &str, value: &str| stack_plan::tag(&schema, live, key) == Some(value);
@@ -193,7 +193,7 @@ pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &s
         return true;
     }
 
-    // RDS, DocumentDB and Neptune generate such an id beside the name.
+    // RDS, DocumentDB and Neptune generate a unique id, such as `DbiResourceId`, in addition to the name.
     let is_same_resource_id = |(name, id): (&String, &Value)| {
         name.ends_with("ResourceId") && id.as_str().is_some_and(looks_random) && live[name] == *id
     };
@@ -201,7 +201,7 @@ pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &s
         return true;
     }
 
-    // No schema says what the physical id of CloudFormation consists of.
+    // The resource is in a CloudFormation stack. No schema describes such a physical id, so only its last segment is judged.
     if state.stack().is_some() {
         let id = state.id().rsplit([':', '/']).next().unwrap_or_default();
         return looks_random(id) && !repeats_property(&id.to_lowercase(), state.properties());

@@ -1,4 +1,7 @@
-//! Predicts the provider that will get the calls of each step.
+//! Predicts which provider will carry out each step of a plan, so that the stored plan can name it.
+//!
+//! A provider is a way to reach AWS, such as Cloud Control or direct calls of the service API. The choice depends on the request,
+//! so this module builds the request that the deploy would send, from the values that are known so far.
 
 use super::{Operation, Plan, Step, patch};
 use crate::name::PhysicalId;
@@ -36,6 +39,8 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
         }
         Operation::Adopt | Operation::Note | Operation::Retain => return None,
     };
+
+    // cdkd deploys some resources in parts, such as a policy on several roles. The create of the first part stands for all.
     if let Some(parts) = schema::expand(type_name, properties) {
         let part = parts.into_iter().next()?;
         let call = ProviderCall {

@@ -1,4 +1,7 @@
-//! The response of a handler that a [repair](crate::repair) has restored, as a plan carries it to the apply.
+//! Carries the recovered response of a custom resource from the plan to the deploy.
+//!
+//! Version 0.1.0 of cdkd damaged the recorded attributes of some custom resources. A [repair](crate::repair) restores them while
+//! the stack is planned, and the stored plan passes them on.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +17,7 @@ pub type RestoredResponses = BTreeMap<ResourceAddress, RestoredResponse>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoredResponse {
-    /// The client token of the call that the attributes come from.
+    /// The client token of the handler call that returned the attributes.
     answered: Option<String>,
     /// The attributes, as [`Node::to_document`] writes them.
     attributes: Value,
@@ -27,8 +30,10 @@ impl RestoredResponse {
 
     /// Returns the attributes, unless the handler has given another response since.
     pub fn attributes_of(&self, state: &ResourceState) -> Option<Node> {
-        Node::from_document(&self.attributes)
-            .ok()
-            .filter(|_| state.own().answered.get() == self.answered.as_ref())
+        let is_latest_response = state.own().answered.get() == self.answered.as_ref();
+        if !is_latest_response {
+            return None;
+        }
+        Node::from_document(&self.attributes).ok()
     }
 }

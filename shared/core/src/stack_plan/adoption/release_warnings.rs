@@ -1,7 +1,9 @@
-//! Warns of changes after which `cdkdctl release` may be unable to give an adopted stack back to CloudFormation.
+//! Warns of changes that may keep `cdkdctl release` from returning an adopted stack to CloudFormation. The planner adds these
+//! warnings to the plan.
 //!
-//! CloudFormation cannot import every type. An adoption leaves such resources in their CloudFormation stack, and a release needs
-//! to find them there under the same logical ids.
+//! A release imports the resources into CloudFormation, but CloudFormation cannot import every type. So when cdkd takes a stack
+//! over (an adoption), it leaves resources of such types in their CloudFormation stack. A release has to find them there under
+//! the same logical ids.
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::provider::single_resource_stack::is_unadoptable;
@@ -11,6 +13,7 @@ use crate::stack_plan::{Operation, Step};
 use crate::state::{Record, ResourceState};
 use crate::template::StackTree;
 
+/// Returns the warning about one step of a plan, if it needs one. `record` is the state record of the stack.
 pub(crate) fn for_step(step: &Step, record: &Record) -> Option<String> {
     match &step.before {
         None => for_new_resource(step, record),
@@ -18,6 +21,7 @@ pub(crate) fn for_step(step: &Step, record: &Record) -> Option<String> {
     }
 }
 
+/// Warns if a step adds a resource to an adopted stack that CloudFormation could not take back.
 fn for_new_resource(step: &Step, record: &Record) -> Option<String> {
     if step.operation != Operation::Create || can_be_released(step) {
         return None;

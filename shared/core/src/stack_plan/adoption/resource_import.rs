@@ -1,5 +1,8 @@
-//! Plans `deploy --adopt`, which imports existing resources instead of creating them, as `cdk import` does.
-//! `--import-existing-resources` finds such resources by their names.
+//! Plans the import of existing resources in an ordinary deploy, as `cdk import` does. The step that would create such a resource
+//! becomes an `Adopt` step.
+//!
+//! With `deploy --adopt`, the user gives the physical id of each resource. With `--import-existing-resources`, cdkd looks up each
+//! name that the template sets (a [`FixedName`]), and imports the resource if the name exists.
 
 use indexmap::IndexMap;
 use serde_json::Value;
@@ -39,8 +42,10 @@ impl FixedName<'_> {
         step.operation == Operation::Create && is_retained_when_it_leaves(step) && can_be_read && !has_secret
     }
 
-    /// Returns the physical id of the resource with this name, which has the `model`. There is none if the stack has that resource
-    /// under another logical id, because only a move keeps it then.
+    /// Returns the physical id to import for this name. `model` has the properties that Cloud Control has read under the name.
+    ///
+    /// Returns `None` if the stack already has the resource under another logical id. The user then needs a move, and not an
+    /// import.
     pub fn id_to_import(&self, model: &Value, record: &Record) -> Option<PhysicalId> {
         let type_name = &self.step.type_name;
         let physical_id = PhysicalId::from(schema::reference(type_name, &self.identifier, model));
@@ -53,7 +58,7 @@ impl FixedName<'_> {
         Some(physical_id)
     }
 
-    /// Creates the error for a name of which AWS does not say whether it exists.
+    /// Creates the error for a failed lookup of this name.
     pub fn unreadable(&self, key: &RecordKey, reason: &str) -> Error {
         let message = format!("cdkd cannot find out whether `{}` exists: {reason}", self.name);
         cannot_adopt(key, &self.step.address, message).hint(
@@ -83,6 +88,7 @@ pub(crate) fn adopt_existing(
     Error::all(errors)
 }
 
+/// Turns the step of the resource at `address` into an import of `physical_id`.
 fn plan_import(
     plan: &mut Plan,
     account: &Account,
@@ -133,8 +139,10 @@ fn changes_only_type(
     plan.step(address).is_ok_and(|step| is_other_type_of(state, &step.type_name, physical_id))
 }
 
+/// Refuses a resource that cdkd could not look up by its physical id.
 fn check_importable(step: &Step, account: &Account, region: &Region, physical_id: &PhysicalId) -> Result<()> {
-    // The template says to which roles, queues or topics a policy is attached, so the id only confirms that.
+    // cdkd deploys a policy as one part for each role, queue or topic. The template names these, so the id only confirms the
+    // import.
     if step.provisioner.has_parts() {
         // The deploy checks the id once all values are known.
         if has_unknown(&step.desired) {
@@ -150,6 +158,7 @@ fn check_importable(step: &Step, account: &Account, region: &Region, physical_id
         return Err(Error::new(Code::CannotAdopt, message).hint(hint));
     }
 
+    // cdkd manages some types through a CloudFormation stack of their own, which an imported resource does not have.
     let needs_own_stack =
         step.provisioner.has_own_stack() && !is_only_a_note(&step.type_name, physical_id, &step.desired);
     if needs_own_stack || lacks_identifier(step, account, region, physical_id) {

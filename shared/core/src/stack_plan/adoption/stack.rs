@@ -1,6 +1,8 @@
-//! Plans the adoption of a CloudFormation stack. Its resources are recorded as they are, and nothing is created or changed.
+//! Plans an adoption, in which cdkd takes over a CloudFormation stack. The resources are written to cdkd's state record as they
+//! are, and nothing is created or changed in AWS.
 //!
-//! [`super::resource_import`] does the same for single resources in an ordinary deploy.
+//! The caller first makes an ordinary plan, and [`adopt`] then turns its steps into `Adopt` steps. [`super::resource_import`]
+//! does the same for single resources in an ordinary deploy.
 
 use indexmap::IndexMap;
 
@@ -60,24 +62,24 @@ pub(super) fn turn_into_adoption(step: &mut Step, physical_id: &PhysicalId) {
 
 /// Names the resources that stay in the CloudFormation stack, because `cdkdctl release` could not import them again.
 pub fn warn_of_unadopted_resources(plan: &mut Plan, adopted: &AdoptedStack) {
-    let mut left = Vec::new();
+    let mut left_in_cloudformation = Vec::new();
     for step in &plan.applies {
         let Some(physical_id) = &step.identifier else { continue };
         if is_unadoptable(&step.type_name, physical_id, &step.desired)
             || adopted.handles.contains(&step.address)
             || adopted.keeps_custom_resource(&step.address, &step.type_name, &step.desired)
         {
-            left.push(step.id.as_str());
+            left_in_cloudformation.push(step.id.as_str());
         }
     }
-    if left.is_empty() {
+    if left_in_cloudformation.is_empty() {
         return;
     }
 
     let warning = format!(
         "CloudFormation keeps {} of {}, because it could not import such resources if you ever returned \
          the stack. No action is needed: cdkd changes and deletes them through CloudFormation",
-        left.join(", "),
+        left_in_cloudformation.join(", "),
         plan.key
     );
     plan.warnings.push(warning);

@@ -1,4 +1,7 @@
-//! Says what a step does to an attribute of its resource (requirement E47).
+//! Predicts the value of `Fn::GetAtt` for a resource that the plan creates or updates (requirement E47).
+//!
+//! The planner needs this to plan the resources that use the attribute. For example, an update keeps the ARN of a role, so users
+//! of the ARN need no step. The version of a launch template changes with each update, so its users have to be updated too.
 
 use serde_json::Value;
 
@@ -33,10 +36,10 @@ const LOCATORS: &[&str] = &[
 /// Words in the names of attributes that may change with any update.
 const VOLATILE: &[&str] = &["Current", "Latest", "Public", "Version"];
 
-/// The attributes of a VPC that are ids although their names do not say so. What they identify lasts as long as the VPC.
+/// The attributes of a VPC that are ids although their names do not say so. They never change while the VPC exists.
 const DEFAULTS_OF_VPC: &[&str] = &["DefaultNetworkAcl", "DefaultSecurityGroup"];
 
-/// What a plan knows of an update in place, or of a check.
+/// What the planner knows about a step that updates a resource in place, or that may do so (a check).
 #[derive(Clone, Debug)]
 pub(crate) struct Update {
     /// The desired properties. Unknown parts are replaced by their reason in parentheses.
@@ -55,12 +58,14 @@ pub(crate) enum Outlook {
     Stays,
     /// The attribute is this likely to change. Otherwise it has the value on record.
     MayChange(ChangeLikelihood),
-    /// The attribute repeats a property, which gets this value unless that counts as unknown.
+    /// The attribute repeats a property, which gets this value. The likelihood says whether that value may still change in the
+    /// deploy.
     Becomes(Node, ChangeLikelihood),
 }
 
 impl Update {
-    /// `likelihood` says how likely to change the least stable value is that the step was planned with.
+    /// Returns `None` for a step that is no update or check. `likelihood` says how likely the step's least stable input is to
+    /// change.
     pub fn from_step(step: &Step, likelihood: Option<ChangeLikelihood>) -> Option<Self> {
         let is_in_place = matches!(step.operation, Operation::Update | Operation::Check);
         is_in_place.then(|| Self {
@@ -71,7 +76,7 @@ impl Update {
         })
     }
 
-    /// Returns how likely a value is to change that every update renews, such as a version.
+    /// Returns the likelihood of a change for a value that every update renews, such as a version.
     pub(crate) fn renewal_likelihood(&self) -> ChangeLikelihood {
         if self.changed.is_empty() { self.input_likelihood() } else { ChangeLikelihood::OnUpdate }
     }
@@ -147,7 +152,7 @@ impl Update {
         false
     }
 
-    /// Returns how likely the values are to change that the resource gets from others.
+    /// Returns how likely a change is in the values that the resource gets from other resources.
     fn input_likelihood(&self) -> ChangeLikelihood {
         self.likelihood.unwrap_or(ChangeLikelihood::Unexpected)
     }
@@ -169,8 +174,8 @@ impl Creation {
         is_new.then(|| Self { type_name: step.type_name.clone(), desired: step.desired.clone(), likelihood })
     }
 
-    /// Returns the name that the resource gets back after somebody has deleted it, if its `Ref` is that name. `former_names` is what
-    /// [`ResourceState::former_names`] has noted.
+    /// Predicts `Ref` for a resource that somebody has deleted by hand, and that is created again under its former name. Returns
+    /// `None` unless `Ref` is that name. `former_names` is the result of [`ResourceState::former_names`].
     pub fn former_reference(&self, former_names: &Value) -> Option<Node> {
         let schema = schema::lookup(&self.type_name)?;
         let property = &schema.name.as_ref()?.property;
@@ -217,12 +222,12 @@ fn changes_arn(step: &Step) -> bool {
     // The partition, the service, the region and the account come first in an ARN, and never change.
     let attributes = state.attributes();
     let arns = attributes.values().filter_map(|value| value.as_str()?.strip_prefix("arn:"));
-    let parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
+    let arn_parts: Vec<&str> = arns.flat_map(|arn| arn.split([':', '/']).skip(4)).collect();
 
     let before = state.properties();
     step.why
         .iter()
-        .any(|name| name == "Path" || before[name].as_str().is_some_and(|old| parts.contains(&old)))
+        .any(|name| name == "Path" || before[name].as_str().is_some_and(|old| arn_parts.contains(&old)))
 }
 
 /// Whether an attribute is part of the identity of a resource. An update in place never changes it.

@@ -1,4 +1,9 @@
-//! Prepares the properties on record for a comparison, and creates the patch for an update.
+//! Builds the JSON patch with which Cloud Control updates a resource.
+//!
+//! - [`comparable`] prepares the recorded properties, so that a comparison with the template finds all that has to be sent.
+//! - [`patch`] turns the differences into patch operations.
+//! - [`complete_patch`] and [`keep_items_of_others`] adjust the patch to the *live model*: the properties that Cloud Control
+//!   reads from AWS, and to which it applies the patch.
 
 use std::borrow::Cow;
 
@@ -12,10 +17,12 @@ use crate::state::{Record, ResourceState};
 use crate::value::{MASK, Node};
 use crate::{json, schema, services};
 
-/// Returns the properties on record that the desired ones are compared with. Properties that were changed by hand, or maybe by a
-/// failed update, count as changed, and so do those in which the same stored text now stands for another secret.
+/// Returns the recorded properties, prepared for a comparison with the `desired` ones.
+///
+/// Some properties have to be sent although the record and the template agree, so this function makes them differ: properties
+/// that were changed by hand, that a failed update may have changed, or whose stored text now stands for another secret.
 pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value> {
-    let mut before = with_converted_fixed_values(state);
+    let mut before = with_converted_create_only_values(state);
     take_spelling(state.type_name(), &mut before, || desired.preview());
 
     let has_notes = state.own().texts.is_some();
@@ -24,7 +31,8 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
         return before;
     }
 
-    let with_other_secret = if may_differ { other_secrets(&state.lifted(), desired) } else { Vec::new() };
+    let with_other_secret =
+        if may_differ { properties_with_other_secret(&state.lifted(), desired) } else { Vec::new() };
     let mut before = before.into_owned();
     if let Some(properties) = before.as_object_mut() {
         properties.retain(|name, _| !with_other_secret.contains(name));
@@ -34,21 +42,22 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
             if let Some(default) = defaults.get(name) {
                 properties.entry(name).or_insert_with(|| default.clone());
             }
-            properties.entry(name).and_modify(set_apart);
+            properties.entry(name).and_modify(force_difference);
         }
 
         // A failed update may have set a property or not, so the next one sends it in any case.
         for (name, attempted) in state.attempted() {
             let known = if attempted.is_null() { properties.get(name) } else { Some(attempted) };
             let mut value = known.cloned().unwrap_or_default();
-            set_apart(&mut value);
+            force_difference(&mut value);
             properties.insert(name.to_owned(), value);
         }
     }
     Cow::Owned(before)
 }
 
-/// Spells an identifying property as the template does, if both mean the same. A replacement would collide with the resource itself.
+/// Copies the template's spelling of an identifying property into `before`, if both spellings mean the same. Otherwise the
+/// difference would cause a replacement, which would collide with the existing resource.
 pub(crate) fn take_spelling(
     type_name: &ResourceType,
     before: &mut Cow<'_, Value>,
@@ -68,10 +77,12 @@ pub(crate) fn take_spelling(
     }
 }
 
-/// Returns the properties on record, of which earlier versions of cdkd have left spellings such as `"True"`
-/// unconverted. Such a property is sent once more, because a direct call may have read it as false. A
-/// create-only one is converted, so that nothing is replaced.
-fn with_converted_fixed_values(state: &ResourceState) -> Cow<'_, Value> {
+/// Returns the recorded properties, with the create-only ones converted to the types of the schema.
+///
+/// Earlier versions of cdkd have recorded spellings such as `"True"` without converting them. In a create-only property, that
+/// must not cause a replacement. Other properties stay unconverted and so are sent once more, because a direct call of the
+/// service API may have read `"True"` as false.
+fn with_converted_create_only_values(state: &ResourceState) -> Cow<'_, Value> {
     let recorded = state.properties();
     let has_other_spelling = |text: &str| {
         let converted = json::boolean(text).map(|flag| flag.to_string());
@@ -97,7 +108,7 @@ fn with_converted_fixed_values(state: &ResourceState) -> Cow<'_, Value> {
 
 /// Makes a value differ from any value in a template. Its create-only parts stay, because nobody can have changed them, and a
 /// change of them would replace the resource.
-fn set_apart(value: &mut Value) {
+fn force_difference(value: &mut Value) {
     match value {
         Value::Object(members) => drop(members.insert("changedByHand".to_owned(), json!(true))),
         Value::Array(items) => items.push(json!({})),
@@ -108,7 +119,7 @@ fn set_apart(value: &mut Value) {
 /// Returns the properties that get another secret although their stored forms do not differ. A [`MASK`] may stand for the secret of
 /// another resource (requirement S18), and a dynamic reference may take the place of a text that only looks
 /// like it (requirement S15).
-fn other_secrets(before: &Node, desired: &Node) -> Vec<String> {
+fn properties_with_other_secret(before: &Node, desired: &Node) -> Vec<String> {
     let (Node::Map(before), Node::Map(desired)) = (before, desired) else { return Vec::new() };
     let changed = desired.iter().filter(|(key, item)| has_other_secret(before.get(*key), item));
     changed.map(|(key, _)| key.clone()).collect()
@@ -204,18 +215,18 @@ pub(crate) fn kept_by_aws(schema: &TypeSchema, before: &Value, desired: &Value) 
     removed_write_only(schema, before, desired).iter().map(ToString::to_string).chain(never_reset).collect()
 }
 
-/// Returns the write-only properties among those [that AWS keeps](kept_by_aws).
+/// Returns the write-only properties that the template no longer sets, but that [AWS keeps](kept_by_aws).
 pub(super) fn removed_write_only<'s>(
     schema: &'s TypeSchema,
     before: &Value,
     desired: &Value,
 ) -> Vec<&'s PropertyPath> {
     let set_before = schema.write_only.iter().filter(|path| path.first(before).is_some());
-    set_before.filter(|path| is_left_behind(schema, path, desired)).collect()
+    set_before.filter(|path| keeps_earlier_value(schema, path, desired)).collect()
 }
 
 /// Whether AWS keeps the earlier value of a write-only property that the template no longer has.
-fn is_left_behind(schema: &TypeSchema, path: &PropertyPath, desired: &Value) -> bool {
+fn keeps_earlier_value(schema: &TypeSchema, path: &PropertyPath, desired: &Value) -> bool {
     let type_name = &schema.type_name;
     let property = path.top();
 
@@ -244,8 +255,8 @@ fn is_left_behind(schema: &TypeSchema, path: &PropertyPath, desired: &Value) -> 
     reset(type_name, property, desired).is_none()
 }
 
-/// Returns the value of a property without the parts that only a create can set and no read returns. The model to which AWS
-/// applies a patch lacks them, so AWS would take them for a change that needs a new resource.
+/// Returns the value of a property without its parts that are both create-only and write-only. The live model lacks these parts,
+/// so AWS would see them as a change that needs a new resource.
 pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
     let mut property = json!({ name: value });
     for fixed in
@@ -256,7 +267,8 @@ pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
     property.get_mut(name).map_or_else(|| json!({}), Value::take)
 }
 
-/// Sends a definition in the form that the template has, instead of the text in the model of AWS.
+/// Handles types whose definition has several forms, such as the text or the S3 location of a state machine. The live model
+/// always has the text. If the patch changes another form, the text is removed or set to that of the template.
 fn send_whole_definition(type_name: &ResourceType, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
     let Some((prefix, as_text)) = facts(type_name).request.definition else { return };
 
@@ -294,16 +306,17 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
         return;
     }
 
-    // A value without the create-only parts that AWS has added would change them.
+    // AWS may have added create-only parts to a property. They are sent along, because leaving them out would be a change.
     for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
         let name = patched(operation).unwrap_or_default();
         let mut property = json!({ &name: operation["value"].take() });
         for fixed in schema.create_only.iter().filter(|fixed| fixed.top() == name) {
-            keep(fixed, live, &mut property);
+            copy_if_missing(fixed, live, &mut property);
         }
         operation["value"] = property[&name].take();
     }
 
+    // The patched model must have every required property, but the live model lacks the write-only ones.
     for name in &schema.required {
         let is_missing =
             live.get(name).is_none() && patch.iter().filter_map(patched).all(|sent| sent != *name);
@@ -328,12 +341,13 @@ pub(crate) fn changes_shared_list(type_name: &ResourceType, patch: &[Value]) -> 
     patch.iter().filter_map(patched).any(is_shared)
 }
 
-/// Keeps in a patch what other resources have added to lists: the items of the `live` model that were not
-/// deployed with this resource. A failed update may have deployed some, too. Items that were added by hand go once
-/// a drift check has put them on record.
+/// Extends a patch so that it keeps the list items of other resources, such as the policies that they have attached to a role.
+///
+/// These are the items of the `live` model that this resource has neither deployed nor tried to deploy. An item that was added by
+/// hand is kept too, unless a drift check has recorded it as an item of this resource.
 ///
 /// # Errors
-/// Fails if they contain a secret, whose text the model does not have.
+/// Fails if such an item contains a secret. The live model has only a mask for it, so the item cannot be sent again.
 pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Value]) -> Result<()> {
     let type_name = state.type_name();
 
@@ -398,14 +412,14 @@ fn is_same_item(type_name: &ResourceType, one: &Value, other: &Value) -> bool {
     }
 }
 
-/// Whether somebody has asked to revert what was changed by hand in a property, so that additions go too.
+/// Whether the user has asked to revert the manual changes of a property. The update then also removes what was added by hand.
 pub(super) fn is_reverted(record: &Record, state: &ResourceState, name: &str) -> bool {
     record.deploy().is_some_and(|deploy| deploy.has_accepted_changes)
         && state.changed_by_hand().any(|changed| changed == name)
 }
 
-/// Copies the value at a path from one model to another that has the object around it, but not the value.
-fn keep(path: &PropertyPath, from: &Value, to: &mut Value) {
+/// Copies the value at `path`, if `to` has the parent object but not the value.
+fn copy_if_missing(path: &PropertyPath, from: &Value, to: &mut Value) {
     let Some((last, parents)) = path.segments().split_last() else { return };
     let Some(value) = path.first(from).filter(|value| **value != json!(MASK)) else { return };
     let parent = parents.iter().try_fold(to, |parent, name| parent.get_mut(name));
@@ -414,6 +428,7 @@ fn keep(path: &PropertyPath, from: &Value, to: &mut Value) {
     }
 }
 
+/// Returns the JSON pointer of a top-level property.
 pub(crate) fn pointer(key: &str) -> String {
     format!("/{}", key.replace('~', "~0").replace('/', "~1"))
 }
@@ -757,8 +772,11 @@ mod tests {
         let stored = json!({"Key": "{{resolve:secretsmanager:password}}"});
         let text = Node::literal(&stored);
         let secret = crate::secrets::placeholders::lift(&stored, None);
-        assert_eq!(other_secrets(&text, &secret), ["Key"]);
-        assert!(other_secrets(&text, &text).is_empty() && other_secrets(&secret, &secret).is_empty());
+        assert_eq!(properties_with_other_secret(&text, &secret), ["Key"]);
+        assert!(
+            properties_with_other_secret(&text, &text).is_empty()
+                && properties_with_other_secret(&secret, &secret).is_empty()
+        );
     }
 
     #[test]
@@ -768,17 +786,17 @@ mod tests {
             Node::from_document(&json!({"Env": {"Variables": {"KEY": note}}, "Other": "x"})).unwrap()
         };
         let masked = Node::literal(&json!({"Env": {"Variables": {"KEY": "***"}}, "Other": "y"}));
-        assert_eq!(other_secrets(&minted("a"), &minted("b")), ["Env"]);
-        assert_eq!(other_secrets(&minted("a"), &minted("a")), [""; 0]);
-        assert_eq!(other_secrets(&masked, &minted("b")), [""; 0]);
+        assert_eq!(properties_with_other_secret(&minted("a"), &minted("b")), ["Env"]);
+        assert_eq!(properties_with_other_secret(&minted("a"), &minted("a")), [""; 0]);
+        assert_eq!(properties_with_other_secret(&masked, &minted("b")), [""; 0]);
         let both = |identifiers: [&str; 2]| {
             let secrets = identifiers.map(
                 |identifier| json!({"secret": "***", "minted": {"type": "T", "identifier": identifier, "attribute": "A"}}),
             );
             Node::from_document(&json!({"Env": {"$text": secrets}})).unwrap()
         };
-        assert_eq!(other_secrets(&both(["a", "b"]), &both(["a", "b"])), [""; 0]);
-        assert_eq!(other_secrets(&both(["a", "b"]), &both(["b", "a"])), ["Env"]);
+        assert_eq!(properties_with_other_secret(&both(["a", "b"]), &both(["a", "b"])), [""; 0]);
+        assert_eq!(properties_with_other_secret(&both(["a", "b"]), &both(["b", "a"])), ["Env"]);
     }
 
     #[test]

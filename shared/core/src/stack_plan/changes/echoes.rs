@@ -1,5 +1,8 @@
-//! Cloud Control applies a patch to the model that it has read, and sends all of the result to the service. Some services
-//! refuse values that they have returned themselves.
+//! Removes values from an update that a service returns in a read, but refuses in a write.
+//!
+//! Cloud Control reads the resource (the live model), applies the patch, and sends the whole result to the service. So the
+//! service gets an echo of values that the patch never touched, and some services refuse these. The facts of each resource type
+//! say which values to drop, and this module adds the operations for that to the patch.
 
 use serde_json::{Value, json};
 
@@ -10,7 +13,7 @@ use crate::schema::{changed, patched};
 use crate::services;
 use crate::value::MASK;
 
-/// Whether a patch for this type depends on the model that AWS has.
+/// Whether the service of this type refuses some of its own values, so that a patch needs the live model.
 pub(crate) fn has_refused_echoes(type_name: &ResourceType) -> bool {
     facts(type_name).request.drop_refused_echoes.is_some()
 }
@@ -21,6 +24,7 @@ pub fn drop_refused_echoes(type_name: &ResourceType, live: &Value, desired: &Val
     let sent = services::patched(live, &json!(patch));
     let mut accepted = sent.clone();
     drop_echoes(&mut accepted, desired);
+
     for name in changed(type_name, &sent, &accepted) {
         let operation = match accepted.get(&name) {
             // The model has a mask in the place of a secret, which only the template can send again.

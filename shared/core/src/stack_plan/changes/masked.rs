@@ -1,6 +1,7 @@
-//! A value that is masked, or was rewritten to a reference, is unknown and not different (requirement S25).
+//! Finds the values that differ between the state record and the template only because a secret is hidden (requirement S25).
 //!
-//! A plan reads no secrets. It shows such a value as an update, and the apply compares the live forms before it calls anything.
+//! The record may have `user:***` or a dynamic reference where the template has `user:abc`. A plan reads no secrets, so it cannot
+//! decide whether such a value changes. It shows an update, and the deploy compares the real values before it calls AWS.
 
 use serde_json::Value;
 
@@ -41,11 +42,12 @@ fn collect_undecided(before: &Value, desired: &Value, pointer: &str, pointers: &
     }
 }
 
+/// Whether two different texts may be equal once their masks and dynamic references are filled in.
 fn may_be_same(old: &str, new: &str) -> bool {
     let old_pattern = Pattern::new(old);
     let new_pattern = Pattern::new(new);
 
-    // Another reference in the place of one is an edit, as it is for CloudFormation.
+    // If the user replaces one dynamic reference with another, that is a change, as it is for CloudFormation.
     let is_hidden_by_cdkd = |text: &str| text.contains(MASK) || attribute_store::named_in(text).is_some();
     if old_pattern.gaps() == new_pattern.gaps() && !is_hidden_by_cdkd(old) && !is_hidden_by_cdkd(new) {
         return false;
@@ -53,7 +55,7 @@ fn may_be_same(old: &str, new: &str) -> bool {
     old_pattern.overlaps(&new_pattern)
 }
 
-/// Returns the properties on record as they are if the values at these pointers are the desired ones.
+/// Returns a copy of `before` that has the desired values at `pointers`.
 pub(crate) fn assume_same(before: &Value, desired: &Value, pointers: &[String]) -> Value {
     let mut assumed = before.clone();
     for pointer in pointers {
@@ -64,7 +66,7 @@ pub(crate) fn assume_same(before: &Value, desired: &Value, pointers: &[String]) 
     assumed
 }
 
-/// Returns how messages name the values at some pointers.
+/// Formats JSON pointers for a message: `/Environment/Key` becomes `Environment.Key`.
 pub(crate) fn name_values(pointers: &[String]) -> String {
     let names: Vec<String> =
         pointers.iter().map(|pointer| json::segments(pointer).collect::<Vec<_>>().join(".")).collect();

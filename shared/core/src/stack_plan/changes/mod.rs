@@ -1,6 +1,7 @@
-//! Decides whether a resource that stays in its stack changes, and whether that is an update or a replacement.
+//! Decides whether a resource that stays in its stack changes, and how it is updated or replaced.
 //!
-//! What leaves the stack is planned in `removal`. Start with `diff`, which compares properties, and then `replacement`.
+//! Start with `diff`, which compares properties and builds the patch, and then read `replacement`. The other modules handle
+//! special cases, such as tags, secrets and Lambda versions. Resources that leave the stack are planned in `removal`.
 
 pub(super) mod attributes;
 pub(super) mod diff;

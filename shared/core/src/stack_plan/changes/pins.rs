@@ -1,5 +1,8 @@
-//! Decides whether a [snapshot](super::snapshots) keeps an earlier state on purpose, so that unpublished code never goes live by
-//! itself (requirement P36).
+//! Decides whether a snapshot is *pinned*, which means that it keeps an earlier state on purpose (requirement P36).
+//!
+//! A [snapshot](super::snapshots) is a resource that freezes another one, its *subject*, as a Lambda version freezes its
+//! function. The planner normally recreates a snapshot when the subject changes. It must not do so if a template keeps version 1
+//! live while the function already has newer code, because unpublished code would go live.
 
 use indexmap::IndexMap;
 
@@ -38,7 +41,7 @@ impl Pin {
     }
 }
 
-/// What decides about the pins of a stack.
+/// The templates and the state record of a stack, from which the planner finds out which snapshots are pinned.
 #[derive(Clone, Copy)]
 pub(crate) struct Pins<'p> {
     pub tree: &'p StackTree<'p>,
@@ -48,16 +51,19 @@ pub(crate) struct Pins<'p> {
 }
 
 impl Pins<'_> {
-    /// Returns why a snapshot is pinned, if it is. `steps` are those that have yet to change the record.
+    /// Returns why a snapshot is pinned, if it is. `steps` are the planned steps, whose changes `record` does not have yet.
     pub fn pin_for(self, address: &ResourceAddress, state: &ResourceState, steps: &[Step]) -> Option<Pin> {
+        // CDK and SAM append a hash to the logical id of a snapshot that is meant to follow its subject.
         if has_hashed_id(address, state.type_name()) {
             return None;
         }
+
         let capture = Capture::for_snapshot(state, self.needs.get(address)?)?;
         let (subject_id, subject) = capture.subject(self.record)?;
         if self.has_other_snapshot(address, state, subject_id, subject) {
             return Some(Pin::SeveralSnapshots);
         }
+
         match capture.code_change(state, self.record, steps) {
             CodeChange::Differs => Some(Pin::OtherCode),
             CodeChange::Unknown => Some(Pin::UnknownCode),
@@ -81,6 +87,7 @@ impl Pins<'_> {
             if other == address || !has_same_type || !is_wanted_in(self.tree, other) {
                 return false;
             }
+
             match self.record.view(other) {
                 Some(deployed) => names(deployed.properties(), subject.id()),
                 // A parameter may pass the subject on to a nested stack, and then no dependency names it.

@@ -1,4 +1,8 @@
-//! Decides whether a change replaces a resource, whether that is possible, and what happens to the old resource.
+//! Decides whether a change of properties replaces a resource, whether a replacement is possible, and what happens to the old
+//! resource.
+//!
+//! The planner asks [`PropertyChange`] for each resource. The rules are those of CloudFormation: a changed create-only property
+//! needs a new resource, and that is refused if both resources would have the same name.
 
 use serde_json::Value;
 
@@ -27,8 +31,8 @@ pub enum RequiredChange {
     },
 }
 
-/// The properties of a resource before and after a change. Both are stored forms, so a secret that was rotated behind the same
-/// reference is no change.
+/// The properties of a resource before and after a change. Both have dynamic references instead of secret values, so a rotated
+/// secret is no change.
 #[derive(Clone, Copy)]
 pub struct PropertyChange<'a> {
     pub provider: ProviderKind,
@@ -49,8 +53,9 @@ impl PropertyChange<'_> {
             return RequiredChange::Same;
         }
 
-        // CloudFormation replaces the resource within its stack, because the instances know the name of that stack, or because a
-        // function that a macro has created keeps its name.
+        // cdkd manages some resources through a CloudFormation stack of their own. That stack has to stay if instances know its
+        // name, or if a macro has created a function in it that keeps its name. cdkd then updates the stack, and CloudFormation
+        // does any replacement.
         let keeps_stack = provider.has_own_stack()
             && (known_name(&schema.type_name, desired).is_some() || desired.get(TRANSFORM).is_some());
         if keeps_stack || !provider.has_schema() {
@@ -76,11 +81,13 @@ impl PropertyChange<'_> {
         }
     }
 
-    /// Decides for a resource on record, whose state may show that an update is needed or impossible.
+    /// Like [`Self::required`], but also considers the recorded state. A resource that is incomplete or may be gone needs an
+    /// update even if its properties are the same.
     pub(crate) fn required_for(self, state: &ResourceState) -> RequiredChange {
         let type_name = state.type_name();
         let properties = state.properties();
-        // What another tool has created gets a single-resource stack only by a replacement.
+        // If another tool has created a resource that needs a CloudFormation stack of its own, only a replacement can give it
+        // one.
         let lacks_stack = || state.stack().is_none() && is_only_a_note(type_name, state.id(), properties);
 
         match self.required() {
@@ -108,7 +115,9 @@ impl PropertyChange<'_> {
     }
 
     /// Like [`Self::required_for`], but also replaces for reasons outside of the properties, and refuses impossible replacements.
-    /// `is_forced` stands for `--recreate`, and `outdated_by` names a resource of which this one is an outdated snapshot.
+    ///
+    /// `is_forced` stands for `--recreate`. `outdated_by` is set for a resource such as a Lambda version, and names the changed
+    /// resource that it captures.
     pub(crate) fn plan(
         self,
         state: &ResourceState,
@@ -204,7 +213,7 @@ fn changes_parent(schema: &TypeSchema, before: &Value, desired: &Value) -> bool 
         return false;
     }
 
-    // If the guess is wrong, AWS refuses the create.
+    // For other types, the parent is guessed from the names of the properties. If the guess is wrong, AWS refuses the create.
     schema.create_only.iter().any(|path| looks_like_parent(schema, path) && path.differs(before, desired))
 }
 

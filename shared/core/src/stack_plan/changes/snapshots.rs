@@ -1,8 +1,11 @@
 //! Decides when a Lambda version, an API deployment or a state machine version has to be recreated (requirement P36).
 //!
-//! Such a resource is called a [snapshot](crate::resource_types::Snapshot) here, because it freezes the configuration of other
-//! resources, its sources. It has nothing to do with the snapshot of a database. Its state has a digest of the sources at the time
-//! of its creation, and it is outdated once they have another digest.
+//! cdkd calls such a resource a [snapshot](crate::resource_types::Snapshot), because it freezes the configuration of other
+//! resources, its *sources*. This has nothing to do with database snapshots. The *subject* is the source that the snapshot names,
+//! such as the API, and *parts* are further sources, such as the methods of that API.
+//!
+//! The state of a snapshot records a digest of its sources at the time of its creation. It is outdated once they have another
+//! digest.
 
 use std::collections::BTreeSet;
 
@@ -18,21 +21,22 @@ use crate::stack_plan::identity::names;
 use crate::stack_plan::{Operation, Step};
 use crate::state::{Change, Record, ResourceState};
 
-/// Stands in the place of the digest if the snapshot has also captured something that the clean-up deletes.
+/// Recorded instead of the source digest if the snapshot includes a part that the deploy is about to delete.
 const WITH_LEFTOVERS: &str = "withLeftovers";
-/// Stands in the place of the digest of the code if cdkd has not made the snapshot.
+/// Recorded instead of the code digest if cdkd has not created the snapshot.
 const UNKNOWN: &str = "unknown";
 /// The length of the hash that CDK appends to the logical id of a snapshot.
 const CDK_HASH: usize = 32;
-/// The same for SAM, which writes one of [`SAM_KINDS`] before it.
+/// The length of the hash that SAM appends. One of [`SAM_KINDS`] comes before it.
 const SAM_HASH: usize = 10;
 const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
-/// It stands in the place of the digest if the snapshot shows what somebody else has made.
+/// Recorded instead of the source digest if a source was just imported, and does not have the recorded properties yet.
 const AS_IMPORTED: &str = "imported";
-/// It stands in the place of the digest if the snapshot has an earlier value of a secret or patched code, which the record
-/// cannot show.
+/// Recorded instead of the source digest if the snapshot has an earlier value of a secret, or code that was patched by hand. A
+/// digest of the recorded properties would show neither.
 const WITH_OLD_SECRET: &str = "withOldSecret";
 
+/// Whether a snapshot still matches its sources after the planned steps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Freshness {
     Current,
@@ -78,7 +82,7 @@ pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
     record.resource_states().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
 }
 
-/// Returns the snapshots that show these properties of a resource as they are on record.
+/// Returns the current snapshots that capture one of these `properties` of `source`.
 pub fn showing(record: &Record, source: &ResourceAddress, properties: &[String]) -> Vec<ResourceAddress> {
     let mut snapshots = Vec::new();
     if properties.is_empty() {
@@ -98,7 +102,7 @@ pub fn showing(record: &Record, source: &ResourceAddress, properties: &[String])
     snapshots
 }
 
-/// Returns the function of a Lambda version, if the version shows it as it is on record.
+/// Returns the function of a Lambda version, unless the function has changed since the version was published.
 pub fn published_function<'r>(
     record: &'r Record,
     version: &ResourceAddress,
@@ -138,7 +142,7 @@ pub(crate) fn has_leftovers(state: &ResourceState) -> bool {
     state.own().source_digest.as_str() == Some(WITH_LEFTOVERS)
 }
 
-/// A snapshot, with the resources on which its template makes it depend.
+/// A snapshot with its dependencies from the template. It finds the sources of the snapshot, and computes their digests.
 pub(crate) struct Capture<'c> {
     facts: &'static Snapshot,
     properties: Value,
@@ -146,7 +150,7 @@ pub(crate) struct Capture<'c> {
 }
 
 impl<'c> Capture<'c> {
-    /// Returns `None` for a resource state whose sources are not known.
+    /// Returns `None` if the resource is no snapshot, or if cdkd does not know which types it captures.
     pub fn for_snapshot(state: &ResourceState, needs: &'c [ResourceAddress]) -> Option<Self> {
         let facts = snapshot(state.type_name()).filter(|facts| !facts.sources.is_empty())?;
         Some(Self { facts, properties: state.properties().clone(), needs })
@@ -187,7 +191,7 @@ impl<'c> Capture<'c> {
         self.sources(record).into_iter().find(|(_, state)| names(&self.properties, state.id()))
     }
 
-    /// Returns those of the properties of a source that are captured.
+    /// Reduces the properties of a source to what the snapshot captures, with sorted keys.
     fn captured(&self, mut properties: Value) -> Value {
         for (parent, name) in self.facts.ignored.iter().map(|path| path.split_once('.').unwrap_or(("", path)))
         {
@@ -198,6 +202,7 @@ impl<'c> Capture<'c> {
         properties
     }
 
+    /// Returns the digest of the sources as they are recorded now, or `None` if there are no sources.
     fn digest(&self, record: &Record) -> Option<String> {
         let mut texts: Vec<String> = self
             .sources(record)
@@ -208,9 +213,11 @@ impl<'c> Capture<'c> {
         (!texts.is_empty()).then(|| Digest::compute(texts.concat().as_bytes()).to_string())
     }
 
-    /// Returns the digest of what the snapshot of a resource state shows. If it does not say that, it is taken to show its sources as
-    /// they are on record, also those on which its template no longer makes it depend.
-    fn shown_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
+    /// Returns the digest of the sources that a snapshot has captured.
+    ///
+    /// If its state has no digest, the snapshot is assumed to match its recorded sources. These include sources that were
+    /// dependencies only in an earlier template.
+    fn captured_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
         state.own().source_digest.get().cloned().or_else(|| {
             let needs = [self.needs, &state.dependency_list()].concat();
             Capture::for_snapshot(state, &needs)?.digest(record)
@@ -219,7 +226,7 @@ impl<'c> Capture<'c> {
 
     /// Whether the snapshot of a resource state shows its sources as they are on record.
     fn is_current(&self, state: &ResourceState, record: &Record) -> bool {
-        self.shown_digest(state, record) == self.digest(record)
+        self.captured_digest(state, record) == self.digest(record)
     }
 
     /// Returns the digest of the code that the subject has after some steps, if its type has code.
@@ -243,8 +250,8 @@ impl<'c> Capture<'c> {
         }
     }
 
-    /// Returns the resource state with the digests that it lacks, as far as the record still tells them. Returns `None` if there is
-    /// nothing to add.
+    /// Adds the missing digests to the state of a snapshot, as far as the record still allows to compute them. Returns `None` if
+    /// there is nothing to add.
     pub fn completed(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
         let current = self.digest(record)?;
         let code = match state.own().source_digest.get() {
@@ -254,7 +261,7 @@ impl<'c> Capture<'c> {
             }
             Some(_) => return None,
         };
-        let shown = self.shown_digest(state, record);
+        let shown = self.captured_digest(state, record);
         let mut state = state.clone();
         state.change_own(|own| {
             own.source_digest.set(shown);
@@ -388,7 +395,8 @@ impl<'c> Capture<'c> {
     }
 }
 
-/// Returns the changes that keep snapshots current, where two records differ only in the stored forms of their sources.
+/// Returns the changes that renew the digests of snapshots after a rewrite of the record, such as the masking of a secret. The
+/// sources have not changed in AWS, so a snapshot that was current `before` must stay current `after`.
 pub(crate) fn keep_snapshots_current(
     before: &Record,
     after: &Record,

@@ -1,5 +1,8 @@
-//! Adds the tags of the stack to its resources (requirement T12), and marks by which a resource can be found if the
-//! outcome of its create is unknown.
+//! Adds tags to the properties of a resource, and keeps the tags of other tools in an update.
+//!
+//! cdkd adds two kinds of tags: the tags of the stack (requirement T12), and its own *marks*, whose keys begin with `cdkd:`. If
+//! the response to a create is lost, the marks prove that the resource in AWS came from that create. A *model* is the properties
+//! that Cloud Control has read from AWS.
 
 use serde_json::{Map, Value, json};
 
@@ -16,7 +19,7 @@ use crate::value::MASK;
 /// below the top level, stay as they are.
 pub fn with_stack_tags(schema: &TypeSchema, mut properties: Value, tags: &Map<String, Value>) -> Value {
     if !tags.is_empty() {
-        merge(schema, &mut properties, tags, false);
+        merge(schema, &mut properties, tags, TagLimit::Ignore);
     }
     properties
 }
@@ -37,7 +40,7 @@ pub fn mark(
     marks.insert("cdkd:logical-id".into(), json!(address.joined_by("/")));
     marks.insert(MARK.into(), json!(token));
     if can_be_marked(schema, &properties) {
-        merge(schema, &mut properties, &marks, true);
+        merge(schema, &mut properties, &marks, TagLimit::AllOrNone);
     }
     properties
 }
@@ -55,21 +58,28 @@ pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m s
     found.get("Value").unwrap_or(found).as_str()
 }
 
-/// Masks a property of a model that may have unknown secrets. Only the tags stay that tell whose resource it is, and the keys that
-/// are `on_record` in the properties of some resource.
+/// Masks the property `name` of a model, because it may contain secrets that cdkd does not know.
+///
+/// If the property has the tags, the tags of cdkd and of CloudFormation stay readable, because they tell who owns the resource.
+/// Another tag keeps its key only if one of the recorded properties (`on_record`) has that key too.
 pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value, on_record: &[Value]) -> Value {
     let has_tags = schema
         .tagging
         .as_ref()
         .is_some_and(|tagging| tagging.updatable && tagging.property.segments() == [name]);
-    let known: Vec<_> = on_record.iter().flat_map(|properties| entries(&properties[name])).collect();
+    let recorded_tags: Vec<_> = on_record.iter().flat_map(|properties| entries(&properties[name])).collect();
+
     let masked = entries(value).into_iter().map(|(key, tag)| {
         if key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:") {
             return (key, tag.clone());
         }
-        let key = if known.iter().any(|(known, _)| *known == key) { key } else { MASK };
-        (key, if value.is_array() { json!({ "Key": key, "Value": MASK }) } else { json!(MASK) })
+
+        let is_recorded = recorded_tags.iter().any(|(recorded_key, _)| *recorded_key == key);
+        let key = if is_recorded { key } else { MASK };
+        let masked_tag = if value.is_array() { json!({ "Key": key, "Value": MASK }) } else { json!(MASK) };
+        (key, masked_tag)
     });
+
     match value {
         Value::Array(_) if has_tags => masked.map(|(_, tag)| tag).collect(),
         Value::Object(_) if has_tags => masked.collect(),
@@ -89,11 +99,11 @@ pub(crate) fn changes_tags(schema: &TypeSchema, patch: &[Value]) -> bool {
     patch.iter().filter_map(patched).any(|name| name == tagging.property.top())
 }
 
-/// Keeps in a patch the tags of the `live` model that no template of this resource state has set: the marks, and those
-/// of other tools.
+/// Extends a patch so that it keeps the tags of the `live` model that no template has set: the marks, and the tags of other
+/// tools.
 ///
 /// # Errors
-/// Fails if the tags change and one of those is masked as a secret.
+/// Fails if the tags change and such a tag is masked as a secret, and so cannot be sent again.
 pub fn keep_tags_of_others(
     schema: &TypeSchema,
     record: &Record,
@@ -101,8 +111,8 @@ pub fn keep_tags_of_others(
     live: &Value,
     patch: &mut Vec<Value>,
 ) -> Result<()> {
-    let Some(place) = schema.tagging.as_ref().map(|tagging| &tagging.property) else { return Ok(()) };
-    let top = place.top();
+    let Some(tags_path) = schema.tagging.as_ref().map(|tagging| &tagging.property) else { return Ok(()) };
+    let top = tags_path.top();
     let Some(position) =
         patch.iter().position(|operation| patched(operation).is_some_and(|name| name == top))
     else {
@@ -112,20 +122,23 @@ pub fn keep_tags_of_others(
     let before = state.properties();
     let mut wanted = json!({ top: patch[position]["value"] });
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
-    let own: Vec<_> = [before, &attempted, &wanted]
+    let own_tags: Vec<_> = [before, &attempted, &wanted]
         .into_iter()
-        .filter_map(|model| place.first(model))
+        .filter_map(|model| tags_path.first(model))
         .flat_map(entries)
         .collect();
 
-    let found = place.first(live).unwrap_or(&Value::Null);
-    let mut others = entries(found);
-    others.retain(|(key, _)| {
-        own.iter().all(|(known, _)| known != key)
+    let live_tags = tags_path.first(live).unwrap_or(&Value::Null);
+    let mut foreign_tags = entries(live_tags);
+
+    // A revert of drift also removes the tags that were added by hand, but never those of cdkd or AWS.
+    foreign_tags.retain(|(key, _)| {
+        own_tags.iter().all(|(known, _)| known != key)
             && (key.starts_with("cdkd:") || key.starts_with("aws:") || !is_reverted(record, state, top))
     });
 
-    if live[top] == MASK || others.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
+    // A masked tag cannot be sent again. That is fine only if the tags need not be sent at all.
+    if live[top] == MASK || foreign_tags.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
         if wanted[top] == before[top] && !state.may_deviate() {
             patch.remove(position);
             return Ok(());
@@ -137,20 +150,21 @@ pub fn keep_tags_of_others(
              resource's other changes first, and the tags afterwards",
         ));
     }
-    if others.is_empty() {
+    if foreign_tags.is_empty() {
         return Ok(());
     }
 
+    // The tags may be nested in the top-level property.
     let mut tags = &mut wanted;
-    for segment in place.segments() {
+    for segment in tags_path.segments() {
         if !(tags.is_object() || tags.is_null()) {
             return Ok(());
         }
         tags = &mut tags[segment];
     }
 
-    let all = entries(tags).into_iter().chain(others);
-    *tags = if found.is_array() {
+    let all = entries(tags).into_iter().chain(foreign_tags);
+    *tags = if live_tags.is_array() {
         all.map(|(_, tag)| tag.clone()).collect()
     } else {
         all.map(|(key, value)| (key, value.clone())).collect()
@@ -159,30 +173,39 @@ pub fn keep_tags_of_others(
     Ok(())
 }
 
-/// Adds the tags that the properties do not have yet. With `all`, either all of them are added or none,
-/// because a resource may have only so many.
-fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>, all: bool) {
+/// What to do if a resource would get more tags than its type allows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TagLimit {
+    Ignore,
+    /// The tags are added only if all of them fit.
+    AllOrNone,
+}
+
+/// Adds the tags that the properties do not have yet.
+fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>, limit: TagLimit) {
     let Some(tagging) = schema.tagging_with(properties) else { return };
     let [property] = tagging.property.segments() else { return };
     let Some(properties) = properties.as_object_mut() else { return };
+
     let is_map = tagging.shape == TagShape::Map;
-    let has_room = |known: usize| !all || known + tags.len() <= tagging.most;
+    let has_room = |existing: usize| limit == TagLimit::Ignore || existing + tags.len() <= tagging.most;
+
     match properties.entry(property.clone()).or_insert_with(|| if is_map { json!({}) } else { json!([]) }) {
-        Value::Object(known) if is_map && has_room(known.len()) => {
+        Value::Object(existing) if is_map && has_room(existing.len()) => {
             for (key, value) in tags {
-                known.entry(key.clone()).or_insert_with(|| value.clone());
+                existing.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }
-        Value::Array(known) if !is_map && has_room(known.len()) => {
+        Value::Array(existing) if !is_map && has_room(existing.len()) => {
             for (key, value) in tags {
-                if known.iter().any(|tag| tag["Key"] == json!(key)) {
+                if existing.iter().any(|tag| tag["Key"] == json!(key)) {
                     continue;
                 }
                 let mut tag = json!({ "Key": key, "Value": value });
                 if tagging.shape == TagShape::PropagatingList {
                     tag["PropagateAtLaunch"] = json!(true);
                 }
-                known.push(tag);
+                existing.push(tag);
             }
         }
         _ => {}

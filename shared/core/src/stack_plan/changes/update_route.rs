@@ -62,7 +62,8 @@ pub(crate) fn may_be_imported(type_name: &ResourceType) -> bool {
 }
 
 fn has_reliable_patches(type_name: &ResourceType) -> bool {
-    // The direct calls for the children of APIs say nothing about their patches, because they make hardly any updates.
+    // cdkd calls the service APIs of common types directly, and has tested their patches along with that. The child resources of
+    // APIs are an exception, because their direct calls make hardly any updates.
     let has_direct_calls = services::knows(type_name) || services::has_everyday_updates(type_name);
     has_direct_calls && !services::children::is_child(type_name) || has_working_updates(type_name)
 }
@@ -157,7 +158,8 @@ fn is_refusal_of_model(code: &str, message: &str) -> bool {
     is_refusal && !OTHER_CAUSES.iter().any(|words| message.contains(words))
 }
 
-/// Whether CloudFormation would send the right values if these properties stood in a template, with references for their secrets.
+/// Whether these properties can be written into the template of a temporary stack. Their secrets would be dynamic references
+/// there, and CloudFormation has to resolve them to the right values.
 pub(crate) fn fits_template(properties: &Node) -> bool {
     let secrets = properties.secrets();
     let stored = properties.preview().to_string();

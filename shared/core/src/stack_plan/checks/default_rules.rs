@@ -1,4 +1,7 @@
-//! Warns where a security group does not end up with the outbound rules that its template suggests.
+//! Warns if an update removes the last outbound rule of a security group. The planner adds these warnings to the plan.
+//!
+//! A new group without outbound rules gets AWS's default rule, which allows all traffic. An existing group that loses its last
+//! rule does not get that rule back, so the same template may then block all traffic.
 
 use serde_json::Value;
 
@@ -7,8 +10,8 @@ use crate::services::{EGRESS, matches_no_traffic, outbound_rules};
 use crate::stack_plan::{Operation, Step};
 use crate::state::Record;
 
-/// Returns a warning for each group that loses the last outbound rule of its template. `goes_back` says that the run is a rollback.
-pub(crate) fn warnings(applies: &[Step], record: &Record, goes_back: bool) -> Vec<String> {
+/// Returns a warning for each group that loses the last outbound rule of its template. `is_rollback` says that the run is a rollback.
+pub(crate) fn warnings(applies: &[Step], record: &Record, is_rollback: bool) -> Vec<String> {
     let mut warnings = Vec::new();
 
     for step in applies.iter().filter(|step| loses_last_rule(step)) {
@@ -16,7 +19,7 @@ pub(crate) fn warnings(applies: &[Step], record: &Record, goes_back: bool) -> Ve
         let had_default_rule =
             step.before.as_ref().is_some_and(|state| state.found_values().contains_key(EGRESS));
 
-        if goes_back && had_default_rule {
+        if is_rollback && had_default_rule {
             warnings.push(format!(
                 "the security group `{id}` gets its default rule back, which allows all outbound traffic"
             ));
@@ -44,7 +47,8 @@ fn lets_traffic_out(group: &Value) -> bool {
     outbound_rules(group).iter().any(|rule| !matches_no_traffic(rule))
 }
 
-/// Whether an outbound rule of the group is a resource of its own. A new group would then lose its default rule too.
+/// Whether the group has an outbound rule that is a separate resource. A new group would then lose its default rule too, so no
+/// warning is needed.
 fn has_separate_rule(group: &Step, applies: &[Step], record: &Record) -> bool {
     let recorded = record.resource_states().map(|(_, state)| (state.type_name(), state.properties()));
     let planned = applies.iter().map(|step| (&step.type_name, &step.desired));

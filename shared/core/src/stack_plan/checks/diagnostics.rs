@@ -1,4 +1,7 @@
-//! Finds in a plan what AWS would refuse in the middle of the deploy.
+//! Finds mistakes in a plan that AWS would otherwise report in the middle of the deploy:
+//!
+//! - [`check_properties`] finds missing and misspelt properties, by the schema of each type.
+//! - [`fixed_names`] lists the names that new resources need, so that the caller can ask AWS whether they are free.
 
 use serde_json::Value;
 
@@ -19,7 +22,7 @@ use crate::text::quoted;
 #[derive(Debug, Default)]
 pub struct PropertyFindings {
     pub errors: Vec<Error>,
-    /// The findings that may only mean that AWS knows more than the schema.
+    /// The findings that may be wrong, because AWS can be newer than cdkd's copy of the schema.
     pub warnings: Vec<String>,
 }
 
@@ -135,7 +138,7 @@ fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<Fi
         (None, [only]) if only.top().ends_with("Name") => {
             (only.top(), schema::identifier(&schema, &step.desired)?)
         }
-        // A setting of an account or of another resource can always be read, and so is never known to be free.
+        // Such a type is a setting of an account or of another resource. A read always succeeds, and so proves no conflict.
         (None, _) => return None,
     };
 

@@ -1,4 +1,7 @@
-//! Refuses resources that no provider can create or change, before anything is touched.
+//! Refuses resources that cdkd could not create or change, while the plan is made and before anything is touched.
+//!
+//! Examples are an unknown type, properties that are too long for Cloud Control, and a secret in the name of a resource. The
+//! planner calls these checks for each resource.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +24,10 @@ use crate::template::Template;
 use crate::template::cloudformation_only::{self, ATTRIBUTES};
 use crate::value::{Node, Secret};
 
-/// Refuses resources whose type cannot be provisioned. A resource with a false condition may have any type. Returns the types that
-/// only the registry of the account may know, each with the place of a resource.
+/// Refuses resources whose type cannot be provisioned. A resource with a false condition may have any type.
+///
+/// Returns the types that the caller still has to look up in the CloudFormation registry of the account, each with the location
+/// of a resource that uses it.
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType` with all of these types and resources at once.
@@ -66,8 +71,8 @@ pub(crate) fn check_length(type_name: &ResourceType, length: usize) -> Result<()
         .detail("type", type_name))
 }
 
-/// Refuses a resource that cdkd splits into parts, if CloudFormation would. No service ever sees it as a whole, so nobody else
-/// would notice a property that belongs to no part, or that there is no part at all.
+/// Validates a resource that cdkd deploys in parts, such as an `AWS::IAM::Policy` with one part for each role. No service sees
+/// the whole resource, so only cdkd can notice what CloudFormation would refuse: an unknown property, or no part at all.
 pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<()> {
     let Some(expansion) = facts(type_name).identity.expansion else { return Ok(()) };
     let error = |mistake: Mistake| match mistake {
@@ -96,11 +101,12 @@ pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
     let name = schema.name.as_ref().map(|naming| naming.property.as_str());
     let identifiers = schema.primary_identifier.iter().map(schema::PropertyPath::top);
-    let naming = name
+    let with_secret = name
         .into_iter()
         .chain(identifiers)
         .filter(|property| properties.get(*property).is_some_and(|value| !value.secrets().is_empty()));
-    let errors = naming.map(|property| {
+
+    let errors = with_secret.map(|property| {
         Error::new(
             Code::SecretInIdentifier,
             format!("`{property}` is the name of this {}, and contains a secret", schema.type_name),
@@ -185,8 +191,10 @@ pub(crate) fn location(key: &RecordKey, logical_id: &str) -> TemplateLocation {
     TemplateLocation::stack(key.stack.as_str()).at(logical_id)
 }
 
-/// Refuses what cdkd cannot do with a resource that needs a single-resource stack and has none. The command line tool has made it, or
-/// the template gives it only now an attribute for which it needs one.
+/// Refuses an operation on a resource that should be in a CloudFormation stack of its own (a single-resource stack), but is not.
+///
+/// That happens if the cdkd command line tool has created the resource, or if the template has only now added an attribute such
+/// as `CreationPolicy`.
 ///
 /// # Errors
 /// Returns `UnsupportedResourceType`.

@@ -1,4 +1,8 @@
-//! Compares the properties of a resource with what AWS has.
+//! Compares the deployed properties of a resource with the properties that AWS returns for it. Drift detection and imports use
+//! this.
+//!
+//! An exact comparison would report much that nobody has changed: AWS adds defaults, reorders lists, respells values and leaves
+//! some out. The comparison tolerates that, and skips secrets. [`compare`] is the entry point.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -14,10 +18,10 @@ use crate::stack_plan::shared_lists;
 use crate::state::ResourceState;
 use crate::value::{MASK, Node};
 
-/// A value that is not what it was.
+/// A value that has changed in AWS.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Difference {
-    /// The place of the value, such as `Environment.Variables.LEVEL` or `Tags[team].Value`.
+    /// The path of the value, such as `Environment.Variables.LEVEL` or `Tags[team].Value`.
     pub property: String,
     /// The value that was deployed, or that AWS had before. There is none if AWS had nothing there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,8 +57,8 @@ const KEYS: [&str; 12] = [
     "ContainerName",
 ];
 
-/// The properties in which `7` and `"7"` match other events, and which AWS returns as it has got them. In other documents without a
-/// schema, such as policies, it changes the types of values.
+/// The properties with event patterns. There `7` and `"7"` match different events, and AWS returns the types unchanged. In other
+/// documents without a schema, such as policies, AWS changes the types of values.
 const PATTERNS: [&str; 3] = ["EventPattern", "FilterCriteria", "FilterPolicy"];
 
 /// Returns the properties of a resource state, with [`MASK`] in the place of each text that has a secret.
@@ -71,17 +75,17 @@ fn masked(node: &Node) -> Value {
     }
 }
 
-/// Compares what AWS has with the properties that were deployed, and with what AWS had at an earlier check.
+/// Compares the `live` properties with the deployed ones, and with the live properties of an earlier drift check.
 ///
 /// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`].
-pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, found: &Value) -> Differences {
+pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, live: &Value) -> Differences {
     let deployed = &substituted(deployed);
-    let found = &*without_mark(&schema.type_name, found);
+    let live = &*without_mark(&schema.type_name, live);
     let comparable = comparable(schema, deployed);
     let with_template = Comparison { schema, deployed, is_exact: false };
 
     let mut differences = Differences::default();
-    for (location, difference) in with_template.all(&comparable, found) {
+    for (location, difference) in with_template.all(&comparable, live) {
         differences.add_difference_from_template(schema, &location, difference);
     }
     let Some(earlier) = earlier else { return differences };
@@ -89,7 +93,7 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, f
     // The earlier check also shows changes of values that the template does not set.
     let with_earlier_check = Comparison { schema, deployed, is_exact: true };
     let earlier_drift = with_template.all(&comparable, earlier);
-    let mut changes = with_earlier_check.all(earlier, &observed(schema, deployed, found));
+    let mut changes = with_earlier_check.all(earlier, &observed(schema, deployed, live));
     changes.retain(|(location, _)| !differences.overlap(location));
 
     let facts = facts(&schema.type_name);
@@ -145,14 +149,14 @@ impl Differences {
         }
     }
 
-    /// Whether one of the differences is at a place, inside it or around it.
+    /// Whether a difference is already reported for this location, or for a child or parent of it.
     fn overlap(&self, location: &PropertyLocation) -> bool {
         let mut reported = self.deployed.iter().chain(&self.others).map(|difference| &difference.property);
         reported.any(|name| name.starts_with(&location.name) || location.name.starts_with(name.as_str()))
     }
 }
 
-/// Whether AWS adds items to a list, or other resources do that cdkd cannot match with their items.
+/// Whether a list may get items that are no drift: from AWS, or from other resources whose items cdkd cannot recognize.
 fn may_get_unknown_items(schema: &TypeSchema, list: &str) -> bool {
     let type_name = &schema.type_name;
     if facts(type_name).drift.extended_by_aws.contains(&list) {
@@ -161,7 +165,8 @@ fn may_get_unknown_items(schema: &TypeSchema, list: &str) -> bool {
     shared_lists(type_name).contains(&list) && !is_list_of_resources(type_name, list)
 }
 
-/// Returns what AWS has, as far as it can be kept and compared later.
+/// Returns the live properties in the form that is stored for the next drift check: without secrets, and without read-only and
+/// write-only properties.
 pub fn observed(schema: &TypeSchema, deployed: &Value, found: &Value) -> Value {
     let mut observed = without_mark(&schema.type_name, found).into_owned();
     schema.strip_read_only(&mut observed);
@@ -171,7 +176,7 @@ pub fn observed(schema: &TypeSchema, deployed: &Value, found: &Value) -> Value {
     shown(schema, &mut Vec::new(), &observed, &has_secret)
 }
 
-/// Returns the places in a property that [`compare`] leaves out because of their secrets, although AWS may return them.
+/// Returns the paths within a property that [`compare`] skips because they have secrets, although AWS may return them.
 pub(crate) fn locations_with_secrets(schema: &TypeSchema, deployed: &Value, property: &str) -> Vec<String> {
     let comparable = comparable(schema, &substituted(deployed));
     let mut locations = Vec::new();
@@ -236,6 +241,7 @@ fn is_set(properties: &Value, path: &[String]) -> bool {
     }
 }
 
+/// Whether the deployed properties have a secret at a path, or in a parent of it.
 fn is_secret(deployed: &Value, path: &[String]) -> bool {
     if deployed == MASK {
         return true;
@@ -248,10 +254,10 @@ fn is_secret(deployed: &Value, path: &[String]) -> bool {
     }
 }
 
-/// A place in the properties.
+/// The location of a value in the properties.
 #[derive(Clone, Debug, Default)]
 struct PropertyLocation {
-    /// The place as people read it.
+    /// The location as reports show it, such as `Tags[team].Value`.
     name: String,
     /// The names on the way to it, with `*` for the items of a list.
     path: Vec<String>,
@@ -284,6 +290,7 @@ impl PropertyLocation {
     }
 }
 
+/// Walks through two sets of properties, and collects their differences.
 struct Comparison<'c> {
     schema: &'c TypeSchema,
     /// The properties as they were deployed, with [`MASK`] in the place of secrets.
@@ -293,7 +300,7 @@ struct Comparison<'c> {
     is_exact: bool,
 }
 
-type Found = Vec<(PropertyLocation, Difference)>;
+type LocatedDifferences = Vec<(PropertyLocation, Difference)>;
 
 /// Whether a value is a policy of IAM or a statement of one.
 fn is_policy(value: &Value) -> bool {
@@ -305,13 +312,19 @@ fn is_policy(value: &Value) -> bool {
 }
 
 impl Comparison<'_> {
-    fn all(&self, before: &Value, now: &Value) -> Found {
+    fn all(&self, before: &Value, now: &Value) -> LocatedDifferences {
         let mut found = Vec::new();
         self.compare(&PropertyLocation::default(), before, now, &mut found);
         found
     }
 
-    fn compare(&self, location: &PropertyLocation, before: &Value, now: &Value, found: &mut Found) {
+    fn compare(
+        &self,
+        location: &PropertyLocation,
+        before: &Value,
+        now: &Value,
+        found: &mut LocatedDifferences,
+    ) {
         let is_hidden = |value: &Value| value == MASK || value == HIDDEN;
         if is_hidden(before) || is_hidden(now) {
             return;
@@ -319,6 +332,8 @@ impl Comparison<'_> {
 
         let name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
         let is_free = is_user_defined(self.schema, &location.path);
+
+        // Outside of event patterns, scalars of different types may be equal.
         let may_be_pattern = location.path.is_empty() || PATTERNS.contains(&location.top());
         let has_same_type =
             before.is_string() == now.is_string() && !before.is_object() && !before.is_array();
@@ -351,13 +366,14 @@ impl Comparison<'_> {
         location: &PropertyLocation,
         before: &Map<String, Value>,
         now: &Map<String, Value>,
-        found: &mut Found,
+        found: &mut LocatedDifferences,
     ) {
         if !location.path.is_empty() && is_other_choice(before, now) {
             return self.report(location, Some(&before.clone().into()), Some(&now.clone().into()), found);
         }
 
-        // Only in a complete object does a missing or a further member count as a change.
+        // AWS adds defaults to most objects, and leaves members out. A missing or added member is a change only where it does
+        // neither.
         let is_complete = self.is_exact
             || location.in_document
             || self.schema.shapes.has_free_names(&location.path) == Some(true);
@@ -398,56 +414,63 @@ impl Comparison<'_> {
     }
 
     /// Compares lists without regard to their order.
-    fn lists(&self, location: &PropertyLocation, before: &[Value], now: &[Value], found: &mut Found) {
-        let fits = |before: &Value, now: &Value| {
+    fn lists(
+        &self,
+        location: &PropertyLocation,
+        before: &[Value],
+        now: &[Value],
+        found: &mut LocatedDifferences,
+    ) {
+        let is_equal = |before: &Value, now: &Value| {
             let mut differences = Vec::new();
             self.compare(&location.item(None), before, now, &mut differences);
             differences.is_empty()
         };
 
         // Equal items cancel each other out.
-        let mut left: Vec<&Value> = now.iter().filter(|item| !is_mark(item)).collect();
-        let mut gone = Vec::new();
-        for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_mark(item)) {
-            match left.iter().position(|now| fits(item, now)) {
-                Some(position) => drop(left.remove(position)),
+        let mut unmatched_live: Vec<&Value> = now.iter().filter(|item| !is_system_tag(item)).collect();
+        let mut unmatched_before = Vec::new();
+        for (index, item) in before.iter().enumerate().filter(|(_, item)| !is_system_tag(item)) {
+            match unmatched_live.iter().position(|now| is_equal(item, now)) {
+                Some(position) => drop(unmatched_live.remove(position)),
                 // If a template has a security group rule twice, AWS keeps it only once.
                 None if item.is_object() && before[..index].contains(item) => {}
-                None => gone.push(item),
+                None => unmatched_before.push(item),
             }
         }
 
         // An item was edited if a live one has its key, or if just one is left on each side.
-        let is_only_one = gone.len() == 1 && left.len() == 1;
-        for item in gone {
+        let is_only_one = unmatched_before.len() == 1 && unmatched_live.len() == 1;
+        for item in unmatched_before {
             let key = key_of(item);
-            let twin = match key {
-                Some(_) => left.iter().position(|now| key_of(now) == key),
+            let edited_position = match key {
+                Some(_) => unmatched_live.iter().position(|now| key_of(now) == key),
                 None if is_only_one => Some(0),
                 None => None,
             };
             let location = location.item(key.as_deref());
-            match twin {
-                Some(position) => self.compare(&location, item, left.remove(position), found),
+            match edited_position {
+                Some(position) => self.compare(&location, item, unmatched_live.remove(position), found),
                 None => self.add(&location, Some(item), None, found),
             }
         }
 
         // The other live items were added.
-        for item in left {
+        for item in unmatched_live {
             self.add(&location.item(key_of(item).as_deref()), None, Some(item), found);
         }
     }
 
+    /// Reports a difference, unless it is a tag of AWS or cdkd, or both values are empty.
     fn add(
         &self,
         location: &PropertyLocation,
         before: Option<&Value>,
         now: Option<&Value>,
-        found: &mut Found,
+        found: &mut LocatedDifferences,
     ) {
-        let is_own = location.path.last().is_some_and(|name| is_own_tag(name));
-        if is_own || [before, now].into_iter().flatten().all(is_nothing) {
+        let has_system_key = location.path.last().is_some_and(|name| is_system_tag_key(name));
+        if has_system_key || [before, now].into_iter().flatten().all(is_nothing) {
             return;
         }
         self.report(location, before, now, found);
@@ -458,7 +481,7 @@ impl Comparison<'_> {
         location: &PropertyLocation,
         before: Option<&Value>,
         now: Option<&Value>,
-        found: &mut Found,
+        found: &mut LocatedDifferences,
     ) {
         let has_secret = |path: &[String]| is_secret(self.deployed, path);
         let now = now.map(|now| shown(self.schema, &mut location.path.clone(), now, &has_secret));
@@ -474,7 +497,7 @@ fn is_other_choice(before: &Map<String, Value>, now: &Map<String, Value>) -> boo
     is_choice(before) && is_choice(now) && before.keys().ne(now.keys())
 }
 
-/// Whether a value says nothing. Services differ in whether they return such values.
+/// Whether a value is null or empty at every depth. Services differ in whether they return such values.
 pub fn is_nothing(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -486,11 +509,11 @@ pub fn is_nothing(value: &Value) -> bool {
 }
 
 /// Whether an item of a list is a tag that AWS or cdkd has added.
-fn is_mark(item: &Value) -> bool {
-    item["Key"].as_str().is_some_and(is_own_tag)
+fn is_system_tag(item: &Value) -> bool {
+    item["Key"].as_str().is_some_and(is_system_tag_key)
 }
 
-fn is_own_tag(key: &str) -> bool {
+fn is_system_tag_key(key: &str) -> bool {
     key.starts_with("aws:") || key.starts_with("cdkd:")
 }
 

@@ -1,4 +1,7 @@
-//! Finds the properties that a deploy has to set in a resource which was not made from the template.
+//! Finds the properties that a deploy has to set after it has imported an existing resource.
+//!
+//! An imported resource was not created from the template, so any property may differ from it. Here `wanted` are the properties
+//! of the template, and `found` are those that AWS has returned.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +13,10 @@ use crate::schema::{TypeSchema, does_harm_again};
 use crate::stack_plan::changes::update_route::replacing_paths;
 use crate::value::MASK;
 
-/// Returns the properties for which AWS does not show the `wanted` values. Drift detection overlooks what AWS leaves out, because
-/// a deploy has set it. Here nobody has. Write-only properties, such as passwords, stay as they are, except for code.
+/// Returns the properties for which AWS does not confirm the `wanted` value.
+///
+/// This is stricter than drift detection, which trusts a value that AWS does not return, because a deploy has set it. Write-only
+/// properties such as passwords are left as they are, except for code.
 pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found: &Value) -> BTreeSet<String> {
     let differences = compare(schema, wanted, None, found);
     let mut names: BTreeSet<String> = changed_properties(&differences.deployed).map(str::to_owned).collect();
@@ -44,13 +49,14 @@ fn escapes_comparison(wanted: &Value, found: Option<&Value>) -> bool {
     found.is_none() && !is_empty
 }
 
-/// Whether a value that somebody else has set may go on record. A text may be a secret, and a list may have items that have to stay.
+/// Whether a value that was set outside of cdkd may be written to the state record. A text may not, because it may be a secret. A
+/// list may not, because a later update would remove items that have to stay.
 pub(crate) fn can_be_recorded(value: &Value) -> bool {
     value.is_number() || value.is_boolean()
 }
 
-/// Returns the `wanted` properties with the values that AWS has for those with these `names`, as far as they
-/// [can be recorded](can_be_recorded). A failed deploy returns to them.
+/// Returns the `wanted` properties, with the live value for each of `names` that [can be recorded](can_be_recorded). If the
+/// deploy fails, it rolls back to these properties.
 pub(crate) fn with_found_values(wanted: &Value, found: &Value, names: &[&String]) -> Value {
     let mut properties = wanted.as_object().cloned().unwrap_or_default();
     for name in names {

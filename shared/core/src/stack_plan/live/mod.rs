@@ -1,4 +1,7 @@
-//! Compares what AWS has with what is on record. Updates, adoption, recovery and drift detection all need that.
+//! Compares the live properties of a resource in AWS with the properties in cdkd's state record. Updates, adoption, recovery and
+//! drift detection all need that.
+//!
+//! Start with `compare`. `same` knows how AWS respells values, and `shown` hides the values that may be secrets.
 
 pub mod compare;
 pub mod imported;

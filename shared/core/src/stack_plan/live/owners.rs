@@ -1,5 +1,8 @@
-//! Tells to which resource the item of a list belongs. A policy of a role is a resource of its own, and AWS also lists it with
-//! the role. An item that belongs to no resource of cdkd was added by hand.
+//! Finds out which resource has put an item into a list of another resource, so that drift detection does not report the item.
+//!
+//! For example, an `AWS::IAM::RolePolicy` is a resource of its own, but AWS also returns it in the `Policies` of its role. An
+//! item that belongs to no resource of cdkd was added by hand. When the user reverts drift, such an item is *accepted*: it is
+//! written to the state record, so that the next update sees it as removed from the template and deletes it.
 
 use serde_json::Value;
 
@@ -13,10 +16,10 @@ use crate::stack_plan::Step;
 use crate::state::{Record, ResourceState};
 use crate::value::MASK;
 
-/// Returns the resources of a record that AWS may list with others.
+/// Returns the recorded resources that AWS may return as list items of other resources.
 pub fn listed_in(record: &Record) -> Vec<Resource> {
     let resources = record.resource_states().flat_map(|(id, state)| {
-        // AWS lists some that cannot be read themselves.
+        // A resource that cannot be read on its own may still appear in a list.
         readable_resources(id, state).unwrap_or_else(|_| {
             vec![Resource {
                 address: id.to_owned(),
@@ -31,20 +34,22 @@ pub fn listed_in(record: &Record) -> Vec<Resource> {
     resources.filter(|resource| is_listed(&resource.type_name)).collect()
 }
 
-/// Removes the items that other resources have added from what AWS has for a resource. Those are compared on their own.
-pub fn without_other_resources(resource: &Resource, found: &mut Value, all: &[Resource]) {
+/// Removes the items of other resources from the `live` properties of a resource. Those resources are compared separately. `all`
+/// has the results of [`listed_in`].
+pub fn without_other_resources(resource: &Resource, live: &mut Value, all: &[Resource]) {
     for listed in facts(&resource.type_name).drift.listed_resources {
-        let Some(items) = found.get_mut(listed.list).and_then(Value::as_array_mut) else { continue };
-        let others: Vec<Value> =
+        let Some(items) = live.get_mut(listed.list).and_then(Value::as_array_mut) else { continue };
+        let of_others: Vec<Value> =
             item_resources(resource, listed, all).map(|other| item_of(listed, other)).collect();
-        let own = resource.deployed[listed.list].as_array().map(Vec::as_slice).unwrap_or_default();
-        let has = |list: &[Value], item: &Value| list.iter().any(|known| is_same_item(listed, known, item));
-        items.retain(|item| has(own, item) || !has(&others, item));
+        let declared = resource.deployed[listed.list].as_array().map(Vec::as_slice).unwrap_or_default();
+        let contains_item =
+            |list: &[Value], item: &Value| list.iter().any(|known| is_same_item(listed, known, item));
+        items.retain(|item| contains_item(declared, item) || !contains_item(&of_others, item));
     }
 }
 
-/// Returns a resource with an empty list in the place of each that only other resources fill. Such a list has no default items:
-/// the first outbound rule of a security group takes the place of the one that allows everything.
+/// Adds an empty list to the deployed properties for each list that only other resources fill. No default items are expected in
+/// such a list: the first outbound rule of a security group replaces the rule that allows everything.
 pub fn with_lists_of_others(resource: &Resource, all: &[Resource]) -> Resource {
     let mut completed = resource.clone();
 
@@ -57,18 +62,19 @@ pub fn with_lists_of_others(resource: &Resource, all: &[Resource]) -> Resource {
     completed
 }
 
-/// Returns those of `all` resources that stand for items in a list of another one.
+/// Returns the resources among `all` that appear as items in the list `listed` of `resource`.
 fn item_resources<'a>(
     resource: &'a Resource,
     listed: &'a ListedResources,
     all: &'a [Resource],
 ) -> impl Iterator<Item = &'a Resource> {
-    let names_it = |owner: &Value| match owner {
+    let names_resource = |owner: &Value| match owner {
         Value::Array(owners) => owners.iter().any(|owner| *owner == resource.identifier),
         owner => *owner == resource.identifier,
     };
-    all.iter()
-        .filter(move |other| other.type_name == listed.item_type && names_it(&other.deployed[listed.owner]))
+    all.iter().filter(move |other| {
+        other.type_name == listed.item_type && names_resource(&other.deployed[listed.owner])
+    })
 }
 
 /// Whether differences are in a list to which the resources of other stacks may have added.
@@ -76,13 +82,13 @@ pub fn concern_lists(type_name: &ResourceType, differences: &[Difference]) -> bo
     changed_properties(differences).any(|name| is_list_of_resources(type_name, name))
 }
 
-/// Whether every item of a list that its resource does not declare is another resource, unless it was added by hand.
+/// Whether the undeclared items of a list can only come from other resources or from manual changes, and never from AWS itself.
 pub fn is_list_of_resources(type_name: &ResourceType, property: &str) -> bool {
     facts(type_name).drift.listed_resources.iter().any(|listed| listed.list == property)
 }
 
-/// Puts the items on record that were added by hand to lists which have drifted, so that the next deploy removes exactly these.
-/// `observed` is what AWS has without the items of other resources.
+/// Records the items that were added by hand to drifted lists, so that the next deploy removes exactly these items. `observed`
+/// has the live properties without the items of other resources.
 pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[Difference]) {
     let mut properties = state.properties().clone();
     for listed in facts(state.type_name()).drift.listed_resources {
@@ -91,12 +97,14 @@ pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[
             continue;
         }
         let Some(fields) = properties.as_object_mut() else { continue };
-        let Some(own) = fields.entry(listed.list).or_insert(Value::Array(Vec::new())).as_array_mut() else {
+        let Some(recorded_items) =
+            fields.entry(listed.list).or_insert(Value::Array(Vec::new())).as_array_mut()
+        else {
             continue;
         };
         for item in observed[listed.list].as_array().into_iter().flatten() {
-            if !own.iter().any(|known| is_same_item(listed, known, item)) {
-                own.push(item.clone());
+            if !recorded_items.iter().any(|known| is_same_item(listed, known, item)) {
+                recorded_items.push(item.clone());
             }
         }
     }
@@ -105,12 +113,12 @@ pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[
     }
 }
 
-/// Whether a step removes items that were added by hand. Another resource may have come to stand for one since.
+/// Whether a step removes accepted items. The caller has to check whether another resource has declared such an item since.
 pub(crate) fn removes_accepted_items(step: &Step) -> bool {
     step.before.as_ref().is_some_and(|state| accepted_lists(state).next().is_some())
 }
 
-/// Lets a step keep the items that were added by hand, and that one of `all` resources stands for by now.
+/// Keeps a step from removing the accepted items that one of `all` resources now declares.
 pub(crate) fn leave_to_others(step: &mut Step, all: &[Resource]) {
     let Some(state) = &mut step.before else { return };
     let Some(mut resource) =
@@ -118,13 +126,14 @@ pub(crate) fn leave_to_others(step: &mut Step, all: &[Resource]) {
     else {
         return;
     };
+
     resource.deployed = step.desired.clone();
-    let mut rest = state.properties().clone();
+    let mut without_items_of_others = state.properties().clone();
     let mut properties = state.properties().clone();
-    without_other_resources(&resource, &mut rest, all);
+    without_other_resources(&resource, &mut without_items_of_others, all);
     for listed in accepted_lists(state) {
         if let Some(items) = properties.get_mut(listed.list) {
-            *items = rest[listed.list].take();
+            *items = without_items_of_others[listed.list].take();
         }
     }
     state.set_properties(properties);
@@ -153,6 +162,7 @@ fn accepted_lists(state: &ResourceState) -> impl Iterator<Item = &'static Listed
     lists.filter(|listed| state.changed_by_hand().any(|name| name == listed.list))
 }
 
+/// Returns the list item as which a resource appears in its owner.
 fn item_of(listed: &ListedResources, resource: &Resource) -> Value {
     match listed.item {
         ListedItem::Identifier => resource.identifier.as_str().into(),
@@ -165,19 +175,21 @@ fn item_of(listed: &ListedResources, resource: &Resource) -> Value {
     }
 }
 
-/// `one` is the item as it was deployed, and `other` as AWS has it.
-fn is_same_item(listed: &ListedResources, one: &Value, other: &Value) -> bool {
+/// Whether a list item in AWS is the deployed one.
+fn is_same_item(listed: &ListedResources, deployed_item: &Value, live_item: &Value) -> bool {
     match listed.item {
-        ListedItem::Identifier => one == other,
-        ListedItem::Property(name) => one.get(name).unwrap_or(one) == other.get(name).unwrap_or(other),
+        ListedItem::Identifier => deployed_item == live_item,
+        ListedItem::Property(name) => {
+            deployed_item.get(name).unwrap_or(deployed_item) == live_item.get(name).unwrap_or(live_item)
+        }
         ListedItem::Rule => {
-            let mut fields = one.as_object().into_iter().flatten();
+            let mut fields = deployed_item.as_object().into_iter().flatten();
             let is_same_field = |(name, value): (&String, &Value)| {
                 // A secret, such as an address that a handler has returned, may have any value.
-                *value == MASK && other.get(name).is_some()
-                    || is_same_scalar(name, value, &other[name], false)
+                *value == MASK && live_item.get(name).is_some()
+                    || is_same_scalar(name, value, &live_item[name], false)
             };
-            is_same_rule(one, other) || fields.all(is_same_field)
+            is_same_rule(deployed_item, live_item) || fields.all(is_same_field)
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Writes down the properties that a resource has in AWS, for the template of an import.
+//! Builds the properties for a template that imports a resource into CloudFormation. They have to match what is live in AWS.
 //!
-//! The model of Cloud Control is no such template: it has defaults that services refuse, and secrets in plain text. So the recorded
-//! properties stay, except at the places where AWS has something else.
+//! The model that Cloud Control returns cannot serve as the template: it has defaults that services refuse, and secrets in plain
+//! text. So [`LiveModel`] starts from the recorded properties, and takes live values only where AWS has something else. A live
+//! value that may be a secret is *withheld*.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +22,9 @@ use crate::value::MASK;
 /// Which texts that were set outside of the app may go into a template. Any other one may be a secret.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ForeignTexts {
-    /// Those that drift detection shows. That suits a command which shows them too, and asks first.
+    /// The texts that drift detection shows. This suits a command that shows them to the user and asks first.
     Shown,
-    /// Those of them that also have the form of a setting, such as a schedule or an ARN.
+    /// Only the shown texts that also look like a setting, such as a schedule or an ARN.
     OnlySettings,
 }
 
@@ -33,13 +34,13 @@ pub(crate) struct LiveProperties {
     pub properties: Value,
     /// Where they differ from the record.
     pub differences: Vec<Difference>,
-    /// The names of those that are as on record, because no template may have their live values.
+    /// The properties that keep their recorded values, because their live values must not go into a template.
     pub withheld: Vec<String>,
 }
 
 impl LiveProperties {
-    /// Gives the properties of another template the live values, except for the properties with the `skipped` names. The
-    /// expressions around them stay.
+    /// Writes the changed live values into `target`, the properties in another template. Properties named in `skipped` stay as
+    /// they are, and so do the intrinsic functions for unchanged values.
     pub fn carry_over(&self, target: &mut Value, skipped: &[String]) {
         let mut wanted = self.recorded.as_object().cloned().unwrap_or_default();
         for name in changed_properties(&self.differences) {
@@ -55,6 +56,7 @@ impl LiveProperties {
     }
 }
 
+/// Applies the differences between `recorded` and `live` to `target`.
 fn overlay(target: &mut Value, recorded: &Value, live: &Value) {
     if recorded == live {
         return;
@@ -85,7 +87,7 @@ pub(crate) fn has_hidden_text(value: &Value) -> bool {
     strings(value).any(|text| text.contains(HEAD) || text.contains(MASK))
 }
 
-/// What the template has at a place that differs from the record.
+/// What the template gets at a path where AWS differs from the record.
 enum LiveValue {
     Present(Value),
     Absent,
@@ -118,6 +120,7 @@ impl<'a> LiveModel<'a> {
         Self { schema, state, model, foreign_texts, own_texts }
     }
 
+    /// Returns the recorded properties, with live values where they differ.
     pub fn properties(&self) -> LiveProperties {
         let type_name = self.state.type_name();
         let recorded = without_attributes(type_name, self.state.properties().clone());
@@ -129,20 +132,20 @@ impl<'a> LiveModel<'a> {
         let mut differences = Vec::new();
         let mut withheld = Vec::new();
         for (name, value) in recorded.as_object().into_iter().flatten() {
-            let mut own: Vec<Difference> =
+            let mut of_property: Vec<Difference> =
                 all.iter().filter(|found| is_within(found, name)).cloned().collect();
             let mut live = self.model.get(name).cloned();
             if self.has_items_of_others(name) {
-                own.retain(|difference| difference.before.is_some());
+                of_property.retain(|difference| difference.before.is_some());
                 if let Some(Value::Array(items)) = &mut live {
                     self.remove_items_of_others(name, value, items);
                 }
             }
-            if own.is_empty() {
+            if of_property.is_empty() {
                 continue;
             }
 
-            match self.merge(std::slice::from_ref(name), Some(value), live.as_ref(), &own) {
+            match self.merge(std::slice::from_ref(name), Some(value), live.as_ref(), &of_property) {
                 LiveValue::Present(value) => drop(properties.insert(name.clone(), value)),
                 LiveValue::Absent => drop(properties.shift_remove(name)),
                 LiveValue::Withheld => {
@@ -150,7 +153,7 @@ impl<'a> LiveModel<'a> {
                     continue;
                 }
             }
-            differences.extend(own);
+            differences.extend(of_property);
         }
 
         let mut live = LiveProperties { recorded, properties: properties.into(), differences, withheld };
@@ -166,7 +169,8 @@ impl<'a> LiveModel<'a> {
         self.may_write(&[name.to_owned()], self.state.properties().get(name), live).then(|| live.clone())
     }
 
-    /// Adds a setting that the import would remove. The marks of cdkd are among the tags, but are no difference.
+    /// Adds the live value of a property that an import would remove if the template lacked it. The `cdkd:` tags go into the
+    /// template too, but are not reported as a difference.
     fn add_removable(&self, name: &str, live: &mut LiveProperties) {
         let is_declared = live.recorded.get(name).is_some();
         if is_declared && !self.is_tags(name) || is_nothing(&self.model[name]) {
@@ -216,7 +220,7 @@ impl<'a> LiveModel<'a> {
         items.retain(|item| listed(recorded).iter().any(|own| is_same(own, item)));
     }
 
-    /// Returns a recorded value with the live ones at the places of the `differences`. A list is taken as a whole.
+    /// Returns a recorded value with the live values at the paths of the `differences`. A list is replaced as a whole.
     fn merge(
         &self,
         path: &[String],
@@ -269,7 +273,7 @@ impl<'a> LiveModel<'a> {
         self.has_no_secret(path, live, &shown(self.schema, &mut path.to_vec(), live, &|_| false))
     }
 
-    /// `visible` is what drift detection would show of the value at the path.
+    /// Whether a live value is free of possible secrets. `visible` is the same value as drift detection would show it.
     fn has_no_secret(&self, path: &[String], value: &Value, visible: &Value) -> bool {
         let below = |segment: &str| [path, &[segment.to_owned()]].concat();
         match value {
@@ -317,7 +321,7 @@ fn is_public_condition_key(name: &str) -> bool {
     KEYS.iter().any(|key| key.eq_ignore_ascii_case(name))
 }
 
-/// Whether a difference is at a place, such as `RunConfig`, or inside of it.
+/// Whether a difference is at a path, such as `RunConfig`, or below it.
 fn is_within(difference: &Difference, location: &str) -> bool {
     difference
         .property

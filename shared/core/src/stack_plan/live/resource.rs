@@ -1,4 +1,7 @@
-//! Lists what has to be read to check a resource on record.
+//! Turns an entry of the state record into the resources that a drift check reads from AWS, each with its expected properties.
+//!
+//! Most entries give one resource. An `AWS::IAM::Policy` gives one for each role, and some entries, such as custom resources,
+//! cannot be read at all.
 
 use std::borrow::Cow;
 
@@ -25,7 +28,7 @@ pub struct Resource {
     pub identifier: PhysicalId,
     /// The properties as they were deployed, without secrets.
     pub deployed: Value,
-    /// The names of the properties that have what somebody has made of them, until the next deploy sets them again.
+    /// The properties whose manual changes are already noted in the record. They keep the changed values until the next deploy.
     pub accepted: Vec<String>,
 }
 
@@ -51,8 +54,8 @@ impl Resource {
         self
     }
 
-    /// Returns the properties that AWS should have: those that were deployed, but what AWS had at an `earlier` check where that
-    /// was accepted.
+    /// Returns the properties that AWS should have. These are the deployed ones, except that an accepted property has its value
+    /// from the `earlier` drift check.
     pub fn expected(&self, earlier: Option<&Value>) -> Cow<'_, Value> {
         if self.accepted.is_empty() {
             return Cow::Borrowed(&self.deployed);
@@ -87,6 +90,7 @@ pub fn readable_resources(
     if state.is_unfinished() {
         return Err("its creation has not finished");
     }
+
     let resource =
         |part: String, type_name: &ResourceType, identifier: PhysicalId, deployed: Value| Resource {
             address: address.to_owned(),
@@ -96,6 +100,7 @@ pub fn readable_resources(
             deployed,
             accepted: state.changed_by_hand().map(str::to_owned).collect(),
         };
+
     let mut properties = single_resource_stack::without_attributes(type_name, deployed(state));
     if let Some(parts) = schema::expand(type_name, &properties) {
         let parts = parts.into_iter().filter_map(|part| {
@@ -103,12 +108,16 @@ pub fn readable_resources(
         });
         return Ok(parts.collect());
     }
-    let is_read = schema::lookup(type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
-    if !is_read && !services::is_only_way(type_name) {
+
+    let has_read_handler =
+        schema::lookup(type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
+    if !has_read_handler && !services::is_only_way(type_name) {
         return Err("AWS does not support reading resources of this type");
     }
+
     let identifier = match state.stack() {
-        // `Ref` returns the identifier of all types that may be in such a stack although Cloud Control supports them.
+        // The resource is in a CloudFormation stack of its own, so its physical id is its `Ref`. For all such types that Cloud
+        // Control supports, that is also the identifier.
         Some(_) => services::identifier_of_only_way(type_name, state.id(), state.properties())
             .or_else(|| Some(state.id().to_string())),
         None => provider::identifiers(state)

@@ -1,4 +1,7 @@
-//! Says which values mean the same, although AWS returns another text than it was given.
+//! Decides whether a scalar that AWS returns means the same as the one that was deployed. Without this, drift detection would
+//! report changes that nobody has made.
+//!
+//! For example, AWS may return `8.0.35` for the version `8.0`, or an ARN for a name.
 
 use std::borrow::Cow;
 
@@ -18,19 +21,21 @@ pub(crate) fn parse_embedded_json(value: &Value) -> Cow<'_, Value> {
     }
 }
 
-/// Whether AWS has this scalar for the one that it was given. `name` is that of the property, and `is_free` says that people
-/// choose what the value means, as with a variable. AWS returns such a value as it is.
+/// Whether the scalar that was `found` in AWS means the same as the one that the template has `given` for the property `name`.
 ///
-/// Most of these forms were seen in reports about stacks to which nobody had done anything: cloudformation-coverage-roadmap
-/// issues 994, 1468, 2557, 2564 and 2565, and the tests of go-to-k/cdk-real-drift.
-pub(crate) fn is_same_scalar(name: &str, given: &Value, found: &Value, is_free: bool) -> bool {
+/// `is_user_defined` marks a value that AWS does not interpret, such as an environment variable. AWS returns such a value
+/// unchanged.
+///
+/// Most of these cases come from reports of false drift: cloudformation-coverage-roadmap issues 994, 1468, 2557, 2564 and 2565,
+/// and the tests of go-to-k/cdk-real-drift.
+pub(crate) fn is_same_scalar(name: &str, given: &Value, found: &Value, is_user_defined: bool) -> bool {
     if schema::loosely_equal(given, found) {
         return true;
     }
     let (Some(given), Some(found)) = (json::scalar(given), json::scalar(found)) else { return false };
     let given = given.trim();
     let found = found.trim();
-    if is_free || given == found {
+    if is_user_defined || given == found {
         return given == found;
     }
 
@@ -39,7 +44,7 @@ pub(crate) fn is_same_scalar(name: &str, given: &Value, found: &Value, is_free: 
     }
 
     // AWS may return an ARN for a name, or a name for an ARN.
-    if names_same(given, found) || names_same(found, given) {
+    if is_name_of_arn(given, found) || is_name_of_arn(found, given) {
         return true;
     }
 
@@ -72,15 +77,15 @@ fn normalized(text: &str) -> String {
     text.trim_end_matches(['.', '/']).to_lowercase()
 }
 
-/// Whether a version has those first parts. People may choose `8.0` and get `8.0.35`.
+/// Whether a version starts with `beginning`. A template may ask for `8.0` and get `8.0.35`.
 fn begins_version(beginning: &str, version: &str) -> bool {
     version.strip_prefix(beginning).is_some_and(|rest| rest.starts_with('.'))
 }
 
 /// Compares texts that are numbers. AWS rounds the times at which keys expire down to the hour.
-fn is_same_number(given: &str, found: &str, is_hour: bool) -> bool {
+fn is_same_number(given: &str, found: &str, rounds_to_hour: bool) -> bool {
     let (Ok(given), Ok(found)) = (given.parse::<f64>(), found.parse::<f64>()) else { return false };
-    let rounded = |number: f64| if is_hour { (number / 3600.0).floor() } else { number };
+    let rounded = |number: f64| if rounds_to_hour { (number / 3600.0).floor() } else { number };
     rounded(given).total_cmp(&rounded(found)).is_eq()
 }
 
@@ -96,8 +101,8 @@ fn minutes(text: &str) -> Option<u64> {
     count.parse::<u64>().ok()?.checked_mul(minutes)
 }
 
-/// Whether an ARN belongs to what the other text names.
-fn names_same(name: &str, arn: &str) -> bool {
+/// Whether a name and an ARN refer to the same thing.
+fn is_name_of_arn(name: &str, arn: &str) -> bool {
     if !arn.starts_with("arn:") || name.is_empty() {
         return false;
     }
@@ -113,8 +118,8 @@ fn names_same(name: &str, arn: &str) -> bool {
     // Only KMS knows to which key an alias belongs.
     let is_key = name.starts_with("alias/") && arn.contains(":kms:");
     let is_account = Arn::parse(arn).is_some_and(|arn| arn.account == name) && arn.ends_with(":root");
-    let ends = arn.strip_suffix(name).is_some_and(|before| before.ends_with([':', '/']));
-    is_key || is_account || ends
+    let ends_with_name = arn.strip_suffix(name).is_some_and(|before| before.ends_with([':', '/']));
+    is_key || is_account || ends_with_name
 }
 
 #[cfg(test)]

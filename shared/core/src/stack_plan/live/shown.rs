@@ -1,4 +1,7 @@
-//! Says which values of AWS may be shown and stored. People type secrets into variables and parameters.
+//! Hides the texts in a resource's live properties that may be secrets, before a drift report shows or stores them.
+//!
+//! People type secrets into environment variables and parameters in the console, and cdkd does not know these values. So it
+//! judges each text by its path and its form.
 
 use serde_json::Value;
 
@@ -11,7 +14,7 @@ use crate::secrets::dynamic_reference::HEAD;
 /// What stands in the place of a text that may be a secret.
 pub const HIDDEN: &str = "(not shown)";
 
-/// The names of members, in lower case, that have values of people's choice. The names of the values stand beside them.
+/// The names of members, in lower case, whose values are arbitrary user data, such as the `Value` of a `{Name, Value}` pair.
 const USER_DEFINED: [&str; 12] = [
     "value",
     "values",
@@ -26,9 +29,9 @@ const USER_DEFINED: [&str; 12] = [
     "input",
     "definition",
 ];
-/// Parts of the names of those documents, in lower case, that only say who may do what, or which events match.
+/// A document whose lower-case path has one of these words is shown. It only says who may do what, or which events match.
 const SAFE_DOCUMENTS: [&str; 4] = ["policy", "policies", "pattern", "filter"];
-/// No text that tells about a resource is longer.
+/// A longer text is hidden, because no ordinary setting is that long.
 const LONGEST: usize = 256;
 
 /// Returns a value with [`HIDDEN`] in the place of each text that may be a secret. `path` leads to the value, with `*` for
@@ -39,7 +42,7 @@ pub fn shown(
     value: &Value,
     is_secret: &dyn Fn(&[String]) -> bool,
 ) -> Value {
-    let mut below = |segment: &str, value: &Value| {
+    let mut shown_child = |segment: &str, value: &Value| {
         path.push(segment.to_owned());
         let value = shown(schema, path, value, is_secret);
         path.pop();
@@ -47,9 +50,9 @@ pub fn shown(
     };
     match value {
         Value::Object(members) => {
-            members.iter().map(|(name, value)| (name.clone(), below(name, value))).collect()
+            members.iter().map(|(name, value)| (name.clone(), shown_child(name, value))).collect()
         }
-        Value::Array(items) => items.iter().map(|item| below("*", item)).collect(),
+        Value::Array(items) => items.iter().map(|item| shown_child("*", item)).collect(),
         Value::String(text) if is_secret(path) || !is_harmless(text) && may_be_secret(schema, path, text) => {
             HIDDEN.into()
         }
@@ -79,6 +82,7 @@ fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
     if is_tag || is_setting {
         return false;
     }
+
     let mut names = path.iter().filter(|segment| *segment != "*").map(|name| name.to_lowercase());
     // A subscription may belong to another stack, whose secrets are not known here.
     let is_endpoint = path.first().is_some_and(|first| first == "Subscription")
@@ -92,8 +96,8 @@ fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
         || text.contains(HEAD)
 }
 
-/// Returns the path of the document that a text is, or that it is in. The schema does not say what such a text is for, so it may be
-/// anything, such as a header in the definition of a state machine.
+/// If a text is a JSON document, or is inside a document without a schema, returns the path of that document. Such a text may be
+/// anything, for example an HTTP header in the definition of a state machine.
 fn document_with<'p>(schema: &TypeSchema, path: &'p [String], text: &str) -> Option<&'p [String]> {
     let is_document = !parse_embedded_json(&Value::from(text)).is_string();
     document_on_path(&schema.type_name, path).or_else(|| is_document.then_some(path))
@@ -104,7 +108,7 @@ fn is_safe_document(path: &[String]) -> bool {
     SAFE_DOCUMENTS.iter().any(|word| names.contains(word))
 }
 
-/// Whether people choose what the value at a path means, as with a variable. It may be in a document that they have written.
+/// Whether the value at a path is arbitrary user data, such as an environment variable, or is inside such data.
 pub(super) fn is_user_defined(schema: &TypeSchema, path: &[String]) -> bool {
     path.iter().any(|name| USER_DEFINED.contains(&name.to_lowercase().as_str()))
         || (0..path.len()).any(|end| schema.shapes.has_free_names(&path[..end]) == Some(true))

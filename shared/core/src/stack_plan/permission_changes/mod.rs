@@ -1,7 +1,7 @@
-//! Finds the permissions that a plan widens, for the approval of security changes.
+//! Finds the permissions that a plan widens, so that the user can approve security changes, as with `cdk deploy`.
 //!
-//! The holders of a policy are the roles, users, groups or resources to which it is attached. A permission is also new if a policy
-//! stays as it is and gets another holder.
+//! This file looks at the plan as a whole, and `resource` compares each resource. The *holders* of a policy are the roles, users,
+//! groups or resources to which it is attached. A permission is also new if a policy stays as it is and gets another holder.
 
 mod permission;
 mod resource;
@@ -27,7 +27,8 @@ use crate::state::Record;
 
 /// Returns each permission that the plan widens.
 ///
-/// [`ViewContext`](super::view::ViewContext) explains the other arguments.
+/// `denying` is the result of [`denying()`]. `at_worst` has the properties of each resource whose inputs may change during the
+/// deploy, with these inputs as unknown values.
 pub(crate) fn widened(
     plan: &Plan,
     denying: &BTreeSet<String>,
@@ -38,7 +39,7 @@ pub(crate) fn widened(
     let predecessors = predecessors_of_new_policies(plan, at_worst);
     let superseded: BTreeSet<&ResourceAddress> = predecessors.values().map(|old| &old.id).collect();
 
-    let mut found = Vec::new();
+    let mut permissions = Vec::new();
     for step in plan.steps() {
         let changes_only_record =
             matches!(step.operation, Operation::Adopt | Operation::Note | Operation::Retain);
@@ -55,10 +56,10 @@ pub(crate) fn widened(
         }
 
         for widening in models.widenings(&others) {
-            found.push(widening.permission(&step.address));
+            permissions.push(widening.permission(&step.address));
         }
     }
-    found
+    permissions
 }
 
 /// Pairs each new policy with a deleted one that had the same holders, so that a renamed construct shows only what it changes.
@@ -124,13 +125,13 @@ pub(crate) fn denying(record: &Record) -> impl Iterator<Item = String> {
     names.into_iter().map(str::to_owned)
 }
 
-/// What has to be known of the other resources of a stack.
+/// What the comparison of one resource needs to know about the other resources of the stack.
 struct Others<'p> {
-    /// The physical ids of those that the plan deletes.
+    /// The physical ids of the holders that the plan deletes.
     deleted: BTreeSet<&'p str>,
-    /// The physical ids of those that it deletes once they are replaced.
+    /// The physical ids of the holders that the plan replaces and then deletes.
     replaced: BTreeSet<&'p str>,
-    /// The physical ids of those that deny something.
+    /// The physical ids of the resources that have a `Deny` statement.
     denying: &'p BTreeSet<String>,
     /// The ids of the roles and instance profiles that the plan shows.
     roles: Vec<&'p str>,

@@ -1,4 +1,6 @@
-//! A permission that a plan widens, as the view of the plan has it.
+//! The types that describe a permission which a plan widens, such as a new `Allow` statement or a new ingress rule.
+//!
+//! They are part of the JSON view of a plan. The approval check reads them, and `render::plan` turns them into sentences.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -47,7 +49,7 @@ pub struct WidenedPermission {
     /// The resources to which the policy is attached.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub on: Vec<Value>,
-    /// The construct path of the resource. Only a view has this field and the next two.
+    /// The construct path of the resource. This field and the next two are filled in when the view of the plan is built.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// `who` with construct paths in the place of names.

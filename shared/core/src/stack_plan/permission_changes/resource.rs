@@ -1,4 +1,7 @@
 //! Finds the permissions that one resource widens, by comparing its properties before and after its step.
+//!
+//! [`Models::widenings`] is the entry point. It covers policy statements, managed policies, roles that a resource begins to use,
+//! public settings and security group rules. The *holders* of a policy are the identities or resources to which it is attached.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +55,8 @@ struct Policy<'p, 'v> {
 }
 
 impl<'v> Policy<'_, 'v> {
-    /// Returns what a statement says for its `holders` and this policy does not say for them.
+    /// Returns the parts of `statement` that this policy does not already state for `holders`. A holder without this policy gets
+    /// the whole statement.
     fn not_covered(
         &self,
         statement: &Value,
@@ -61,18 +65,23 @@ impl<'v> Policy<'_, 'v> {
     ) -> Vec<Widening<'v>> {
         let (with_policy, without_policy): (Vec<Holder<'v>>, Vec<Holder<'v>>) =
             holders.iter().partition(|holder| self.holders.contains(holder));
-        let mut found = Vec::new();
+        let mut widenings = Vec::new();
 
         // A document inside a resource, such as the trust policy of a role, names no holders.
         let policy_applies = holders.is_empty() || !with_policy.is_empty();
         if policy_applies && let Some(part) = uncovered(statement, &self.statements) {
-            found.push(Widening { change, what: statement.clone(), part: Some(part), holders: with_policy });
+            widenings.push(Widening {
+                change,
+                what: statement.clone(),
+                part: Some(part),
+                holders: with_policy,
+            });
         }
 
         if !without_policy.is_empty() {
-            found.push(Widening { change, what: statement.clone(), part: None, holders: without_policy });
+            widenings.push(Widening { change, what: statement.clone(), part: None, holders: without_policy });
         }
-        found
+        widenings
     }
 }
 
@@ -132,18 +141,18 @@ impl<'v> Models<'v> {
 
     pub fn widenings(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
         let Others { denying, roles, .. } = others;
-        let mut found = self.widened_statements(others);
+        let mut widenings = self.widened_statements(others);
         if !self.after.is_null() {
-            found.extend(self.widened_identity(denying));
-            found.extend(self.newly_used_roles(roles));
-            found.extend(self.widened_grants());
-            found.extend(self.widened_settings());
-            found.extend(self.widened_by_type());
+            widenings.extend(self.widened_identity(denying));
+            widenings.extend(self.newly_used_roles(roles));
+            widenings.extend(self.widened_grants());
+            widenings.extend(self.widened_settings());
+            widenings.extend(self.widened_by_type());
         }
-        found
+        widenings
     }
 
-    /// Returns what a policy with these properties is attached to. Every property counts that is neither a label nor a document.
+    /// Returns the holders of a policy. Every property that is neither one of the [`LABELS`] nor a policy document names holders.
     pub fn holders(&self, model: &'v Value) -> Vec<Holder<'v>> {
         if !is_policy(self.type_name) {
             return Vec::new();
@@ -190,29 +199,29 @@ impl<'v> Models<'v> {
             !surviving.is_empty() && surviving.iter().all(|holder| holder.is_among(&others.replaced));
         let has_successors = all_are_replaced && new_holders.len() >= surviving.len();
 
-        let mut found = Vec::new();
+        let mut widenings = Vec::new();
         for property in properties(self.before, self.after) {
             let old = Policy { statements: in_property(self.before, property), holders: &old_holders };
             let new = Policy { statements: in_property(self.after, property), holders: &new_holders };
 
             for allow in new.statements.iter().filter(|statement| !denies(statement)) {
-                found.extend(old.not_covered(allow, &new_holders, PermissionChange::Allow));
+                widenings.extend(old.not_covered(allow, &new_holders, PermissionChange::Allow));
             }
 
             for deny in old.statements.iter().filter(|statement| denies(statement)) {
                 let is_passed_on = has_successors
-                    && new.statements.iter().any(|statement| is_for_successor(deny, statement));
+                    && new.statements.iter().any(|statement| is_same_for_replacements(deny, statement));
                 if !protects_nothing && !is_passed_on {
-                    found.extend(new.not_covered(deny, &surviving, PermissionChange::NoLongerDeny));
+                    widenings.extend(new.not_covered(deny, &surviving, PermissionChange::NoLongerDeny));
                 }
             }
 
             if new.statements.is_empty() && self.gains_unreadable_policy(property) {
-                found
+                widenings
                     .push(Widening::new(PermissionChange::Grant, &json!({ property: self.after[property] })));
             }
         }
-        found
+        widenings
     }
 
     fn gains_unreadable_policy(&self, property: &str) -> bool {
@@ -221,41 +230,41 @@ impl<'v> Models<'v> {
 
     /// Compares the managed policies and the permissions boundary of an identity.
     fn widened_identity(&self, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
-        let mut found = Vec::new();
+        let mut widenings = Vec::new();
 
         for property in ATTACHMENTS {
             for policy in self.added(property) {
-                found.push(Widening::new(PermissionChange::Attach, policy));
+                widenings.push(Widening::new(PermissionChange::Attach, policy));
             }
-            found.extend(self.detached_denials(property, denying));
+            widenings.extend(self.detached_denials(property, denying));
         }
 
         // A user who leaves a group loses its policies. The `Groups` of a policy are its holders instead.
         if !is_policy(self.type_name) {
-            found.extend(self.detached_denials("Groups", denying));
+            widenings.extend(self.detached_denials("Groups", denying));
         }
 
         for boundary in self.removed("PermissionsBoundary") {
-            found.push(Widening::new(PermissionChange::Unbind, boundary));
+            widenings.push(Widening::new(PermissionChange::Unbind, boundary));
         }
-        found
+        widenings
     }
 
     /// Finds the policies or groups that leave a list, if the record or their names say that they deny something.
     fn detached_denials(&self, property: &str, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
-        let mut found = Vec::new();
+        let mut widenings = Vec::new();
         for detached in self.removed(property) {
             let is_known_to_deny = detached.as_str().is_some_and(|id| denying.contains(id));
             if is_known_to_deny || detached.to_string().contains("Deny") {
-                found.push(Widening::new(PermissionChange::Detach, detached));
+                widenings.push(Widening::new(PermissionChange::Detach, detached));
             }
         }
-        found
+        widenings
     }
 
     /// Finds the roles that a resource begins to use. What a new role may do is shown with that role.
     fn newly_used_roles(&self, new_roles: &[&str]) -> Vec<Widening<'v>> {
-        let mut found = Vec::new();
+        let mut widenings = Vec::new();
         for property in properties(self.after, self.after) {
             if !self.is_role_property(property) {
                 continue;
@@ -267,11 +276,11 @@ impl<'v> Models<'v> {
                     _ => false,
                 };
                 if !is_new {
-                    found.push(Widening::new(PermissionChange::UseRole, role));
+                    widenings.push(Widening::new(PermissionChange::UseRole, role));
                 }
             }
         }
-        found
+        widenings
     }
 
     /// Whether a property names a role with which the resource acts.
@@ -290,15 +299,15 @@ impl<'v> Models<'v> {
             return Vec::from_iter(self.widened_whole_resource());
         }
 
-        let mut found = Vec::new();
+        let mut widenings = Vec::new();
         for name in granting {
             for item in self.added(name) {
                 if item != "Private" {
-                    found.push(Widening::new(PermissionChange::Grant, &json!({ *name: item })));
+                    widenings.push(Widening::new(PermissionChange::Grant, &json!({ *name: item })));
                 }
             }
         }
-        found
+        widenings
     }
 
     /// Compares a resource whose properties together describe one permission.
@@ -327,7 +336,7 @@ impl<'v> Models<'v> {
             return Vec::new();
         }
 
-        let mut found = Vec::new();
+        let mut widenings = Vec::new();
         for (pointer, open_value) in open_settings(self.type_name) {
             let old = self.before.pointer(pointer).and_then(scalar);
             let new = self.after.pointer(pointer).and_then(scalar);
@@ -341,10 +350,10 @@ impl<'v> Models<'v> {
 
             if will_be_open && !was_open {
                 let name = pointer.rsplit('/').next().unwrap_or(pointer);
-                found.push(Widening::new(PermissionChange::Grant, &json!({ name: open_value })));
+                widenings.push(Widening::new(PermissionChange::Grant, &json!({ name: open_value })));
             }
         }
-        found
+        widenings
     }
 
     /// Compares the rules of security groups, and the resources that stand for a statement.
@@ -352,13 +361,13 @@ impl<'v> Models<'v> {
         let Self { before, after, .. } = *self;
         match facts(self.type_name).plan.grant {
             Some(Grant::Rules) => {
-                let mut found = added_rules(
+                let mut widenings = added_rules(
                     PermissionChange::LetIn,
                     &before["SecurityGroupIngress"],
                     &after["SecurityGroupIngress"],
                 );
-                found.extend(added_rules(PermissionChange::LetOut, &before[EGRESS], &after[EGRESS]));
-                found
+                widenings.extend(added_rules(PermissionChange::LetOut, &before[EGRESS], &after[EGRESS]));
+                widenings
             }
             Some(Grant::Ingress) => added_rules(PermissionChange::LetIn, before, after),
             Some(Grant::Egress) => added_rules(PermissionChange::LetOut, before, after),
@@ -381,8 +390,8 @@ fn only_in<'v>(one: &'v Value, other: &Value) -> Vec<&'v Value> {
     list(one).into_iter().filter(|item| !others.iter().any(|other| strictly_equal(other, item))).collect()
 }
 
-/// Whether a statement is another one again, for resources that do not exist yet.
-fn is_for_successor(old: &Value, new: &Value) -> bool {
+/// Whether `new` is the statement `old` again, except that it may name resources that do not exist yet.
+fn is_same_for_replacements(old: &Value, new: &Value) -> bool {
     let before = list(&old["Resource"]);
     let after = list(&new["Resource"]);
     let is_new = |value: &&Value| before.contains(value) || has_unknown(value);
@@ -397,15 +406,15 @@ fn is_for_successor(old: &Value, new: &Value) -> bool {
 fn added_rules<'v>(change: PermissionChange, before: &Value, after: &Value) -> Vec<Widening<'v>> {
     let old_rules: Vec<Value> = list(before).into_iter().map(without_description).collect();
 
-    let mut found = Vec::new();
+    let mut widenings = Vec::new();
     for rule in list(after) {
         let new = without_description(rule);
         let existed = old_rules.iter().any(|old| strictly_equal(old, &new));
         if !existed && !matches_no_traffic(rule) {
-            found.push(Widening::new(change, rule));
+            widenings.push(Widening::new(change, rule));
         }
     }
-    found
+    widenings
 }
 
 fn without_description(rule: &Value) -> Value {

@@ -1,6 +1,8 @@
-//! Finds the statements of policies in properties, and compares them.
+//! Finds IAM policy statements in the properties of a resource (its *model*), and compares them. The plan uses this to show which
+//! permissions are new.
 //!
-//! This compares texts. A principal, an action or a resource counts as covered only if it stood there literally, or under `*`.
+//! The comparison is textual. An old statement covers a principal, an action or a resource only if it lists the same text, or `*`
+//! for an action or a resource. So `s3:Get*` does not cover `s3:GetObject`.
 
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
@@ -63,23 +65,30 @@ pub struct StatementChange {
 
 /// Returns the statements that an update removes, and those that it adds.
 pub(crate) fn changed_statements(before: &Value, after: &Value) -> Vec<StatementChange> {
-    let lacks = |all: &[Value], statement: &Value| !all.iter().any(|other| strictly_equal(other, statement));
     let mut changes = Vec::new();
     for property in properties(before, after) {
         let old = in_property(before, property);
         let new = in_property(after, property);
-        let change = |before, after| StatementChange { property: property.to_owned(), before, after };
-        let removed = old.iter().filter(|statement| lacks(&new, statement));
-        changes.extend(removed.map(|statement| change(Some(statement.clone()), None)));
-        let added = new.iter().filter(|statement| lacks(&old, statement));
-        changes.extend(added.map(|statement| change(None, Some(statement.clone()))));
+
+        for removed in old.iter().filter(|statement| !contains_statement(&new, statement)) {
+            let before = Some(removed.clone());
+            changes.push(StatementChange { property: property.to_owned(), before, after: None });
+        }
+        for added in new.iter().filter(|statement| !contains_statement(&old, statement)) {
+            let after = Some(added.clone());
+            changes.push(StatementChange { property: property.to_owned(), before: None, after });
+        }
     }
     changes
 }
 
+fn contains_statement(statements: &[Value], statement: &Value) -> bool {
+    statements.iter().any(|other| strictly_equal(other, statement))
+}
+
 /// Reduces a statement to the actions and resources that the `others` do not cover. Returns `None` if they cover all of it.
 pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
-    if others.iter().any(|other| strictly_equal(other, statement)) {
+    if contains_statement(others, statement) {
         return None;
     }
     if !lists_its_items(statement) {
@@ -138,7 +147,8 @@ fn covers(statement: &Value, field: &str, wanted: &Value) -> bool {
     has_wildcard || items.iter().any(|item| strictly_equal(item, wanted))
 }
 
-/// Returns the items of a field of a statement, or null if it has none. A principal comes with its kind.
+/// Returns the items of a field of a statement, or a single null if the field is missing. A principal is returned as a pair, such
+/// as `["Service", "lambda.amazonaws.com"]`.
 fn items(statement: &Value, field: &str) -> Vec<Value> {
     match &statement[field] {
         Value::Object(kinds) => {

@@ -1,7 +1,8 @@
-//! Decides whether the handler of a companion is asked to delete (requirement P35).
+//! Decides whether the deploy calls the handler of a companion when the companion is deleted (requirement P35).
 //!
-//! A companion is a custom resource that works on another resource, its target. The one for `autoDeleteObjects` empties its bucket
-//! when it is deleted, which must not happen if the bucket stays.
+//! A *companion* is a custom resource that works on another resource, its *target*. The companion for `autoDeleteObjects` empties
+//! its bucket when it is deleted, which must not happen if the bucket stays. Its delete step then becomes a `Note`, which only
+//! removes it from the state record.
 
 use crate::resource_types::{OnDelete, companion};
 use crate::stack_plan::{Operation, Plan, Step};
@@ -20,7 +21,7 @@ pub(crate) fn works_on(state: &ResourceState, target: &ResourceState) -> bool {
     })
 }
 
-/// Takes companions off the record without a call, if their handlers would remove the data of a resource that stays.
+/// Skips the handler of each companion that would remove the data of a resource that stays in AWS.
 pub(crate) fn spare_what_stays(deletes: &mut [Step]) {
     let spared: Vec<bool> = deletes.iter().map(|step| would_empty_surviving_target(step, deletes)).collect();
     skip_handlers(deletes, &spared);
@@ -43,7 +44,8 @@ fn would_empty_surviving_target(step: &Step, deletes: &[Step]) -> bool {
         }
     }
 
-    // If only the companion is removed from the app, it may still delete data, unless it does so only to prepare a delete.
+    // The handler is skipped if the target is retained. If the target stays in the stack, it is skipped only if its job is to
+    // empty the target before a delete.
     target_leaves_stack || effect == OnDelete::EmptiesForDelete
 }
 
@@ -63,7 +65,7 @@ pub(crate) fn deleted_target(state: &ResourceState) -> Option<ResourceState> {
     Some(ResourceState::new(companion.target_type, state.properties()[companion.target].as_str()?))
 }
 
-/// Takes companions off the record without a call, if their handlers would delete a resource that the stack keeps or imports.
+/// Skips the handler of each companion that would delete a resource that the stack keeps or imports.
 pub(crate) fn spare_kept_targets(plan: &mut Plan, record: &Record) {
     let spared: Vec<bool> =
         plan.deletes.iter().map(|step| would_delete_kept_target(step, plan, record)).collect();
@@ -90,7 +92,7 @@ mod tests {
 
     use crate::name::LogicalId;
     use crate::references::testing::{key, record};
-    use crate::stack_plan::removal::deletes::deletes_but;
+    use crate::stack_plan::removal::deletes::deletes_except;
     use crate::stack_plan::removal::losses::loses_data;
     use crate::stack_plan::{Retained, Step};
 
@@ -109,7 +111,8 @@ mod tests {
         let told = |step: &Step| {
             format!("{} {}{}", step.id, step.operation.name(), if loses_data(step) { "!" } else { "" })
         };
-        let steps = deletes_but(&key("P"), &record, |id| wanted.contains(&id.as_str()), &retained).unwrap();
+        let steps =
+            deletes_except(&key("P"), &record, |id| wanted.contains(&id.as_str()), &retained).unwrap();
         let mut steps: Vec<String> = steps.iter().map(told).collect();
         steps.sort();
         steps.join(", ")

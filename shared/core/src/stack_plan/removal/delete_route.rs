@@ -1,4 +1,8 @@
-//! Decides which deletes CloudFormation makes in a [temporary stack](crate::provider::temporary_stack), in the place of Cloud Control.
+//! Decides which deletes go through CloudFormation, in a [temporary stack](crate::provider::temporary_stack), instead of Cloud
+//! Control.
+//!
+//! Cloud Control passes only the identifier to the resource handler of a delete. Some handlers also need properties from the
+//! template, such as an option that forces the delete. Only CloudFormation passes those.
 
 use serde_json::Value;
 
@@ -6,16 +10,17 @@ use crate::resource_types::{DeleteUse, delete_use, facts};
 use crate::schema::{self, PropertyPath};
 use crate::state::ResourceState;
 
-/// Stands among the options if the handler has to learn that no last snapshot is wanted.
+/// Listed among the options if the resource handler has to be told that no final snapshot is wanted.
 const DELETION_POLICY: &str = "DeletionPolicy";
 
 /// A delete whose handler needs the template.
 pub(crate) struct DeleteWithTemplate {
-    /// The properties that make it one.
+    /// The names of the properties that the handler needs.
     pub options: Vec<String>,
 }
 
 impl DeleteWithTemplate {
+    /// Returns `None` if the resource can be deleted without its template.
     pub fn find(state: &ResourceState, takes_snapshot: bool) -> Option<Self> {
         let schema = schema::lookup(state.type_name())?;
         let facts = facts(&schema.type_name);
@@ -25,14 +30,18 @@ impl DeleteWithTemplate {
         if !takes_snapshot && facts.delete.deleted_by_handler_with.is_some_and(is_set) {
             return Some(Self { options: vec![DELETION_POLICY.to_owned()] });
         }
-        // The service of such a type gets the options that differ from its defaults.
+        // For such a type, cdkd passes the options to the service API itself.
         if facts.delete.delete_options.is_some() {
             return None;
         }
 
-        let is_option = |path: &&PropertyPath| match (path.first(properties), delete_use(path.top())) {
-            (None, _) | (_, DeleteUse::Unused) | (Some(Value::Bool(false)), DeleteUse::Forcing) => false,
-            (Some(_), DeleteUse::Forcing | DeleteUse::Needed) => true,
+        let is_option = |path: &&PropertyPath| {
+            let Some(value) = path.first(properties) else { return false };
+            match delete_use(path.top()) {
+                DeleteUse::Unused => false,
+                DeleteUse::Forcing => !matches!(value, Value::Bool(false)),
+                DeleteUse::Needed => true,
+            }
         };
         let options: Vec<String> =
             schema.write_only.iter().filter(is_option).map(PropertyPath::top).map(str::to_owned).collect();
@@ -43,7 +52,10 @@ impl DeleteWithTemplate {
         Some(Self { options })
     }
 
-    /// The deployment of an API needs its template only while it serves the stage that it names, and most have handed that over.
+    /// Decides again after Cloud Control has refused a delete with `message`.
+    ///
+    /// The deployment of an API needs its template only while it still serves the stage that it has created. That is rare,
+    /// because a later deployment usually serves the stage, so Cloud Control is tried first.
     pub fn after_refusal(state: &ResourceState, message: &str) -> Option<Self> {
         const OPTION: &str = "StageName";
 

@@ -1,4 +1,7 @@
-//! Plans the deletes of a deploy or a destroy, and decides which deletion policy applies.
+//! Plans the delete steps of a deploy or a destroy, and decides which deletion policy applies.
+//!
+//! There is a step for each recorded resource that the templates no longer have, and for each *pending delete*: a resource that
+//! an earlier deploy has replaced or left over, and not yet deleted. A resource is deleted before its dependencies.
 
 use std::collections::HashSet;
 
@@ -18,6 +21,7 @@ use crate::resource_types::facts;
 use crate::schema;
 use crate::services::deletes::takes_snapshot;
 use crate::stack_plan::checks::validation::{check_missing_stack, location};
+use crate::stack_plan::nested::ReplacedResources;
 use crate::stack_plan::{Operation, Phase, Plan, Step, dependencies_first, is_wanted_in, nested, weights};
 use crate::state::{Record, ResourceState};
 use crate::template::{DeletionPolicy, StackTree};
@@ -28,19 +32,19 @@ pub fn deletes(
     record: &Record,
     wanted: impl Fn(&ResourceAddress) -> bool,
 ) -> Result<Vec<Step>> {
-    deletes_but(key, record, wanted, &Retained::default())
+    deletes_except(key, record, wanted, &Retained::default())
 }
 
 /// Like [`deletes`], for what the templates do not have any more. Resources that they list as forgotten stay in AWS.
 pub(crate) fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
     let listed: Vec<LogicalId> = tree.stacks().flat_map(|(_, stack)| forgotten(&stack.template)).collect();
     let retained = Retained { listed: &listed, all: false };
-    deletes_but(&tree.stack(&StackPath::ROOT)?.key, record, |id| is_wanted_in(tree, id), &retained)
+    deletes_except(&tree.stack(&StackPath::ROOT)?.key, record, |id| is_wanted_in(tree, id), &retained)
 }
 
 /// Plans the destroy of a stack, which deletes everything on record except what is retained.
 pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Result<Plan> {
-    let deletes = deletes_but(key, record, |_| false, retained)?;
+    let deletes = deletes_except(key, record, |_| false, retained)?;
     let mut warnings = super::parts::warnings(deletes.iter());
     warnings.extend(record.warnings_of_unanswered_creates());
     Ok(Plan { deletes, warnings, ..Plan::new(key) })
@@ -56,7 +60,7 @@ pub struct Retained<'r> {
 }
 
 /// Like [`deletes`], but leaves resources in AWS.
-pub(crate) fn deletes_but(
+pub(crate) fn deletes_except(
     key: &RecordKey,
     record: &Record,
     wanted: impl Fn(&ResourceAddress) -> bool,
@@ -91,11 +95,11 @@ pub(crate) fn deletes_but(
         retained.all || is_listed(address) || address.ancestors().any(is_retained_stack)
     };
 
-    // If the dependencies on record form a cycle, fewer of them count. If they still do, the stack is deleted in the reverse order of
-    // the record.
-    let mut needs = nested::before_delete(record, &gone, true);
+    // The recorded dependencies may form a cycle. Then the old resources of replacements are left out of the order. If there is
+    // still a cycle, the resources are deleted in the reverse order of the record.
+    let mut needs = nested::before_delete(record, &gone, ReplacedResources::Included);
     if dependencies_first(&needs).is_err() {
-        needs = nested::before_delete(record, &gone, false);
+        needs = nested::before_delete(record, &gone, ReplacedResources::LeftOut);
     }
     put_custom_leftovers_last(&mut needs, &gone);
     let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
@@ -144,8 +148,9 @@ pub(crate) fn deletes_but(
     Ok(steps)
 }
 
-/// Lets the leftovers of custom resources wait for the other custom resources. The handler of a leftover may delete what another one has
-/// made since, and the delete of that one would then fail for ever.
+/// Deletes the custom resources whose delete has failed before (leftovers) after the other custom resources. The handler of a
+/// leftover may delete something that another custom resource has created since, and the delete of that other resource would then
+/// fail forever.
 fn put_custom_leftovers_last(
     needs: &mut IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     gone: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
@@ -174,12 +179,14 @@ pub(crate) fn deletion_policy(
         schema::DefaultDeletion::Delete => DeletionPolicy::Delete,
     };
     let policy = given.unwrap_or_else(default);
-    let has_none = facts(type_name)
+
+    // With certain properties, such as the source of a read replica, a resource has no final snapshot.
+    let cannot_have_snapshot = facts(type_name)
         .delete
         .no_snapshot_with
         .iter()
         .any(|name| properties.get(name).is_some_and(|source| !source.is_null()));
-    if policy == DeletionPolicy::Snapshot && has_none { DeletionPolicy::Delete } else { policy }
+    if policy == DeletionPolicy::Snapshot && cannot_have_snapshot { DeletionPolicy::Delete } else { policy }
 }
 
 /// Returns the deletion policy that applies to a resource state.

@@ -1,4 +1,7 @@
-//! Records what a failed delete may have done to a resource, so that a deploy which keeps the resource can repair it.
+//! Records what a failed delete may have done to a resource, so that a later deploy that keeps the resource can repair it.
+//!
+//! A delete can fail halfway, for example after it has removed the policies of a role. So the resource is marked as *doubtful*
+//! (it may be gone, and is read before use), and its properties as drifted.
 
 use crate::provider::{Subject, choose};
 use crate::schema::{self, PropertyPath, TypeSchema};
@@ -22,7 +25,7 @@ pub(crate) fn after_failed_delete(state: &ResourceState, physical: &PhysicalReso
         return after;
     }
 
-    // The next update sends the properties again that count as drifted.
+    // The next update sends every property again that is marked as changed by hand.
     let properties = state.properties().as_object().into_iter().flatten();
     let names = properties.map(|(name, _)| name.as_str());
     after.add_changed_by_hand(names.filter(|name| is_safe_to_send_again(&schema, name)));

@@ -1,8 +1,11 @@
-//! A leftover is a resource that an earlier deploy was to delete, and that is still on record. It must never block its stack.
+//! Decides which leftovers a run does not try to delete. A *leftover* is a resource that an earlier deploy failed to delete, and
+//! that is still in the state record. It must never block its stack.
 //!
-//! CloudFormation never repeats a delete that was refused. A later deploy of cdkd does so only if that can lose nothing.
+//! CloudFormation never repeats a delete that was refused. cdkd repeats it only if nothing can be lost, or if the user consents
+//! with `--allow-data-loss`. Otherwise the leftover is *spared*: its delete is postponed, or cdkd gives it up and leaves it in
+//! AWS.
 //!
-//! What a leftover was built on stays with it. That does not hold for a custom resource, which is forgotten when its handler leaves.
+//! The dependencies of a postponed leftover stay too. A custom resource is the exception: it is given up when its handler leaves.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +28,7 @@ use crate::stack_plan::{Operation, Plan, Step};
 use crate::state::{Record, ResourceState};
 use crate::template::DeletionPolicy;
 
-/// The leftovers that a run does not try to delete, because it was asked for something else.
+/// The leftovers that a run does not try to delete. Each set has the keys that the function `key` returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SparedLeftovers {
@@ -33,7 +36,8 @@ pub struct SparedLeftovers {
     postponed: BTreeSet<String>,
     /// These leave the record, and stay in AWS.
     given_up: BTreeSet<String>,
-    /// Leftovers of other stacks hold these. If the run replaces one, it stays on record with all whose deletes wait for it.
+    /// The leftovers of other stacks may use these resources. If the run replaces one, the old resource stays on record, and so
+    /// does each resource whose delete waits for it.
     held: BTreeSet<String>,
 }
 
@@ -73,11 +77,12 @@ impl SparedLeftovers {
         [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(address, state)))
     }
 
-    /// Also spares the deletes that [need a consent](needs_consent) and are not among the `allowed` ones, and those that wait for them.
+    /// Also spares the deletes that [need consent](needs_consent) and are not `allowed`, and the deletes that wait for them.
     pub fn add_those_without_consent(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
         let deletes = &plan.deletes;
 
-        // A companion that empties a bucket shares the consent for that bucket.
+        // A companion is a custom resource that empties another resource, such as a bucket. The consent for the bucket covers it
+        // too.
         let is_allowed = |step: &Step| allowed.contains(&step.address) || plan.needs_name_of_tainted(step);
         let lacks_consent = |step: &Step, state: &ResourceState| {
             if step.operation != Operation::Delete || !needs_consent(state) {
@@ -115,7 +120,7 @@ impl SparedLeftovers {
             return;
         }
 
-        // The leftover is found through the nested stacks around it.
+        // The record lists the leftover under the nested stacks around it, so these have to stay too.
         let ids = leftover.address.ancestors().chain([leftover.id.clone()]).collect();
         self.postpone(&plan.deletes, &ids);
     }
@@ -179,7 +184,8 @@ impl Plan {
     pub(crate) fn spare(&mut self, spared: SparedLeftovers) {
         let is_postponed = |step: &&Step| spared.postponed.contains(&key_of(step));
 
-        // A step may take such a resource into use again, and a rollback has to know that the run has not created it.
+        // An apply step may reuse a postponed resource. A `Note` step remains for it, so that a rollback knows that the run has
+        // not created the resource.
         let mut revivable = Vec::new();
         for step in self.deletes.iter().filter(is_postponed).filter(|step| self.may_revive(step)) {
             revivable.push(Step { operation: Operation::Note, needs: Vec::new(), ..step.clone() });
@@ -190,31 +196,35 @@ impl Plan {
         self.spared_leftovers = spared;
     }
 
-    /// Whether a delete is that of an earlier resource of a logical id which may get another one in this plan.
+    /// Whether an apply step may reuse the resource of a pending delete, because its logical id may need a new resource.
     fn may_revive(&self, delete: &Step) -> bool {
         let mut steps = self.applies.iter().filter(|step| step.id == delete.address);
 
         delete.id != delete.address && delete.provisioner.can_import() && steps.any(may_get_other_resource)
     }
 
-    /// Whether a delete is that of what a failed create has left, and a create of the plan may need its name. No deploy has put such a
-    /// resource to use, and the create cannot succeed while it exists.
+    /// Whether a step deletes a tainted resource (one that a failed create has left) whose name a create of the plan may need.
+    /// The app has never used such a resource, and the create cannot succeed while it exists.
     fn needs_name_of_tainted(&self, delete: &Step) -> bool {
-        let Some(left) = &delete.before else { return false };
-        if delete.id == delete.address || Taint::from_state(left).is_none() || is_custom(left.type_name()) {
+        let Some(tainted) = &delete.before else { return false };
+        if delete.id == delete.address
+            || Taint::from_state(tainted).is_none()
+            || is_custom(tainted.type_name())
+        {
             return false;
         }
 
-        let taken = identity::identities(&delete.address, left);
+        let taken = identity::identities(&delete.address, tainted);
         let may_collide = |step: &Step| {
             let wanted = identity::described(&step.type_name, &step.desired);
             wanted.iter().any(|wanted| taken.contains(&wanted.identity))
-                || step.type_name == left.type_name() && self.has_unknown_name(&step.id)
+                || step.type_name == tainted.type_name() && self.has_unknown_name(&step.id)
         };
         self.applies.iter().filter(|step| may_get_other_resource(step)).any(may_collide)
     }
 
-    /// Whether the handler of a custom resource is still a resource of the stack after the plan, or handles another one of these.
+    /// Whether the stack still has the handler of a custom resource after the plan, or another custom resource with the same
+    /// handler.
     pub(crate) fn keeps_handler_of(&self, custom: &ResourceState, record: &Record) -> bool {
         let Some(handler) = custom.properties()["ServiceToken"].as_str() else { return false };
         let is_handled = |properties: &Value| properties["ServiceToken"] == handler;
@@ -229,7 +239,7 @@ impl Plan {
         self.applies.iter().any(|step| is_handled(&step.desired))
     }
 
-    /// Returns the step that the plan has for an earlier resource.
+    /// Returns the delete step of a recorded resource, if the plan has one.
     pub(crate) fn delete_of(&self, address: &ResourceAddress, state: &ResourceState) -> Option<&Step> {
         let is_of_resource =
             |step: &&Step| step.before.as_ref().is_some_and(|before| before.is_same_resource(state));
@@ -243,23 +253,23 @@ impl Plan {
             let Some(state) = step.before.as_ref().filter(|state| spared.has(&step.address, state)) else {
                 continue;
             };
-            let left = describe(state.type_name(), state.id(), &step.address);
+            let leftover = describe(state.type_name(), state.id(), &step.address);
 
             if !spared.postponed.contains(&key_of(step)) {
                 warnings.push(format!(
-                    "{left} could not be deleted earlier, and the stack no longer has its handler (the \
+                    "{leftover} could not be deleted earlier, and the stack no longer has its handler (the \
                      custom resource's provider). cdkd stops tracking it; delete anything that it \
                      created yourself"
                 ));
             } else if needs_consent(state) {
-                let ways = ways_on(&self.key, &step.address, state);
+                let hint = ways_on(&self.key, &step.address, state);
                 warnings.push(format!(
-                    "{left} could not be deleted earlier, and is still in AWS. Another try could lose data, \
-                     so its delete stays pending: {ways}"
+                    "{leftover} could not be deleted earlier, and is still in AWS. Another try could lose data, \
+                     so its delete stays pending: {hint}"
                 ));
             } else {
                 warnings.push(format!(
-                    "{left} may be in use by another resource that could not be deleted, so its delete \
+                    "{leftover} may be in use by another resource that could not be deleted, so its delete \
                      stays pending too. No action is needed for it. A later deploy deletes it once that \
                      other resource is gone"
                 ));
@@ -297,24 +307,25 @@ pub fn needs_consent(state: &ResourceState) -> bool {
     state.failed_delete().is_some() && !is_stateless(state.type_name()) && Safeguard::SpareLeftovers.is_on()
 }
 
-/// Says how to get rid of a leftover that [needs a consent](needs_consent).
+/// Returns the hint on how to get rid of a leftover that [needs consent](needs_consent).
 pub(crate) fn ways_on(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
     let release = format!("to leave it in AWS, run {}", release_command(key, state));
 
-    // The delete for a failed create would probably hit what the corrected one has made.
+    // If the leftover comes from a failed create, its handler would probably delete what a later, successful create has made.
     if is_custom(state.type_name()) && Taint::from_state(state).is_some() {
         return release;
     }
     format!("{release}; to try its delete again, deploy with `--allow-data-loss {}.{address}`", key.stack)
 }
 
-/// The id of a step cannot serve as a key, because pending deletes get other numbers while a run works.
+/// Returns the key of a step's resource. The id of the step cannot be the key, because pending deletes are renumbered during a
+/// run.
 fn key_of(step: &Step) -> String {
     step.before.as_ref().map(|state| key(&step.address, state)).unwrap_or_default()
 }
 
 fn key(address: &ResourceAddress, state: &ResourceState) -> String {
-    // The resources between which a handler switches all have the mark of the first create.
+    // A handler may return a new physical id in an update. The old and the new resource then have the same identity.
     if is_custom(state.type_name()) {
         return format!("{address} {} {}", identity_of(state), state.id());
     }
@@ -331,16 +342,17 @@ pub fn stuck(deletes: &[Step]) -> BTreeSet<ResourceAddress> {
     with_waiting(deletes, |_, state| state.failed_delete().is_some())
 }
 
-/// Returns the ids of the deletes of some resources, and of those that wait for them.
+/// Returns the ids of the deletes that `is_selected` accepts, and of all deletes that wait for them.
 fn with_waiting(
     deletes: &[Step],
-    is_meant: impl Fn(&Step, &ResourceState) -> bool,
+    is_selected: impl Fn(&Step, &ResourceState) -> bool,
 ) -> BTreeSet<ResourceAddress> {
-    let meant = deletes.iter().filter(|step| step.before.as_ref().is_some_and(|state| is_meant(step, state)));
+    let selected =
+        deletes.iter().filter(|step| step.before.as_ref().is_some_and(|state| is_selected(step, state)));
     let waiting_for = |address: &ResourceAddress| {
         deletes.iter().filter(|step| step.needs.contains(address)).map(|step| step.id.clone()).collect()
     };
-    reachable(meant.map(|step| step.id.clone()), waiting_for).into_iter().collect()
+    reachable(selected.map(|step| step.id.clone()), waiting_for).into_iter().collect()
 }
 
 /// Returns the command with which a stack gives up a leftover.

@@ -1,4 +1,8 @@
-//! Finds the steps of a plan after which the app may no longer have its data.
+//! Finds the steps of a plan after which the app may no longer have its data. Data protection refuses such steps, and plans warn
+//! of them.
+//!
+//! A step *destroys* data if it deletes a stateful resource (a *store*), such as a table. It *abandons* data if it retains the
+//! resource but gives the app an empty one. A *companion* is a custom resource that empties another resource when it is deleted.
 
 use super::companions::on_delete;
 use crate::resource_types::{self, OnDelete, companion, holds_data, holds_data_of_app};
@@ -35,7 +39,7 @@ pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
     resource_types::has_data_volume(state.type_name(), state.properties(), stack)
 }
 
-/// Whether a step is that of a resource without data, which gives up a stateful resource of another stack for an empty one.
+/// Whether a step switches a resource without data from a stateful resource of another stack to an empty one.
 pub(crate) fn gives_up_store(step: &Step) -> bool {
     step.has_empty_successor && !holds_data(&step.type_name)
 }
@@ -55,7 +59,8 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
     if let Some(companion) = companion(&step.type_name) {
         return match (step.operation, on_delete(state)) {
             (Operation::Delete, effect) => effect != OnDelete::KeepsData,
-            // A companion that gets another target gives up the old one, also if that was only attempted.
+            // If a companion gets another target, its handler deletes the data of the old one. A target that a failed update has
+            // sent is included.
             (Operation::Update, OnDelete::DeletesData) => {
                 !companion.has_same_target(&state.last_sent().preview(), &step.desired)
             }
@@ -84,12 +89,12 @@ pub(crate) fn breaks_protection(step: &Step) -> bool {
         return false;
     }
 
-    // Any update of a custom resource may turn out to be a replacement, so only its delete counts.
+    // Any update of a custom resource may turn out to be a replacement, so only its delete is refused.
     if schema::is_custom(&step.type_name) && step.operation != Operation::Delete {
         return false;
     }
 
-    // An update without changes only looks for a doubtful resource, and recreates it only if it is gone.
+    // An update without changes only checks a resource that may be gone, and recreates it only if it is.
     if step.operation == Operation::Update && step.why.is_empty() && state.is_doubtful() {
         return false;
     }
@@ -97,7 +102,7 @@ pub(crate) fn breaks_protection(step: &Step) -> bool {
     step.removes() && !step.retains()
 }
 
-/// Whether a step is an update of which only AWS can tell whether it needs a new resource.
+/// Whether a step is an update for which only AWS can tell if it needs a replacement.
 pub(crate) fn is_left_to_aws(step: &Step) -> bool {
     let Some(before) = step.before.as_ref() else {
         return false;
@@ -105,7 +110,7 @@ pub(crate) fn is_left_to_aws(step: &Step) -> bool {
     if step.operation != Operation::Update || !step.may_replace {
         return false;
     }
-    // A handler has done its work by the time that it tells.
+    // A custom resource reports a replacement only after its handler has made it.
     if schema::is_custom(&step.type_name) {
         return false;
     }
@@ -119,9 +124,11 @@ pub fn deletes_data(state: &ResourceState) -> bool {
     companion(state.type_name()).is_some() && on_delete(state) != OnDelete::KeepsData
 }
 
-/// Whether a step may destroy the data that a move has just kept. `record` is the one from which the step was planned.
+/// Whether a step may destroy the data of a resource that has just been moved to another logical id or stack. `record` is the
+/// record from which the step was planned.
 ///
-/// Either the template is from before the move, or a custom resource has stayed behind whose handler may empty the resource.
+/// This happens in two ways: the deployed template is from before the move, or a custom resource has stayed behind, and its
+/// handler may empty the moved resource.
 pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
     let Some(state) = step.before.as_ref() else {
         return false;
@@ -129,12 +136,14 @@ pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
     if step.phase != Phase::CleanUp || step.operation != Operation::Delete {
         return false;
     }
+
     if !schema::is_custom(state.type_name()) {
         return step.id == step.address && state.arrival().is_some() && destroys_data(step);
     }
     if companion(state.type_name()).is_some() && !destroys_data(step) {
         return false;
     }
+
     let arrived = record.arrived_resources().filter_map(|id| record.resource(id));
     let mut moved = arrived.chain(record.departures().into_iter().map(|(left, _)| left.state));
     moved.any(|moved| holds_data(moved.type_name()) && names(state.properties(), moved.id()))

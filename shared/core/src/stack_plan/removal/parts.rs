@@ -1,13 +1,14 @@
-//! Warns of retained resources that AWS deletes all the same, because they are parts of one that is deleted.
+//! Warns of retained resources that AWS deletes anyway, because they are parts of a resource that is deleted.
 //!
-//! SAM retains every version of a function, and CDK can retain versions and deployments.
+//! For example, SAM retains every version of a function, but Lambda deletes the versions together with the function. CDK can
+//! retain versions and API deployments in the same way.
 
 use crate::json::strings;
 use crate::resource_types::is_deleted_with;
 use crate::stack_plan::Step;
 use crate::state::ResourceState;
 
-/// Whether `part` belongs to `whole`. It then names that by its physical id, or by an ARN that ends with the id.
+/// Whether `part` belongs to `whole`. A part names its parent in a property, by the physical id or by an ARN that ends with it.
 fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
     let id = whole.id();
     is_deleted_with(part.type_name(), whole.type_name())
@@ -16,7 +17,7 @@ fn is_part_of(part: &ResourceState, whole: &ResourceState) -> bool {
         })
 }
 
-/// Returns the steps that retain a part of what another step deletes or may delete, each with that other step.
+/// Returns pairs of steps. The first step retains a part, and the second step deletes or may delete its parent.
 pub(crate) fn deleted_with_parent<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<(&'s Step, &'s Step)> {
     let mut retained = Vec::new();
     let mut deleted = Vec::new();

@@ -1,5 +1,8 @@
-//! Some changes have no way back, such as a newer version of a database. As in CloudFormation, a rollback skips them, and the
-//! record gets the earlier values, so that the earlier app deploys.
+//! Finds the operations in a rollback's patch that AWS would refuse, because the property can only grow. An example is the engine
+//! version of a database.
+//!
+//! As in CloudFormation, the rollback skips such an operation. The state record still gets the earlier value, so that the earlier
+//! version of the app can be deployed.
 
 use serde_json::Value;
 
@@ -25,6 +28,7 @@ pub(crate) fn lowered(type_name: &ResourceType, live: &Value, operation: &Value)
     first_difference.is_some_and(|(new, old)| new < old).then_some(name)
 }
 
+/// Returns the numbers in a value: `8.0.35` gives `[8, 0, 35]`.
 fn numbers(value: &Value) -> Vec<u64> {
     let text = json::scalar(value).unwrap_or_default();
     text.split(|letter: char| !letter.is_ascii_digit()).filter_map(|digits| digits.parse().ok()).collect()

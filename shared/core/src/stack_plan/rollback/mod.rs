@@ -1,7 +1,10 @@
-//! Decides which earlier resources a stack gets again in a rollback, and which changes no rollback can reverse.
+//! Plans the rollback of one stack.
 //!
-//! [`crate::run::rollback`] chooses the stacks and the deploy that they return to. Start with `resources`, or with `steps` for
-//! the rollback of a deploy that has failed.
+//! - `steps` undoes a deploy that has just failed.
+//! - `resources` finds the resources that a stack gets back when the user rolls back to an earlier deploy.
+//!   [`crate::run::rollback`] chooses the stacks and that deploy.
+//! - `retained` reuses resources that the stack has retained.
+//! - `irreversible` finds the changes that no rollback can undo.
 
 pub(crate) mod irreversible;
 pub mod resources;

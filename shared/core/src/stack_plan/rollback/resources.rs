@@ -1,5 +1,8 @@
-//! A rollback gives each logical id the very resource that it had in an earlier deploy, and deletes only what
-//! cdkd has created since. `docs/concepts/history.md` has the details.
+//! Decides what happens to each physical resource when the user rolls a stack back to an earlier deploy.
+//!
+//! A plain deploy of the old template would create an empty table where the old one has been replaced or retained since. A
+//! rollback instead gives each logical id the same physical resource that it had then: the resource *returns*. And it deletes
+//! only what cdkd has created since. `docs/concepts/history.md` has the details.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +29,7 @@ pub(crate) const ROLLBACK: &str = "the rollback";
 /// The identities of the resources of an earlier deploy, by their ids.
 pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 
-/// Returns what tells a resource from all others of its region, whatever is updated and wherever it moves.
+/// Returns a text that identifies a resource in its region, and that stays the same through updates and moves.
 pub(crate) fn identity_of(state: &ResourceState) -> String {
     match state.origin() {
         Some(Origin::Create { mark: Some(mark), .. }) => mark.clone(),
@@ -34,7 +37,8 @@ pub(crate) fn identity_of(state: &ResourceState) -> String {
     }
 }
 
-/// Returns those resources of a record that a template has. Nested stacks count only by the resources in them.
+/// Returns the identities of the recorded resources that `is_wanted` accepts. Nested stacks are left out, but not their
+/// resources.
 pub(crate) fn resource_identities(
     record: &Record,
     is_wanted: impl Fn(&ResourceAddress) -> bool,
@@ -43,7 +47,7 @@ pub(crate) fn resource_identities(
     wanted.map(|(id, state)| (id.to_owned(), identity_of(state))).collect()
 }
 
-/// Returns the resources that a stack had when it published its revision, if its record tells.
+/// Returns the resources that a stack had at the end of its last successful deploy, or `None` if the record does not tell.
 pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities> {
     let deploy = record.deploy().unwrap_or_default();
     if deploy.revision.is_none() || !deploy.resources.is_empty() {
@@ -52,7 +56,8 @@ pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities>
             .map(|(address, identity)| Some((address.into(), identity.as_str()?.to_owned())))
             .collect();
     }
-    // An earlier version of cdkd has published it. What a failed deploy has replaced since would be waiting for its delete.
+    // Earlier versions of cdkd did not list the resources. The current ones can stand in if no failed deploy has changed them
+    // since. Such a deploy would have left pending deletes or unfinished moves.
     let is_at_rest = record.pending_resources().next().is_none() && !record.has_unfinished_moves();
     let is_earlier =
         |address: &ResourceAddress| record.view(address).is_some_and(|state| state.origin().is_none());
@@ -63,7 +68,7 @@ pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities>
     })
 }
 
-/// What one stack of a rollback goes back to, besides its revision.
+/// The resources to which one stack is rolled back. Its templates and settings come from its revision.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RollbackResources {
@@ -76,7 +81,7 @@ pub struct RollbackResources {
     /// The names of the runs that the rollback reverses.
     #[serde(rename = "undoneRuns", skip_serializing_if = "is_default")]
     pub rolled_back_runs: BTreeSet<String>,
-    /// The identities of the resources without an origin on record that a rolled-back run has created.
+    /// The identities of the resources that a rolled-back run has created, where the record does not say which run created them.
     #[serde(skip_serializing_if = "is_default")]
     pub created: BTreeSet<String>,
     /// Whether resources of the rollback may have to move between its stacks.
@@ -87,8 +92,9 @@ pub struct RollbackResources {
 /// Where the earlier resource of a logical id is now.
 #[derive(Clone, Copy, Debug)]
 pub enum Earlier<'e> {
-    /// It waits for its delete, under this logical id.
+    /// The resource is a pending delete of this logical id.
     Pending(&'e ResourceAddress, &'e ResourceState),
+    /// The resource has left the record, and was retained in AWS.
     Retained(&'e ResourceState),
 }
 
@@ -99,13 +105,16 @@ impl<'e> Earlier<'e> {
         }
     }
 
-    /// Whether its state says which properties it has. An input, or an entry of an earlier version of cdkd, gives only its id.
+    /// Whether the properties of the resource are known. If it comes from the input of the run, or from a history entry of an
+    /// earlier version of cdkd, only its id is known.
     pub fn has_properties(self) -> bool {
         matches!(self, Self::Pending(..)) || self.state().provisioned_by().is_some()
     }
 
-    /// Whether cdkd can take the resource into use again. Snapshots follow their sources, and an attachment that waits for its delete
-    /// is written anew. One that was retained would be in the way of that.
+    /// Whether cdkd can reuse the resource.
+    ///
+    /// A resource such as a Lambda version is recreated from its function instead. An attachment, such as an inline policy, is
+    /// normally written anew, but a retained attachment has to be reused, because it would block that.
     pub fn can_return(self) -> bool {
         let is_known_and_retained = matches!(self, Self::Retained(_)) && self.has_properties();
         if schema::is_expanded(self.state().type_name()) {
@@ -138,22 +147,23 @@ impl RollbackResources {
         self.resources.get(address).is_some_and(|identity| *identity == identity_of(state))
     }
 
+    /// Whether the earlier deploy had this resource under any logical id.
     fn has_anywhere(&self, state: &ResourceState) -> bool {
         let identity = identity_of(state);
         self.resources.values().any(|earlier| *earlier == identity)
     }
 
-    /// Returns the resource that a logical id had in the earlier deploy, if it has another one or none now,
-    /// and that one may still exist.
+    /// Returns the resource that a logical id had in the earlier deploy. Returns `None` if the logical id still has that
+    /// resource, or if the resource is gone.
     pub fn earlier<'e>(&'e self, address: &ResourceAddress, record: &'e Record) -> Option<Earlier<'e>> {
         if record.view(address).is_some_and(|state| self.has(address, state)) {
             return None;
         }
-        let is_it = |(_, state): &(&ResourceAddress, &ResourceState)| {
+        let is_earlier_resource = |(_, state): &(&ResourceAddress, &ResourceState)| {
             self.has(address, state) && Taint::from_state(state).is_none()
         };
-        if let Some((place, state)) = record.pending_resources().find(is_it) {
-            return Some(Earlier::Pending(place, state));
+        if let Some((pending_address, state)) = record.pending_resources().find(is_earlier_resource) {
+            return Some(Earlier::Pending(pending_address, state));
         }
         let retained = self.retained.get(address)?;
         let is_back = record.view(address).is_some_and(|state| state.has_same_id(retained));
@@ -180,7 +190,7 @@ impl RollbackResources {
         }
     }
 
-    /// Whether the earlier deploy had already given up a resource that the rollback may not delete, and whose delete has failed.
+    /// Whether a resource is left over from before the earlier deploy: its delete has failed, and the rollback may not delete it.
     pub(crate) fn is_older_leftover(&self, state: &ResourceState) -> bool {
         state.failed_delete().is_some()
             && matches!(state.origin(), Some(Origin::Create { .. }))
@@ -188,7 +198,8 @@ impl RollbackResources {
             && !self.may_delete(state, true)
     }
 
-    /// Lets the steps leave in AWS what the rollback may not delete. Returns a warning for each resource that certainly stays.
+    /// Changes the steps so that they retain each resource that the rollback may not delete. Returns a warning for each resource
+    /// that is certain to be retained.
     pub fn spare(&self, steps: &mut [Step]) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in steps.iter_mut().filter(|step| step.removes() && !step.retains()) {
@@ -212,21 +223,27 @@ impl RollbackResources {
 
     /// Returns a warning for each resource with data that a rolled-back run has added, and that its policy leaves in AWS.
     pub(crate) fn warnings_of_retained<'s>(&self, steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
-        let stays = |step: &&Step| step.removes() && step.retains() && !step.may_replace && !step.lets_go();
-        let warning = |step: &Step| {
-            let state = step
-                .before
-                .as_ref()
-                .filter(|before| holds_data(before.type_name()) && !self.has_anywhere(before))?;
-            Some(format!(
-                "the {} `{}` of `{}` is removed from the stack, and stays in AWS with its data; delete \
-                 it yourself if you do not need it",
-                state.type_name(),
-                state.id(),
-                step.address
-            ))
-        };
-        steps.filter(stays).filter_map(warning).collect()
+        let mut warnings = Vec::new();
+        for step in steps {
+            let is_retained = step.removes() && step.retains() && !step.may_replace && !step.lets_go();
+            if !is_retained {
+                continue;
+            }
+
+            if let Some(state) = &step.before
+                && holds_data(state.type_name())
+                && !self.has_anywhere(state)
+            {
+                warnings.push(format!(
+                    "the {} `{}` of `{}` is removed from the stack, and stays in AWS with its data; delete \
+                     it yourself if you do not need it",
+                    state.type_name(),
+                    state.id(),
+                    step.address
+                ));
+            }
+        }
+        warnings
     }
 
     fn why_it_stays(&self, address: &ResourceAddress, state: &ResourceState) -> String {
@@ -248,28 +265,31 @@ impl RollbackResources {
     /// Returns a warning for each resource with data that stays, because the one that the earlier deploy had
     /// is gone.
     pub(crate) fn warnings_of_successors(&self, applies: &[Step], record: &Record) -> Vec<String> {
-        let is_replaced = |address: &ResourceAddress| {
-            applies.iter().any(|step| step.id == address && step.operation == Operation::Replace)
-        };
-        let is_successor = |(address, state): &(&ResourceAddress, &ResourceState)| {
-            holds_data(state.type_name())
-                && self.resources.contains_key(*address)
-                && !self.has(address, state)
-        };
-        let successors =
-            record.resource_states().filter(is_successor).filter(|(address, _)| !is_replaced(address));
-        let warning = |(address, state): (&ResourceAddress, &ResourceState)| {
-            format!(
-                "`{address}` was replaced after the deploy that you roll back to, and the resource of that \
-                 time is gone. The rollback keeps the current resource `{}` and its data",
-                state.id()
-            )
-        };
-        successors.map(warning).collect()
+        let mut warnings = Vec::new();
+        for (address, state) in record.resource_states() {
+            let is_successor = holds_data(state.type_name())
+                && self.resources.contains_key(address)
+                && !self.has(address, state);
+            if !is_successor {
+                continue;
+            }
+
+            let is_replaced =
+                applies.iter().any(|step| step.id == address && step.operation == Operation::Replace);
+            if !is_replaced {
+                warnings.push(format!(
+                    "`{address}` was replaced after the deploy that you roll back to, and the resource of that \
+                     time is gone. The rollback keeps the current resource `{}` and its data",
+                    state.id()
+                ));
+            }
+        }
+        warnings
     }
 }
 
-/// Takes the deletes of the resources that return out of a plan. Their steps stay, because a failed rollback reverses the return by them.
+/// Cancels the pending deletes of the resources that return. Each step stays in the plan as a `Note`, because cdkd needs it to
+/// undo the return if the rollback fails.
 pub(crate) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
     for step in deletes.iter_mut().filter(|step| step.id != step.address) {
         let returns = |other: &Step| other.type_name == step.type_name && other.restores == step.identifier;

@@ -1,7 +1,9 @@
-//! A resource that a stack has retained keeps its name in AWS. If that is a fixed one, no later deploy could create the resource
-//! again, so such a deploy reuses it. The same holds for an attachment, such as the policy of a topic.
+//! Handles a deploy that creates a resource which the stack has earlier removed with the deletion policy `Retain`.
 //!
-//! A resource with a generated name is created anew instead. If it holds data, that counts as a loss.
+//! A retained resource keeps its name in AWS. If the template sets that name, the create would fail, so the deploy reuses the
+//! retained resource. The same holds for an *attachment*, such as the policy of a topic.
+//!
+//! A resource with a generated name is created anew instead. If it holds data (it is a *store*), the plan reports a loss of data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,11 +29,11 @@ pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
 /// The resources that a stack has retained, that still exist, and that concern its plan.
 #[derive(Default)]
 pub struct RetainedInAws {
-    /// These have the names that the plan needs.
+    /// The retained resources that have a name which the plan needs.
     pub to_reuse: RetainedResources,
-    /// These have the data of logical ids for which the plan creates empty resources.
+    /// The retained resources with data, whose logical ids get new, empty resources.
     pub left_behind: RetainedResources,
-    /// A failed deploy has created these, so they are still on record and empty.
+    /// The resources that a failed deploy has created and retained. They are still on record, and empty.
     pub unused: RetainedResources,
 }
 
@@ -63,7 +65,8 @@ pub struct Retained<'r> {
 }
 
 impl Plan {
-    /// Returns the names that the plan needs for resources which are retained when they leave.
+    /// Returns the fixed names of the plan's new resources that have a retaining policy. An earlier deploy may have retained a
+    /// resource under such a name.
     pub fn retained_names(&self, record: &Record) -> Vec<WantedName<'_>> {
         let mut names = self.retained_attachments(record);
 
@@ -71,7 +74,7 @@ impl Plan {
             self.applies.iter().filter(|step| makes_new_resource(step) && is_retained_when_it_leaves(step))
         {
             let properties = naming_properties(step);
-            // Nothing can have had a name that contains one which this run generates.
+            // If a name includes a name that this run generates, no earlier resource can have it.
             let is_new =
                 properties.iter().any(|name| self.generates_part_of(&step.desired[name].to_string()));
             if !properties.is_empty() && !is_new {
@@ -81,7 +84,8 @@ impl Plan {
         names
     }
 
-    /// Whether the preview of a name refers to a resource that gets a generated name in this run.
+    /// Whether a name refers to a resource that gets a generated name in this run. `preview` is the name with its unknown parts,
+    /// each of which mentions the id of its resource in backticks.
     fn generates_part_of(&self, preview: &str) -> bool {
         // The identities of IAM are in lower case.
         let preview = preview.to_lowercase();
@@ -105,7 +109,7 @@ impl Plan {
             return Vec::new();
         }
 
-        // What the stack still has is shared, and has never left.
+        // An attachment that is still in the record is shared with another logical id, and was not retained.
         for (id, state) in record.resource_states().chain(record.pending_resources()) {
             retained = &retained - &identity::identities(id, state);
         }
@@ -120,7 +124,7 @@ impl Plan {
         names
     }
 
-    /// Returns the logical ids that get their first resource, if the app will keep data in that.
+    /// Returns the stores that the plan creates for logical ids which have no resource yet.
     pub fn new_stores(&self) -> Vec<(&ResourceAddress, &ResourceType)> {
         let is_new = |step: &&Step| step.operation == Operation::Create && step.restores.is_none();
         let steps = self.applies.iter().filter(is_new).filter(|step| holds_data_of_app(&step.type_name));
@@ -191,11 +195,12 @@ impl Plan {
     }
 }
 
-/// Returns the retained resources that no successful deploy has had. Users of CloudFormation delete those before they try again.
+/// Returns the retained resources that only failed deploys have had. With CloudFormation, users delete such resources before they
+/// try again.
 pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddress> {
     let published = record.deploy().unwrap_or_default().resources;
 
-    // A record of an earlier version of cdkd does not list them.
+    // Earlier versions of cdkd did not record the resources of the last successful deploy.
     if published.is_empty() && record.was_deployed() {
         return BTreeSet::new();
     }
@@ -238,7 +243,7 @@ fn note_of(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) ->
     }
 }
 
-/// Says how the logical id of a step gets the resource back that it has retained.
+/// Returns the hint on how to get the retained resource back for the logical id of a step.
 pub(crate) fn way_back(key: &RecordKey, step: &Step, retained: &PhysicalId) -> String {
     let deploy =
         format!("deploy with `--adopt {}`", quoted(&format!("{}:{}={retained}", key.stack, step.address)));
@@ -252,12 +257,13 @@ pub(crate) fn way_back(key: &RecordKey, step: &Step, retained: &PhysicalId) -> S
     format!("to use the retained resource, {deploy}")
 }
 
-/// Returns the resource that each logical id has retained last, if that is of the same kind. The latest come last.
+/// Returns the resource that each logical id of `stores` has retained last, if it is of the same kind. `retained` is ordered from
+/// oldest to newest.
 pub fn predecessors(
     stores: &[(&ResourceAddress, &ResourceType)],
     retained: &[Retained<'_>],
 ) -> RetainedResources {
-    let mut found = RetainedResources::new();
+    let mut predecessors = RetainedResources::new();
 
     for (address, type_name) in stores.iter().copied() {
         let kind = identity::kind_of(type_name);
@@ -266,10 +272,10 @@ pub fn predecessors(
         };
 
         if let Some(earlier) = retained.iter().rfind(is_predecessor) {
-            found.insert(address.clone(), earlier.state.clone());
+            predecessors.insert(address.clone(), earlier.state.clone());
         }
     }
-    found
+    predecessors
 }
 
 fn makes_new_resource(step: &Step) -> bool {
@@ -327,9 +333,9 @@ fn naming_properties(step: &Step) -> BTreeSet<String> {
     parents.chain(facts.identity.name_scope.iter().copied()).chain([name]).map(str::to_owned).collect()
 }
 
-/// Returns those of the retained resources which have one of the names, and fit. The latest come last.
+/// Returns the retained resources that have one of the `names` and can be reused. `retained` is ordered from oldest to newest.
 pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> RetainedResources {
-    let mut found = RetainedResources::new();
+    let mut reusable = RetainedResources::new();
 
     for WantedName { step, name } in names {
         let latest_first =
@@ -343,10 +349,10 @@ pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> Re
             && matches!(state.origin(), Some(Origin::Create { .. }))
             && Earlier::Retained(&state).can_return()
         {
-            found.insert(step.id.clone(), state);
+            reusable.insert(step.id.clone(), state);
         }
     }
-    found
+    reusable
 }
 
 fn find_by_name<'r>(
@@ -356,7 +362,7 @@ fn find_by_name<'r>(
 ) -> Option<ResourceState> {
     let Retained { state, .. } = retained.find(|earlier| {
         properties.iter().all(|name| {
-            // Only the logical id can tell which resource a name will mean that is not known yet.
+            // If the name is not known yet, the logical id has to match instead.
             if has_unknown(&step.desired[name]) {
                 earlier.id == Some(&step.id)
             } else {
@@ -371,7 +377,8 @@ fn find_by_name<'r>(
     may_fit.then(|| (*state).clone())
 }
 
-/// Returns a retained state with only the parts that are wanted, because the update that follows would delete the others.
+/// Finds a retained resource with one of the `wanted` attachments. Its other parts are left out of the returned state, because
+/// the update that follows would delete them.
 fn find_attachments<'r>(
     step: &Step,
     wanted: &BTreeSet<ResourceIdentity>,

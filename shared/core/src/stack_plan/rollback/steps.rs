@@ -1,8 +1,7 @@
-//! The steps that roll back a failed run: they bring the record back to the resource states from before the run.
+//! Computes the steps that roll back a failed deploy, by comparing the state record from before the run with the current one.
 //!
-//! The steps are not stored anywhere. They follow from the difference between the two records, so a rollback
-//! that dies half way is simply computed again. A run is rolled back only before its outputs are published.
-//! Until then nothing that it replaces or removes is deleted, except to make room for a replacement.
+//! The steps are not stored, so a rollback that is interrupted is simply computed again. A deploy is rolled back only before it
+//! has published its outputs. Until then it has deleted nothing, except to make room for a replacement.
 
 use std::collections::BTreeSet;
 
@@ -79,7 +78,8 @@ pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddres
     steps
 }
 
-/// Returns the responses of handlers from before the run, whose place another one has taken or is going to take.
+/// Returns the responses that custom resources had given before the run, and that a newer response has replaced or will replace.
+/// Resources that use such a response have to be updated too.
 fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
     let mut outdated = BTreeSet::new();
 
@@ -121,8 +121,8 @@ fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
     call.is_some() && call != before.failed_call()
 }
 
-/// Returns for each step those that come before it: the ones on which its resource has depended before the run, also through
-/// unchanged resources. `before` has only the resources of the plan.
+/// Returns the steps that each step waits for. They follow from the dependencies that its resource had before the run, including
+/// those through unchanged resources. `before` has only the resources of the plan.
 pub fn needs(
     steps: &[RollbackStep],
     before: &Record,
@@ -151,7 +151,8 @@ pub fn needs(
 
     let mut needs = IndexMap::new();
     for address in steps.iter().map(RollbackStep::logical_id) {
-        // A record between two templates may have a cycle, within which no step waits.
+        // A half-deployed record mixes the dependencies of two templates, and so may have a cycle. Steps in a cycle do not wait
+        // for each other.
         let comes_before =
             |other: &&ResourceAddress| reached.get(other).is_some_and(|back| !back.contains(address));
         let earlier = reached.get(address).into_iter().flatten().filter(comes_before);
@@ -160,8 +161,7 @@ pub fn needs(
     needs
 }
 
-/// Returns the pending delete of a resource state that was replaced. The same value removes it from the list if the
-/// resource state returns.
+/// Returns the entry with which a replaced resource waits for its delete. The rollback uses the same value to remove that entry.
 pub fn pending(address: &ResourceAddress, state: &ResourceState) -> PendingDelete {
     PendingDelete::new(address, state.clone())
 }

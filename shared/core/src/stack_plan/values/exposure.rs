@@ -1,4 +1,8 @@
-//! Tells which resources the steps of a plan remove, and which of them other stacks may hold.
+//! Finds the resources that a plan deletes, and which of them are *exposed*: other stacks may use their ids or ARNs through
+//! exports.
+//!
+//! Before an exposed resource is deleted, cdkd has to scan the other stacks for users. All other deletes skip that scan.
+//! Resources are identified by their [`fingerprint`], which stays the same when a resource moves to another stack.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +15,10 @@ use crate::safeguard::Safeguard;
 use crate::stack_plan::{Operation, Step};
 use crate::state::{Record, ResourceState};
 
-/// The resources of a stack tree that others may hold. No other stack has to be looked at before the rest goes (requirement E38).
+/// The exposed resources of a stack and its nested stacks (requirement E38).
 #[derive(Clone, Debug, Default)]
 pub struct Exposure {
-    /// Whether a record has exports without saying what they come from.
+    /// Whether a record does not say which resources its exports come from. Every resource is then treated as exposed.
     is_unknown: bool,
     fingerprints: BTreeSet<String>,
 }
@@ -26,14 +30,19 @@ impl Exposure {
         for record in records {
             exposure.is_unknown |= origins::lacks_any(record);
             exposure.fingerprints.extend(record.exposed());
-            let named = record.origins().values().flatten().flat_map(|provenance| &provenance.resources);
-            exposure
-                .fingerprints
-                .extend(named.filter(|(_, chain)| chain.is_empty()).map(|(own, _)| own.clone()));
+
+            // A resource that was reached through other stacks is not one of this stack.
+            let sources = record.origins().values().flatten().flat_map(|provenance| &provenance.resources);
+            for (fingerprint, via_stacks) in sources {
+                if via_stacks.is_empty() {
+                    exposure.fingerprints.insert(fingerprint.clone());
+                }
+            }
         }
         exposure
     }
 
+    /// Whether a resource is exposed. One that has moved here may still be used through the exports of its former stack.
     pub fn covers(&self, state: &ResourceState) -> bool {
         self.is_unknown
             || state.former_stack().is_some() && Safeguard::ProtectMovedResources.is_on()
@@ -48,7 +57,8 @@ impl Exposure {
         }
     }
 
-    /// Returns the fingerprints to keep on the record of the root. If they were not known, all of its resources count.
+    /// Returns the fingerprints to store in the record of the root stack. If the exposure is unknown, these are all of its
+    /// resources.
     pub(crate) fn into_fingerprints(mut self, record: &Record) -> BTreeSet<String> {
         if self.is_unknown {
             self.fingerprints.extend(fingerprints(record));
@@ -62,7 +72,8 @@ pub(crate) fn fingerprints(record: &Record) -> impl Iterator<Item = String> {
     record.resource_states().chain(record.pending_resources()).map(|(_, state)| fingerprint(state))
 }
 
-/// Whether a step is certain to delete the resource that it has found. Values that name a retained one stay valid.
+/// Whether a step is certain to delete its existing resource. A retained resource is not deleted, so values that name it stay
+/// valid.
 fn deletes(step: &Step) -> bool {
     step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
 }
@@ -73,24 +84,25 @@ impl DeletedResources {
         Self::from_steps(steps.into_iter().filter(|step| deletes(step)), record)
     }
 
-    /// Collects those of them that other stacks may hold.
+    /// Collects the exposed resources that the steps are certain to delete.
     pub fn exposed<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         Self::from_deletes(steps.into_iter().filter(|step| step.is_exposed), record)
     }
 
-    /// Collects the resources that steps have found, as if these deleted them.
+    /// Collects the existing resource of each step, as if the step deleted it.
     pub fn from_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
         let mut ids = BTreeSet::new();
         let mut deleted = Vec::new();
         for step in steps {
             let Some(state) = &step.before else { continue };
-            // If an earlier resource still has to be deleted, its state may belong to a newer one by now.
+            // The step may delete the old resource of an earlier replacement. Its logical id then belongs to a newer resource,
+            // which stays.
             if record.view(&step.address).is_some_and(|current| !state.is_replaced_by(current)) {
                 ids.insert(step.address.clone());
             }
             deleted.push((&step.address, fingerprint(state), state));
         }
-        // What another resource state stands for too is handed over to it, and stays.
+        // If another entry of the record stands for the same physical resource, that resource is not deleted.
         let types: BTreeSet<&ResourceType> = deleted.iter().map(|(.., state)| state.type_name()).collect();
         let staying = record
             .resource_states()
@@ -118,18 +130,15 @@ impl DeletedResources {
         if !step.may_replace || step.retains() {
             return Vec::new();
         }
+
         let address = &step.address;
-        let doomed = Self::new(before, [address.to_owned()].into(), &[(address, fingerprint(state), state)]);
-        let known = before.origins();
-        let named = before.importable().into_iter().filter(|(name, value)| {
-            doomed
-                .named(
-                    value,
-                    origins::find(known, ExportName::borrowed(name), value),
-                    references.named_by(name),
-                )
-                .is_some()
+        let replaced =
+            Self::new(before, [address.to_owned()].into(), &[(address, fingerprint(state), state)]);
+        let provenances = before.origins();
+        let at_risk = before.importable().into_iter().filter(|(name, value)| {
+            let provenance = origins::find(provenances, ExportName::borrowed(name), value);
+            replaced.named(value, provenance, references.named_by(name)).is_some()
         });
-        named.map(|(name, _)| name.into()).collect()
+        at_risk.map(|(name, _)| name.into()).collect()
     }
 }

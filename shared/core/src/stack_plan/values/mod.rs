@@ -1,6 +1,8 @@
-//! Says which values the resources of a stack have before and after its plan, and which resources each value comes from.
+//! Provides the values of `Ref` and `Fn::GetAtt` when [`crate::template`] evaluates a template.
 //!
-//! Templates are evaluated in [`crate::template`], which asks this folder for ids and attributes. Start with `recorded`.
+//! `recorded` has the values of deployed resources, and is the place to start. `planned_values` predicts the values after a plan.
+//! `provenance`, `exposure` and `regional_exports` find out which resources the exported values come from, so that no resource is
+//! deleted while another stack uses it.
 
 pub(super) mod exposure;
 pub(super) mod planned_values;

@@ -1,4 +1,8 @@
-//! What a plan knows of resources before their steps are carried out.
+//! Answers `Ref` and `Fn::GetAtt` while a plan is made, for resources whose steps have not run yet.
+//!
+//! A value of a new resource is unknown, and a value of an unchanged resource comes from the state record. In between are values
+//! that *may* change, such as the attributes of an updated resource. By default the recorded value is returned, and the use is
+//! noted, so that the planner can add a `Check` step. [`PlannedResources::with_unknown_up_to`] evaluates the worst case instead.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -26,7 +30,7 @@ pub(crate) enum PlannedChange {
     MayChange,
     /// The resource [may be replaced](Step::may_replace) or gets another ARN, so any of its values may change.
     MayBeReplaced,
-    /// The resource is created or replaced, so only what it is given is known.
+    /// The resource is created or replaced. Only the attributes that repeat its properties are known.
     New,
 }
 
@@ -38,13 +42,14 @@ pub(crate) struct PlannedResources<'a> {
     planned_changes: RefCell<HashMap<ResourceAddress, PlannedChange>>,
     updates: RefCell<HashMap<ResourceAddress, Update>>,
     creations: RefCell<HashMap<ResourceAddress, Creation>>,
-    /// How likely to change the least stable value is that the evaluation has used.
-    pub(crate) met: Cell<Option<ChangeLikelihood>>,
-    /// Values that are at least this likely to change count as unknown. Without it, all count as unchanged.
-    likelihood: Cell<Option<ChangeLikelihood>>,
+    /// The highest likelihood of a change among the values that were used since the caller reset this cell.
+    pub(crate) likelihood_of_used_values: Cell<Option<ChangeLikelihood>>,
+    /// Values that are at least this likely to change are returned as unknown. With `None`, all are assumed to stay.
+    unknown_threshold: Cell<Option<ChangeLikelihood>>,
 }
 
 impl<'a> PlannedResources<'a> {
+    /// Returns the resources as they are before any step is planned.
     pub(crate) fn nothing(record: &'a Record) -> Self {
         Self {
             record,
@@ -52,8 +57,8 @@ impl<'a> PlannedResources<'a> {
             planned_changes: RefCell::default(),
             updates: RefCell::default(),
             creations: RefCell::default(),
-            met: Cell::default(),
-            likelihood: Cell::default(),
+            likelihood_of_used_values: Cell::default(),
+            unknown_threshold: Cell::default(),
         }
     }
 
@@ -66,12 +71,13 @@ impl<'a> PlannedResources<'a> {
         this
     }
 
-    /// Notes what a step does. `likelihood` says how likely to change the least stable value is that it was planned with.
+    /// Notes what a step does. `likelihood` says how likely the step's least stable input is to change.
     pub(crate) fn note(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
         self.creations
             .borrow_mut()
             .extend(Creation::from_step(step, likelihood).map(|creation| (step.address.clone(), creation)));
         let update = Update::from_step(step, likelihood);
+
         let planned_change = match step.operation {
             Operation::Create | Operation::Adopt | Operation::Replace => PlannedChange::New,
             _ if step.may_replace || update.as_ref().is_some_and(|update| update.changes_arn) => {
@@ -88,51 +94,53 @@ impl<'a> PlannedResources<'a> {
         self.planned_changes.borrow().get(address).copied().unwrap_or(PlannedChange::Stays)
     }
 
-    /// Evaluates something as if every value did change that is at least this likely to.
+    /// Runs `evaluate` with every value as unknown whose change is at least as likely as `likelihood`.
     pub(crate) fn with_unknown_up_to<T>(
         &self,
         likelihood: ChangeLikelihood,
         evaluate: impl FnOnce() -> T,
     ) -> T {
-        self.likelihood.set(Some(likelihood));
+        self.unknown_threshold.set(Some(likelihood));
         let evaluated = evaluate();
-        self.likelihood.set(None);
+        self.unknown_threshold.set(None);
         evaluated
     }
 
-    /// Returns imports whose values count as those of resources do, if an earlier stack of the run may change them.
+    /// Wraps `imports`, so that a value which an earlier stack of the run may change is treated like a resource's value that may
+    /// change.
     pub(crate) fn with_imports(&'a self, imports: &'a dyn Imports) -> impl Imports + 'a {
         PlannedImports { resources: self, imports }
     }
 
-    /// Returns an attribute of a new resource that repeats one of its properties, unless that counts as unknown.
-    fn given(&self, address: &ResourceAddress, name: &str) -> Option<Node> {
+    /// Returns an attribute of a new resource that repeats one of its properties, unless that property has to be treated as
+    /// unknown.
+    fn attribute_from_properties(&self, address: &ResourceAddress, name: &str) -> Option<Node> {
         let creations = self.creations.borrow();
         let creation = creations.get(address)?;
         let value = creation.attribute(name)?;
-        (!self.is_unknown(creation.likelihood)).then_some(value)
+        (!self.note_use_and_check_unknown(creation.likelihood)).then_some(value)
     }
 
-    /// Returns the `Ref` of a resource that is created again under its former name, unless that counts as unknown. Its users keep their
-    /// steps, which check the name.
+    /// Returns the `Ref` of a resource that is recreated under its former name. The use is noted as a possible change, so that
+    /// each user of the name gets a step that checks it.
     fn former_reference(&self, address: &ResourceAddress) -> Option<Node> {
         let former_names = self.former_names.get(address.as_str())?;
         let name = self.creations.borrow().get(address)?.former_reference(former_names)?;
-        (!self.is_unknown([ChangeLikelihood::Unexpected])).then_some(name)
+        (!self.note_use_and_check_unknown([ChangeLikelihood::Unexpected])).then_some(name)
     }
 
-    /// Notes that the evaluation uses a value which may change, and returns whether that counts as unknown.
-    fn is_unknown(&self, likelihoods: impl IntoIterator<Item = ChangeLikelihood>) -> bool {
+    /// Notes that the evaluation uses a value which may change. Returns whether the value has to be treated as unknown.
+    fn note_use_and_check_unknown(&self, likelihoods: impl IntoIterator<Item = ChangeLikelihood>) -> bool {
         // The most likely change sorts first.
         let Some(most_likely) = likelihoods.into_iter().min() else { return false };
         self.note_use(most_likely);
 
-        self.likelihood.get().is_some_and(|threshold| most_likely <= threshold)
+        self.unknown_threshold.get().is_some_and(|threshold| most_likely <= threshold)
     }
 
     fn note_use(&self, likelihood: ChangeLikelihood) {
-        let so_far = self.met.get().unwrap_or(likelihood);
-        self.met.set(Some(so_far.min(likelihood)));
+        let so_far = self.likelihood_of_used_values.get().unwrap_or(likelihood);
+        self.likelihood_of_used_values.set(Some(so_far.min(likelihood)));
     }
 }
 
@@ -162,7 +170,7 @@ impl Resources for PlannedResources<'_> {
             Some(_) if schema::is_expanded(type_name) => Some(ChangeLikelihood::Unexpected),
             _ => None,
         };
-        if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
+        if self.note_use_and_check_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
             return pending(address, None);
         }
         reference(state)
@@ -171,10 +179,14 @@ impl Resources for PlannedResources<'_> {
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         let planned_change = self.planned_change(address);
         let Some(state) = self.record.view(address) else {
-            return Ok(self.given(address, name).unwrap_or_else(|| pending(address, Some(name))));
+            return Ok(self
+                .attribute_from_properties(address, name)
+                .unwrap_or_else(|| pending(address, Some(name))));
         };
         if planned_change == PlannedChange::New {
-            return Ok(self.given(address, name).unwrap_or_else(|| pending(address, Some(name))));
+            return Ok(self
+                .attribute_from_properties(address, name)
+                .unwrap_or_else(|| pending(address, Some(name))));
         }
 
         let known = attribute(address, state, name);
@@ -193,7 +205,7 @@ impl Resources for PlannedResources<'_> {
             Some(Outlook::MayChange(likelihood)) => (known, Some(likelihood)),
             Some(Outlook::Stays) | None => (known, None),
         };
-        if self.is_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
+        if self.note_use_and_check_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
             return Ok(pending(address, Some(name)));
         }
         known
@@ -206,8 +218,8 @@ struct PlannedImports<'a> {
 }
 
 impl PlannedImports<'_> {
-    fn foreseen(&self, value: Node, likelihood: Option<ChangeLikelihood>) -> Node {
-        if !self.resources.is_unknown(likelihood) {
+    fn value_or_unknown(&self, value: Node, likelihood: Option<ChangeLikelihood>) -> Node {
+        if !self.resources.note_use_and_check_unknown(likelihood) {
             return value;
         }
         let mut text = Text::default();
@@ -218,11 +230,11 @@ impl PlannedImports<'_> {
 
 impl Imports for PlannedImports<'_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
-        Ok(self.foreseen(self.imports.import(export)?, self.imports.export_change_likelihood(export)))
+        Ok(self.value_or_unknown(self.imports.import(export)?, self.imports.export_change_likelihood(export)))
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
-        Ok(self.foreseen(self.imports.output(read)?, self.imports.output_change_likelihood(read)))
+        Ok(self.value_or_unknown(self.imports.output(read)?, self.imports.output_change_likelihood(read)))
     }
 }
 

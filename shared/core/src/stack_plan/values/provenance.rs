@@ -1,4 +1,7 @@
 //! Traces the value of an export to the resources that it comes from, through nested stacks and imports (requirement E48).
+//!
+//! The result is called its *provenance*, and is stored with the export. It lets cdkd refuse the delete of a resource whose ARN
+//! another stack uses. The trace evaluates the output's expression, and watches which values it asks for.
 
 use std::cell::RefCell;
 
@@ -20,20 +23,24 @@ use crate::state::{Provenance, Provenances, Record, ResourceState};
 use crate::template::{Imports, OutputRead, Resources, StackTree, ValueSources};
 use crate::value::Node;
 
-/// Returns what tells a physical resource from all others of its region. It stays the same when the resource moves.
+/// Returns a digest that identifies a physical resource in its region. It stays the same when the resource moves.
 pub fn fingerprint(state: &ResourceState) -> String {
-    let own = [state.type_name().as_str(), state.id().as_str()];
-    digest(&if schema::is_custom(state.type_name()) {
-        // Many handlers give all their resources the same physical id.
-        json!([own, state.properties()["ServiceToken"]])
-    } else {
-        physical_resources(ResourceAddress::detached(), state)
-            .first()
-            .map_or_else(|| json!(own), |physical| json!([physical.identity.kind, physical.identity.name]))
-    })
+    let type_and_id = [state.type_name().as_str(), state.id().as_str()];
+
+    // Many handlers give all their resources the same physical id.
+    if schema::is_custom(state.type_name()) {
+        return digest(&json!([type_and_id, state.properties()["ServiceToken"]]));
+    }
+
+    let physical_resources = physical_resources(ResourceAddress::detached(), state);
+    match physical_resources.first() {
+        Some(physical) => digest(&json!([physical.identity.kind, physical.identity.name])),
+        None => digest(&json!(type_and_id)),
+    }
 }
 
-/// Something from which an expression gets a value. Reads with `Fn::GetStackOutput` are weak, and so are not traced.
+/// A source of the values in an expression. `Fn::GetStackOutput` does not protect the resources that it reads, and so is not
+/// traced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ValueOrigin {
     Resource(ResourceAddress),
@@ -70,7 +77,8 @@ impl Tracer<'_> {
     fn sources_of(self, evaluate: impl Fn(ValueSources<'_>) -> Result<Node>) -> Vec<(ValueOrigin, Value)> {
         let (mut sources, result) = self.watch(None, &evaluate);
 
-        // A nested stack is evaluated with all of its parameters, also with those that the expression does not use.
+        // A nested stack evaluates all of its parameters, even those that the expression does not use. So a source is kept only
+        // if hiding it changes the result.
         let has_nested_stacks = self.tree.stacks().nth(1).is_some();
         if has_nested_stacks {
             sources.retain(|(source, _)| {
@@ -81,7 +89,8 @@ impl Tracer<'_> {
         sources
     }
 
-    /// Adds a source of a value. An attribute that repeats what its resource was given also comes from there.
+    /// Adds the source of `value` to a provenance. If an attribute repeats an input of its resource, the source of that input is
+    /// added too.
     fn add(self, source: &ValueOrigin, value: &Value, provenance: &mut Provenance) {
         match source {
             ValueOrigin::Import(_) if !Safeguard::TraceImports.is_on() => {}
@@ -103,7 +112,8 @@ impl Tracer<'_> {
         }
     }
 
-    /// Evaluates something without a hidden source. Returns the sources that it has used with their values, and the result.
+    /// Runs `evaluate`, with the `hidden` source as unknown. Returns the sources that were used with their values, and the
+    /// result.
     fn watch(
         self,
         hidden: Option<&ValueOrigin>,
@@ -139,6 +149,7 @@ struct Watcher<'w> {
 }
 
 impl Watcher<'_> {
+    /// Notes the use of a source, and returns the value that the expression gets for it.
     fn pass(&self, source: ValueOrigin, value: Node) -> Node {
         if self.hidden == Some(&source) {
             return pending(ResourceAddress::detached(), None);

@@ -1,4 +1,7 @@
-//! Evaluates `Ref` and `Fn::GetAtt` with the resource states of a record.
+//! Evaluates `Ref` and `Fn::GetAtt` for deployed resources, from the ids, properties and attributes in the state record.
+//!
+//! The template evaluator calls [`Recorded`] for each such reference. A resource that is not recorded yet gives an unknown value.
+//! "The command line tool" is the earlier cdkd CLI, whose records cdkd can read too.
 
 use serde_json::Value;
 
@@ -33,7 +36,7 @@ impl Resources for Recorded<'_> {
     }
 }
 
-/// The same, but an attribute that a resource lacks counts as unknown, because an update may bring it.
+/// Like [`Recorded`], but a missing attribute is unknown instead of an error, because an update may add it.
 pub(crate) struct RecordedSoFar<'r>(pub &'r Record);
 
 impl Resources for RecordedSoFar<'_> {
@@ -46,6 +49,7 @@ impl Resources for RecordedSoFar<'_> {
     }
 }
 
+/// Returns the unknown value that stands for a `Ref` or an attribute until its resource is deployed.
 pub(crate) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Node {
     Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: attribute.map(str::to_owned) })
 }
@@ -111,13 +115,14 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     // A custom resource has only the attributes that its handler returned.
     let sent = if is_custom { None } else { schema::attribute(type_name, state.properties(), name) };
 
+    // If AWS has only repeated a property, the property is used instead, because it still has its references to secrets.
     if let Some(returned) = returned
         && sent != Some(returned)
     {
         let answered = state.own().answered.as_str().unwrap_or_default();
         let identifier =
             if is_custom { answered } else { state.cloud_control_id().unwrap_or(PhysicalId::unknown()) };
-        return Ok(seen(returned, type_name, identifier, name));
+        return Ok(returned_value_to_node(returned, type_name, identifier, name));
     }
     if let Some(sent) = sent {
         return Ok(placeholders::lift_part(sent, state.own().texts.as_ref()));
@@ -170,8 +175,8 @@ fn missing_attribute(address: &ResourceAddress, state: &ResourceState, name: &st
     error
 }
 
-/// Whether AWS can tell an attribute that a resource state lacks. The command line tool does not record all of them,
-/// and cdkd reads those that are also properties only when a template asks for them.
+/// Whether an attribute that is not recorded can be read from AWS. The command line tool does not record all attributes. And cdkd
+/// reads an attribute that is also a property only when a template asks for it.
 pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
     if state.stack().is_some() || state.is_unfinished() {
         return false;
@@ -191,7 +196,7 @@ pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
     may_be_missing && names_of_attributes(&schema).any(|known| known == top)
 }
 
-/// Returns the attributes for which an evaluation has asked in vain although AWS can tell them, with the ids of their resources.
+/// Returns the attributes that `error` reports as missing and that can be read from AWS, each with the address of its resource.
 pub(crate) fn unread_attributes(record: &Record, error: &Error) -> Vec<(ResourceAddress, String)> {
     let unread = error.each().iter().filter(|error| error.code() == Code::UnresolvedReference);
     let unread = unread.filter_map(|error| {
@@ -204,8 +209,15 @@ pub(crate) fn unread_attributes(record: &Record, error: &Error) -> Vec<(Resource
 }
 
 /// Converts a value that AWS returned. A masked text becomes a secret that is read from its resource.
-fn seen(value: &Value, type_name: &ResourceType, identifier: &str, attribute: &str) -> Node {
-    let below = |item: &Value, key: &str| seen(item, type_name, identifier, &format!("{attribute}.{key}"));
+fn returned_value_to_node(
+    value: &Value,
+    type_name: &ResourceType,
+    identifier: &str,
+    attribute: &str,
+) -> Node {
+    let below = |item: &Value, key: &str| {
+        returned_value_to_node(item, type_name, identifier, &format!("{attribute}.{key}"))
+    };
     match value {
         Value::String(text) if attribute_store::named_in(text).is_some() => {
             Node::Text(attribute_store::pieces(text))

@@ -1,5 +1,8 @@
-//! With `crossRegionReferences`, a custom resource of CDK copies values to the regions of their consumers. It writes each name
-//! only once, so no consumer can follow a replacement.
+//! Protects the values that CDK's `crossRegionReferences` has copied to other regions.
+//!
+//! A custom resource of CDK, the *writer*, stores each such value under a name in the consumer's region. It writes each name only
+//! once, and never updates it. If the exported resource were replaced, the consumer would keep the old ARN. So cdkd refuses to
+//! delete that resource, and warns if a value changes.
 
 use serde_json::Value;
 
@@ -11,11 +14,11 @@ use crate::state::Record;
 
 /// Returns the names and values that the resource of a step has published so far.
 pub fn published(step: &Step) -> impl Iterator<Item = (&String, &Value)> {
-    let exports = step.before.as_ref().zip(facts(&step.type_name).update.regional_exports);
-    exports
-        .and_then(|(state, pointer)| state.properties().pointer(pointer)?.as_object())
-        .into_iter()
-        .flatten()
+    let exports = match (&step.before, facts(&step.type_name).update.regional_exports) {
+        (Some(state), Some(pointer)) => state.properties().pointer(pointer).and_then(Value::as_object),
+        _ => None,
+    };
+    exports.into_iter().flatten()
 }
 
 /// A name that stays published with its present value, whatever the template wants.
@@ -26,6 +29,7 @@ struct KeptExport<'p> {
     wanted: &'p Value,
 }
 
+/// Returns the published names that the template still has.
 fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
     let mut kept = Vec::new();
     for writer in &plan.applies {
@@ -51,6 +55,7 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
     if exports.is_empty() || step.retains() {
         return Ok(());
     }
+
     let deleted = DeletedResources::from_steps([step], record);
     let Some(export) = exports.iter().find(|export| deleted.found_in(export.value).next().is_some()) else {
         return Ok(());
@@ -65,7 +70,8 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
         .detail("logicalId", step.address.as_str()))
 }
 
-/// Returns the refusals of the removals that are certain. The apply checks the others.
+/// Returns an error for each such resource that the plan is certain to delete. Possible replacements are checked during the
+/// deploy.
 pub fn refusals(plan: &Plan, record: &Record) -> Vec<Error> {
     if kept_exports(plan).is_empty() {
         return Vec::new();
@@ -75,6 +81,7 @@ pub fn refusals(plan: &Plan, record: &Record) -> Vec<Error> {
     certain.filter_map(|step| check_removal(plan, record, step).err()).collect()
 }
 
+/// Returns a warning for each new value that will not reach the other region.
 pub fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
     kept_exports(plan).into_iter().filter(|export| export.wanted != export.value).map(|export| {
         format!(

@@ -1,4 +1,6 @@
-//! Says why plans have to be approved. All of it follows from their views, so the service and the command agree.
+//! Decides whether the plans of a run need the user's approval, and words the reasons, such as "it widens permissions in Api".
+//!
+//! Everything follows from the views of the plans, so the Lambda functions and `cdkdctl` come to the same decision.
 
 use indexmap::IndexSet;
 
@@ -14,19 +16,22 @@ pub const PREDICTED_REFUSAL: &str = "AWS will probably refuse it";
 pub fn reason(plans: &[StackView], approval: Approval) -> Option<String> {
     match approval {
         Approval::Never => None,
-        Approval::AnyChange => about("it changes", stacks(plans, |plan| plan.changes)),
-        Approval::Broadening => {
-            about("it widens permissions in", stacks(plans, |plan| !plan.permissions.is_empty()))
+        Approval::AnyChange => reason_naming("it changes", stacks_where(plans, |plan| plan.changes)),
+        Approval::Broadening => reason_naming(
+            "it widens permissions in",
+            stacks_where(plans, |plan| !plan.permissions.is_empty()),
+        )
+        .or_else(|| change_of_owner(plans)),
+        Approval::Destructive => {
+            reason_naming("it may remove or replace", resources_where(plans, ResourceView::removes))
                 .or_else(|| change_of_owner(plans))
         }
-        Approval::Destructive => about("it may remove or replace", resources(plans, ResourceView::removes))
-            .or_else(|| change_of_owner(plans)),
     }
 }
 
-/// Returns the reason if stacks leave the app that they have belonged to. Every level but `never` asks for that.
+/// Returns the reason if a stack passes from one app to another. That needs an approval at every level except `never`.
 pub fn change_of_owner(plans: &[StackView]) -> Option<String> {
-    about("it changes which app owns", stacks(plans, |plan| plan.change_of_owner().is_some()))
+    reason_naming("it changes which app owns", stacks_where(plans, |plan| plan.change_of_owner().is_some()))
 }
 
 /// Returns the reasons for which a person at a terminal is asked. `approval` is what a flag or `cdk.json` says.
@@ -34,48 +39,55 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
     if approval == Some(Approval::Never) {
         return Vec::new();
     }
-    let stages = plans.iter().filter(|plan| plan.changes).filter_map(|plan| plan.unnamed_stage.as_deref());
+    let unnamed_stages =
+        plans.iter().filter(|plan| plan.changes).filter_map(|plan| plan.unnamed_stage.as_deref());
     let readers = plans.iter().flat_map(|plan| &plan.readers);
-    let losers: Vec<String> =
+    let readers_losing_values: Vec<String> =
         readers.filter(|reader| reader.effect == ReaderEffect::Loses).map(outsiders::name_of).collect();
     let concerns = [
         reason(plans, approval.unwrap_or(Approval::Broadening)),
-        about(
+        reason_naming(
             "it may delete the data in",
-            resources(plans, |resource| {
+            resources_where(plans, |resource| {
                 resource.loses_data && !resource.leaves_data_in_aws() && !resource.gives_up_store
             }),
         ),
-        about(
+        reason_naming(
             "it may put an empty stateful resource in the place of",
-            resources(plans, |resource| {
+            resources_where(plans, |resource| {
                 resource.loses_data && resource.leaves_data_in_aws() && !resource.gives_up_store
             }),
         ),
-        about(
+        reason_naming(
             "it may give an empty stateful resource to",
-            resources(plans, |resource| resource.gives_up_store),
+            resources_where(plans, |resource| resource.gives_up_store),
         ),
-        about(
+        reason_naming(
             "it overwrites manual changes in",
-            resources(plans, |resource| !resource.overwrites.is_empty()),
+            resources_where(plans, |resource| !resource.overwrites.is_empty()),
         ),
-        about(
+        reason_naming(
             "it updates resources that were deleted by hand:",
-            resources(plans, |resource| resource.is_deleted_in_aws),
+            resources_where(plans, |resource| resource.is_deleted_in_aws),
         ),
-        about("it may remove values that these stacks read:", losers.iter().map(String::as_str).collect()),
+        reason_naming(
+            "it may remove values that these stacks read:",
+            readers_losing_values.iter().map(String::as_str).collect(),
+        ),
         change_of_owner(plans),
-        about("it turns off the termination protection of", stacks(plans, StackView::ends_protection)),
-        about("it destroys", stacks(plans, StackView::is_pruned)),
-        about("it changes stages that you did not name:", stages.collect()),
-        about("it redeploys these consuming stacks:", stacks(plans, |plan| plan.follows)),
+        reason_naming(
+            "it turns off the termination protection of",
+            stacks_where(plans, StackView::ends_protection),
+        ),
+        reason_naming("it destroys", stacks_where(plans, StackView::is_pruned)),
+        reason_naming("it changes stages that you did not name:", unnamed_stages.collect()),
+        reason_naming("it redeploys these consuming stacks:", stacks_where(plans, |plan| plan.follows)),
     ];
     let concerns: IndexSet<String> = concerns.into_iter().flatten().collect();
     Vec::from_iter(concerns)
 }
 
-/// Returns the first reason for which a run that has no saved plan stops, so that a person at a terminal can be asked.
+/// Returns the first reason to stop a run that has no saved plan, so that `cdkdctl` can ask the user.
 pub(crate) fn first_question(
     plans: &[StackView],
     approval: Approval,
@@ -86,24 +98,25 @@ pub(crate) fn first_question(
     }
 
     let mut questions = concerns(plans, Some(approval));
-    questions.extend(about(
+    questions.extend(reason_naming(
         "identical resources could be moved from",
-        stacks(plans, |plan| !plan.offered_moves.is_empty()),
+        stacks_where(plans, |plan| !plan.offered_moves.is_empty()),
     ));
     questions.extend(predicts_refusal.then(|| PREDICTED_REFUSAL.to_owned()));
     questions.into_iter().next()
 }
 
-fn stacks(plans: &[StackView], counts: fn(&StackView) -> bool) -> IndexSet<&str> {
-    plans.iter().filter(|plan| counts(plan)).map(|plan| plan.stack.as_str()).collect()
+fn stacks_where(plans: &[StackView], is_selected: fn(&StackView) -> bool) -> IndexSet<&str> {
+    plans.iter().filter(|plan| is_selected(plan)).map(|plan| plan.stack.as_str()).collect()
 }
 
-fn resources(plans: &[StackView], counts: fn(&ResourceView) -> bool) -> IndexSet<&str> {
+fn resources_where(plans: &[StackView], is_selected: fn(&ResourceView) -> bool) -> IndexSet<&str> {
     let all = plans.iter().flat_map(|plan| &plan.resources);
-    all.filter(|resource| counts(resource)).map(ResourceView::name).collect()
+    all.filter(|resource| is_selected(resource)).map(ResourceView::name).collect()
 }
 
-fn about(prefix: &str, names: IndexSet<&str>) -> Option<String> {
+/// Returns `prefix` followed by the names, or `None` if there are no names.
+fn reason_naming(prefix: &str, names: IndexSet<&str>) -> Option<String> {
     let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| format!("{prefix} {}", listed(&names)))
 }

@@ -1,4 +1,6 @@
-//! Tells from the values of a plan what it does with assets. CDK names each asset by the SHA-256 of its content.
+//! Finds assets in the property values of a plan, so that the plan can say "new code" and "2 assets to publish".
+//!
+//! CDK names each asset by the SHA-256 of its content, so a run of 64 hexadecimal digits in a value is taken for an asset.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +21,7 @@ fn hashes_in(value: Option<&Value>) -> impl Iterator<Item = &str> {
     parts.filter(|part| part.len() == HASH_LENGTH)
 }
 
-/// Whether a difference is only that between the hashes of two assets with code.
+/// Whether a property with the location of code changes only in the hash of its asset.
 pub(crate) fn is_new_code(difference: &Difference) -> bool {
     let without_hash = |value: Option<&Value>| {
         let hash = hashes_in(value).next()?;
@@ -33,14 +35,14 @@ pub(crate) fn is_new_code(difference: &Difference) -> bool {
 
 /// Counts the assets that resources begin to use. An earlier deploy has published the other ones.
 pub(crate) fn new_assets(plan: &StackView) -> usize {
-    // Another storage has none of them yet.
+    // The assets move to another bucket or repository, so all of them have to be published.
     if plan.resources.iter().any(|resource| resource.repoints) {
         return plan.assets;
     }
     new_hashes(plan).len().saturating_sub(plan.reused_assets.unwrap_or(0)).min(plan.assets)
 }
 
-/// Notes in each view how many of the assets that its resources begin to use are in a record of the same region already.
+/// Sets `reused_assets` in each view: the number of its new assets that a deployed resource in the same region already uses.
 pub(crate) fn count_reused_assets<'r>(
     views: &mut [StackView],
     records: impl Iterator<Item = (&'r Region, &'r Record)>,
@@ -48,11 +50,13 @@ pub(crate) fn count_reused_assets<'r>(
     if views.iter().all(|view| view.assets == 0) {
         return;
     }
+
     let mut in_use = BTreeSet::new();
     for (region, record) in records {
         let hashes = record.resource_states().flat_map(|(_, state)| hashes_in(Some(state.properties())));
         in_use.extend(hashes.map(|hash| (region.as_str(), hash)));
     }
+
     for view in views {
         let reused =
             new_hashes(view).into_iter().filter(|hash| in_use.contains(&(view.region.as_str(), *hash)));
@@ -60,6 +64,7 @@ pub(crate) fn count_reused_assets<'r>(
     }
 }
 
+/// Returns the hashes that are in the new values of a plan, but not in the old ones.
 fn new_hashes(plan: &StackView) -> BTreeSet<&str> {
     let mut before = BTreeSet::new();
     let mut after = BTreeSet::new();

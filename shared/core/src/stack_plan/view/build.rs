@@ -1,4 +1,7 @@
-//! Makes the view of a stack from its plan.
+//! Converts the plan of a stack to its *view*, the JSON form that people, pipelines and the review function get.
+//!
+//! The plan has steps with whole sets of properties. The view has only the differences, with construct paths and masked secrets.
+//! The caller supplies everything that the plan does not know in a [`ViewContext`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -65,28 +68,31 @@ pub struct ViewContext {
     pub known: Rc<KnownResources>,
     /// By id, the properties of the resources that use values which may change during the deploy, with these values as unknown.
     pub at_worst: BTreeMap<ResourceAddress, Value>,
-    /// By the id of a step, the values because of which it is checked or may replace its resource. They have logical ids.
+    /// By the id of a step, the inputs that may change and so cause a check or a possible replacement. They are named by logical
+    /// ids.
     pub uncertain_inputs: BTreeMap<ResourceAddress, UncertainInputs>,
     /// The physical ids of the resources on record that deny something.
     pub denying: BTreeSet<String>,
     /// The moves into and out of the stack.
     pub moves: Vec<MoveView>,
-    /// The moves that would keep resources which the stack loses without them.
+    /// The moves that cdkd suggests. Without them, the stack deletes these resources and creates equal ones.
     pub offered: Vec<MoveView>,
-    /// The resources that the stack loses although equal ones appear.
+    /// The removed resources that equal several new ones, so that cdkd cannot suggest a move.
     pub ambiguous: Vec<AmbiguousMove>,
-    /// The stage of the stack, if the input names nothing in it.
+    /// The stage of the stack, if the user has not selected any stack of that stage.
     pub unnamed_stage: Option<String>,
     /// Whether the stack is in the run only because it imports from others of it.
     pub follows: bool,
     /// The stacks outside of the run that read an output which the plan affects.
     pub readers: Vec<Reader>,
-    /// The stacks outside of the run that depend on this leaving stack only by `addDependency`, each as `Stack (region)`.
+    /// If this stack is being destroyed, the stacks outside of the run that depend on it only by `addDependency`. Each is written
+    /// as `Stack (region)`.
     pub dependents: Vec<String>,
     /// Whether the installation changes this stack only by a saved plan.
     pub needs_saved_plan: bool,
     /// Whether the run is a rollback.
     pub goes_back: bool,
+    /// The manual changes in AWS that the updates would overwrite.
     pub hotfixes: StackHotfixes,
 }
 
@@ -115,7 +121,7 @@ pub fn view(plan: &Plan, context: &ViewContext) -> StackView {
         context.outputs.iter().filter(|output| output.changes()).map(Published::view).collect();
     let exports =
         context.exports.iter().filter(|export| export.published.changes() || export.names.is_some());
-    let exports: Vec<ExportView> = exports.map(|exported| export(exported, context)).collect();
+    let exports: Vec<ExportView> = exports.map(|exported| export_view(exported, context)).collect();
 
     // A resource that is only checked may well stay as it is. If it may widen permissions, somebody has to approve that.
     let permissions = permission_changes::widened(plan, &context.denying, &context.at_worst);
@@ -130,7 +136,7 @@ pub fn view(plan: &Plan, context: &ViewContext) -> StackView {
         stack: plan.key.stack.as_str().to_owned(),
         region: plan.key.region.as_str().to_owned(),
         changes,
-        resources: steps.map(|step| resource(step, context)).collect(),
+        resources: steps.map(|step| resource_view(step, context)).collect(),
         unchanged: plan.unchanged_in_place(),
         outputs,
         exports,
@@ -179,7 +185,7 @@ fn is_cancelled_delete(step: &Step, plan: &Plan) -> bool {
     plan.applies.iter().any(|other| other.restores == step.identifier)
 }
 
-fn export(exported: &Exported, context: &ViewContext) -> ExportView {
+fn export_view(exported: &Exported, context: &ViewContext) -> ExportView {
     let published = &exported.published;
     let change = match (&published.before, &published.after) {
         (None, _) => ExportChange::Add,
@@ -195,7 +201,7 @@ fn export(exported: &Exported, context: &ViewContext) -> ExportView {
     }
 }
 
-fn resource(step: &Step, context: &ViewContext) -> ResourceView {
+fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
     let nothing = Value::Object(Map::new());
     let before = step.before.as_ref().map_or(&nothing, ResourceState::properties);
     let (properties, statements) = match step.operation {
@@ -250,15 +256,15 @@ fn resource(step: &Step, context: &ViewContext) -> ResourceView {
 }
 
 fn changed_properties(step: &Step, before: &Value) -> Vec<Difference> {
-    let mut found = differences_as(ValueType::for_resource(&step.type_name), before, &step.desired);
+    let mut changes = differences_as(ValueType::for_resource(&step.type_name), before, &step.desired);
     // If a secret now comes from another resource, its stored form is still the same. Only `why`
     // names the property.
     for name in &step.why {
         let masked = step.desired.get(name).filter(|value| value.to_string().contains(MASK));
-        if masked.is_some() && !found.iter().any(|difference| difference.path.starts_with(name.as_str())) {
+        if masked.is_some() && !changes.iter().any(|difference| difference.path.starts_with(name.as_str())) {
             let value = masked.cloned();
-            found.push(Difference { path: name.clone(), before: value.clone(), after: value });
+            changes.push(Difference { path: name.clone(), before: value.clone(), after: value });
         }
     }
-    found
+    changes
 }

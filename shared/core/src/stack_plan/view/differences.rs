@@ -1,4 +1,7 @@
-//! Compares two sets of properties leaf by leaf.
+//! Lists the differences between two sets of properties, leaf by leaf, for the plan that people read.
+//!
+//! An example is `Environment.Variables.LEVEL: "info" → "debug"`. List items are matched by a key such as `Name` if they have
+//! one, and otherwise by a sequence diff, so that an inserted item does not make all later ones look changed.
 
 use std::collections::BTreeSet;
 
@@ -39,46 +42,52 @@ pub fn differences(before: &Value, after: &Value) -> Vec<Difference> {
 
 /// Does the same as [`differences`] for values of a certain type.
 pub(crate) fn differences_as(value_type: ValueType<'_>, before: &Value, after: &Value) -> Vec<Difference> {
-    let mut found = Vec::new();
-    compare(value_type, Some(before), Some(after), "", &mut found);
-    found
+    let mut changes = Vec::new();
+    compare(value_type, Some(before), Some(after), "", &mut changes);
+    changes
 }
 
 fn compare(
     value_type: ValueType<'_>,
     before: Option<&Value>,
     after: Option<&Value>,
-    at: &str,
-    found: &mut Vec<Difference>,
+    location: &str,
+    changes: &mut Vec<Difference>,
 ) {
     if is_same(value_type, before, after) {
         return;
     }
-    let below = |segment: &str| if at.is_empty() { segment.to_owned() } else { format!("{at}.{segment}") };
+    let child_path = |segment: &str| {
+        if location.is_empty() { segment.to_owned() } else { format!("{location}.{segment}") }
+    };
     match (before, after) {
         (Some(Value::Object(before)), Some(Value::Object(after))) => {
             for (key, value) in after {
-                compare(value_type.member(key), before.get(key), Some(value), &below(key), found);
+                compare(value_type.member(key), before.get(key), Some(value), &child_path(key), changes);
             }
             for (key, value) in before.iter().filter(|(key, _)| !after.contains_key(*key)) {
-                compare(value_type.member(key), Some(value), None, &below(key), found);
+                compare(value_type.member(key), Some(value), None, &child_path(key), changes);
             }
         }
         (Some(Value::Array(old)), Some(Value::Array(new))) => {
             match KEYS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new)) {
-                Some(key) => compare_by_key(value_type.item(), old, new, key, at, found),
+                Some(key) => compare_by_key(value_type.item(), old, new, key, location, changes),
                 // Moved arguments of a command are easier to read in the whole list.
                 None if is_shuffled_command(old, new) => {
-                    found.push(Difference {
-                        path: at.to_owned(),
+                    changes.push(Difference {
+                        path: location.to_owned(),
                         before: before.cloned(),
                         after: after.cloned(),
                     });
                 }
-                None => compare_in_order(value_type.item(), old, new, at, found),
+                None => compare_in_order(value_type.item(), old, new, location, changes),
             }
         }
-        _ => found.push(Difference { path: at.to_owned(), before: before.cloned(), after: after.cloned() }),
+        _ => changes.push(Difference {
+            path: location.to_owned(),
+            before: before.cloned(),
+            after: after.cloned(),
+        }),
     }
 }
 
@@ -91,7 +100,7 @@ fn is_shuffled_command(old: &[Value], new: &[Value]) -> bool {
         && old.iter().filter(|item| new.contains(item)).ne(new.iter().filter(|item| old.contains(item)))
 }
 
-/// Whether each item has another text in this member.
+/// Whether every item has a different text in the member `key`.
 fn is_key_of(key: &str, items: &[Value]) -> bool {
     let names: Option<BTreeSet<&str>> = items.iter().map(|item| item[key].as_str()).collect();
     names.is_some_and(|names| names.len() == items.len())
@@ -102,22 +111,22 @@ fn compare_by_key(
     old: &[Value],
     new: &[Value],
     key: &str,
-    at: &str,
-    found: &mut Vec<Difference>,
+    location: &str,
+    changes: &mut Vec<Difference>,
 ) {
     for (index, item) in new.iter().enumerate() {
         match old.iter().find(|earlier| earlier[key] == item[key]) {
             Some(earlier) => {
-                let path = format!("{at}[{}]", item[key].as_str().unwrap_or_default());
-                compare(item_type, Some(earlier), Some(item), &path, found);
+                let path = format!("{location}[{}]", item[key].as_str().unwrap_or_default());
+                compare(item_type, Some(earlier), Some(item), &path, changes);
             }
-            None => compare(item_type, None, Some(item), &format!("{at}.{index}"), found),
+            None => compare(item_type, None, Some(item), &format!("{location}.{index}"), changes),
         }
     }
     // A removed item has its position in the path, because its name may have become a secret, and only values are masked.
     for (index, earlier) in old.iter().enumerate() {
         if new.iter().all(|item| item[key] != earlier[key]) {
-            compare(item_type, Some(earlier), None, &format!("{at}.{index}"), found);
+            compare(item_type, Some(earlier), None, &format!("{location}.{index}"), changes);
         }
     }
     // The order may matter, as among the stages of a pipeline.
@@ -128,7 +137,11 @@ fn compare_by_key(
     let before = common_keys(old, new);
     let after = common_keys(new, old);
     if before != after {
-        found.push(Difference { path: format!("{at}.(order)"), before: Some(before), after: Some(after) });
+        changes.push(Difference {
+            path: format!("{location}.(order)"),
+            before: Some(before),
+            after: Some(after),
+        });
     }
 }
 
@@ -136,25 +149,25 @@ fn compare_in_order(
     item_type: ValueType<'_>,
     old: &[Value],
     new: &[Value],
-    at: &str,
-    found: &mut Vec<Difference>,
+    location: &str,
+    changes: &mut Vec<Difference>,
 ) {
     let [old_texts, new_texts] =
         [old, new].map(|items| items.iter().map(Value::to_string).collect::<Vec<_>>());
     for operation in capture_diff_slices(Algorithm::Myers, &old_texts, &new_texts) {
-        let (_, of_old, of_new) = operation.as_tag_tuple();
-        // Where as many items come as go, each is taken for an edit of the one in its place.
-        if of_old.len() == of_new.len() {
-            for (before, after) in of_old.zip(of_new) {
-                compare(item_type, old.get(before), new.get(after), &format!("{at}.{after}"), found);
+        let (_, old_range, new_range) = operation.as_tag_tuple();
+        // If as many items are added as removed, each is shown as an edit of the item at its position.
+        if old_range.len() == new_range.len() {
+            for (before, after) in old_range.zip(new_range) {
+                compare(item_type, old.get(before), new.get(after), &format!("{location}.{after}"), changes);
             }
             continue;
         }
-        for index in of_old {
-            compare(item_type, old.get(index), None, &format!("{at}.{index}"), found);
+        for index in old_range {
+            compare(item_type, old.get(index), None, &format!("{location}.{index}"), changes);
         }
-        for index in of_new {
-            compare(item_type, None, new.get(index), &format!("{at}.{index}"), found);
+        for index in new_range {
+            compare(item_type, None, new.get(index), &format!("{location}.{index}"), changes);
         }
     }
 }

@@ -1,4 +1,7 @@
-//! Finds the values that handlers of custom resources have returned. Nobody knows whether one is a secret, so people see its reference.
+//! Collects the values that the handlers of custom resources have returned, so that a plan does not print them.
+//!
+//! Such a value may be a secret, and cdkd cannot tell. So people see a reference such as `${Data/Lookup.Token}` instead. Values
+//! that look like credentials are also replaced in the JSON of the plan.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +21,13 @@ use crate::{json, schema};
 pub(crate) struct HandlerValues {
     /// The reference to each value, such as `Data/Lookup.Token`.
     pub(super) references: BTreeMap<String, String>,
-    /// The same for what looks generated, and for credentials that an earlier version of cdkd has recorded in plain text.
+    /// The reference for each value that is also hidden in the JSON: values that look generated, and credentials that an earlier
+    /// version of cdkd has recorded in plain text.
     exposed: BTreeMap<String, String>,
 }
 
 impl HandlerValues {
-    /// Adds the custom resources of a stack. `paths` are by their ids.
+    /// Adds the custom resources of a stack. `paths` has the construct path of each resource.
     pub fn add(&mut self, record: &Record, paths: &BTreeMap<ResourceAddress, String>) {
         for (id, state) in record.resource_states().chain(record.pending_resources()) {
             if !schema::is_custom(state.type_name()) || state.type_name() == CFN_JSON {

@@ -1,4 +1,6 @@
-//! What a plan shows of the changes that somebody has made in AWS. [`crate::drift::hotfixes`] finds them.
+//! The types with which a plan shows *hotfixes*: manual changes in AWS that the deploy would overwrite.
+//!
+//! An example is a timeout that somebody has raised in the console during an incident. [`crate::drift::hotfixes`] finds them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
@@ -16,15 +18,15 @@ pub type StackHotfixes = BTreeMap<ResourceAddress, Hotfixes>;
 pub struct Hotfixes {
     pub is_deleted: bool,
     pub overwrites: Vec<Overwrite>,
-    /// The places that the update writes, and that have secrets. A plan reads no secret, so it cannot see a hotfix there.
+    /// The paths that the update writes and that have secrets. A plan reads no secrets, so it cannot see a hotfix there.
     pub not_compared: BTreeSet<String>,
 }
 
-/// A value that is not as it was deployed, and that an update does not leave as it is.
+/// A value that was changed in AWS, and that the update overwrites or removes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Overwrite {
-    /// The place of the value, such as `Environment.Variables.LEVEL` or `Tags[team].Value`.
+    /// The path of the value, such as `Environment.Variables.LEVEL` or `Tags[team].Value`.
     pub path: String,
     /// What AWS has, without texts that may be secrets. There is none if somebody has removed the value.
     #[serde(skip_serializing_if = "Option::is_none")]

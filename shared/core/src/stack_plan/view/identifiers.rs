@@ -1,4 +1,8 @@
-//! Finds the ids and ARNs of the app's own resources in the values of a plan, so that people can be shown their constructs.
+//! Replaces the ids and ARNs of the app's own resources with construct paths, so that a plan shows `${Data/Files.Arn}` instead of
+//! a generated ARN.
+//!
+//! This takes two steps. The engine lists the identifiers that occur in a view ([`Identifiers::list_in`]), and leaves the exact
+//! values in its JSON. The renderer reads that list ([`Identifiers::listed_in`]) and replaces them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -43,8 +47,15 @@ const OWN_ATTRIBUTES: [&str; 12] = [
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Identifiers(BTreeMap<String, Option<String>>);
 
+/// Where a construct path is written in `${…}`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Braces {
+    Always,
+    NotAtStart,
+}
+
 impl Identifiers {
-    /// Adds the resources of a stack. `paths` are by their ids.
+    /// Adds the resources of a stack. `paths` has the construct path of each resource.
     pub fn add(&mut self, record: &Record, paths: &BTreeMap<ResourceAddress, String>) {
         let region = record.region();
         for (id, state) in record.resource_states() {
@@ -54,26 +65,29 @@ impl Identifiers {
                 continue;
             }
             for (identifier, attribute) in identifiers_of(state) {
-                // People know a name that the template sets, and the same word may mean something else elsewhere.
-                let is_chosen = texts_in(state.properties()).contains(&identifier.as_str());
-                // Settings of an account or a region are identified by these, which are part of every ARN.
-                let is_place = identifier.parse::<Account>().is_ok()
+                // A name that the template sets is readable already, and the same word may mean something else elsewhere.
+                let is_set_by_template = texts_in(state.properties()).contains(&identifier.as_str());
+                // Some settings have the account or the region as their id, and both are part of every ARN.
+                let is_account_or_region = identifier.parse::<Account>().is_ok()
                     || region.as_ref().is_some_and(|region| region.as_str() == identifier);
-                if identifier.len() < SHORTEST || is_chosen || is_place {
+                if identifier.len() < SHORTEST || is_set_by_template || is_account_or_region {
                     continue;
                 }
+
+                // If two constructs have the same identifier, the entry is emptied.
                 let construct = format!("{path}{attribute}");
-                let known = self.0.entry(identifier).or_insert_with(|| Some(construct.clone()));
-                known.take_if(|known| *known != construct);
+                let entry = self.0.entry(identifier).or_insert_with(|| Some(construct.clone()));
+                entry.take_if(|entry| *entry != construct);
             }
         }
     }
 
-    /// Adds the values of handlers, after all resources. A handler that looks one of these up does not give it another name.
+    /// Adds the values that custom resources have returned. Call it after adding all resources, so that an id which a handler has
+    /// only looked up keeps the name of its own resource.
     pub fn add_values(&mut self, values: &HandlerValues) {
         for (value, reference) in &values.references {
-            let is_place = value.parse::<Account>().is_ok() || value.parse::<Region>().is_ok();
-            if value.len() >= SHORTEST && !is_place && !is_common(value) {
+            let is_account_or_region = value.parse::<Account>().is_ok() || value.parse::<Region>().is_ok();
+            if value.len() >= SHORTEST && !is_account_or_region && !is_common(value) {
                 self.0.entry(value.clone()).or_insert_with(|| Some(reference.clone()));
             }
         }
@@ -82,38 +96,43 @@ impl Identifiers {
     /// Lists in a view the identifiers that its values have. Call it after [`mask_secrets`](super::mask_secrets), so that the list
     /// has no text which the values hide.
     pub(crate) fn list_in(&self, view: &mut StackView) {
-        let mut found = BTreeMap::new();
+        let mut constructs = BTreeMap::new();
         for value in view.values_mut() {
             for text in texts_in(value) {
                 for (range, construct) in self.find(text) {
-                    found.insert(text.get(range).unwrap_or_default().to_owned(), construct.to_owned());
+                    constructs.insert(text.get(range).unwrap_or_default().to_owned(), construct.to_owned());
                 }
             }
         }
-        // A value that reads like a construct could not be told from the real one.
+        // If a value literally contains `${Some/Construct}`, that construct is not used, because the two would look the same.
         for value in view.values_mut() {
             for text in texts_in(value).into_iter().filter(|text| text.contains("${")) {
-                found.retain(|_, construct| !text.contains(&format!("${{{construct}}}")));
+                constructs.retain(|_, construct| !text.contains(&format!("${{{construct}}}")));
             }
         }
+
         for identifier in self.dangling(view) {
-            found.remove(&identifier);
+            constructs.remove(&identifier);
         }
         view.identifiers =
-            found.into_iter().map(|(value, construct)| NamedIdentifier { value, construct }).collect();
+            constructs.into_iter().map(|(value, construct)| NamedIdentifier { value, construct }).collect();
     }
 
-    /// Returns the identifiers that new values have although their resources go. They must not read like live references.
+    /// Returns the identifiers in new values whose resources the plan deletes or replaces. They must not look like valid
+    /// references.
     fn dangling(&self, view: &StackView) -> Vec<String> {
-        let goes =
+        let is_removed =
             |resource: &&ResourceView| resource.is(Operation::Replace) || resource.is(Operation::Delete);
-        let going: Vec<&str> = view.resources.iter().filter(goes).map(ResourceView::name).collect();
+        let removed_paths: Vec<&str> =
+            view.resources.iter().filter(is_removed).map(ResourceView::name).collect();
         let properties = view.resources.iter().flat_map(|resource| &resource.properties);
+
         let mut dangling = Vec::new();
         for text in properties.filter_map(|property| property.after.as_ref()).flat_map(texts_in) {
             for (range, construct) in self.find(text) {
-                let is_of = |path: &&str| construct == *path || construct.starts_with(&format!("{path}."));
-                if going.iter().any(is_of) {
+                let belongs_to =
+                    |path: &&str| construct == *path || construct.starts_with(&format!("{path}."));
+                if removed_paths.iter().any(belongs_to) {
                     dangling.extend(text.get(range).map(str::to_owned));
                 }
             }
@@ -121,6 +140,7 @@ impl Identifiers {
         dangling
     }
 
+    /// Reads the list that [`Self::list_in`] has written into a view.
     pub(crate) fn listed_in(view: &StackView) -> Self {
         let listed = view.identifiers.iter();
         Self(listed.map(|named| (named.value.clone(), Some(named.construct.clone()))).collect())
@@ -128,18 +148,18 @@ impl Identifiers {
 
     /// Writes each identifier in a value as `${Data/Files.Arn}`, as `cdk diff` does.
     pub(crate) fn replace(&self, value: &mut Value) {
-        each_text(vec![value], &|text| Some(self.replaced(text, false)));
+        each_text(vec![value], &|text| Some(self.replaced(text, Braces::Always)));
     }
 
     /// Does the same in a value that becomes part of a sentence. There, a construct at the start of a text needs no braces.
     pub(crate) fn replace_in_sentence(&self, value: &mut Value) {
-        each_text(vec![value], &|text| Some(self.replaced(text, true)));
+        each_text(vec![value], &|text| Some(self.replaced(text, Braces::NotAtStart)));
     }
 
-    fn replaced(&self, text: &str, starts_bare: bool) -> String {
+    fn replaced(&self, text: &str, braces: Braces) -> String {
         let mut replaced = text.to_owned();
         for (range, construct) in self.find(text).into_iter().rev() {
-            if starts_bare && range.start == 0 {
+            if braces == Braces::NotAtStart && range.start == 0 {
                 replaced.replace_range(range, construct);
             } else {
                 replaced.replace_range(range, &format!("${{{construct}}}"));
@@ -148,7 +168,8 @@ impl Identifiers {
         replaced
     }
 
-    /// Returns the places of the identifiers in a text, with their constructs. Only whole words match, and the longest match wins.
+    /// Returns the ranges of the identifiers in a text, with their constructs. Only whole words match, and the longest match
+    /// wins.
     fn find(&self, text: &str) -> Vec<(Range<usize>, &str)> {
         if self.0.is_empty() {
             return Vec::new();
@@ -161,28 +182,28 @@ impl Identifiers {
         let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
         let mut starts = vec![0];
         let mut ends = Vec::new();
-        for (at, separator) in text.match_indices(is_separator) {
-            ends.push(at);
-            starts.push(at + separator.len());
+        for (position, separator) in text.match_indices(is_separator) {
+            ends.push(position);
+            starts.push(position + separator.len());
         }
         ends.push(text.len());
 
-        let mut found: Vec<(Range<usize>, &str)> = Vec::new();
+        let mut matches: Vec<(Range<usize>, &str)> = Vec::new();
         for (word, start) in starts.into_iter().enumerate() {
-            if found.last().is_some_and(|(earlier, _)| start < earlier.end) {
+            if matches.last().is_some_and(|(earlier, _)| start < earlier.end) {
                 continue;
             }
             let mut longest_first = ends.iter().skip(word).take(MOST_WORDS).rev();
-            found.extend(longest_first.find_map(|&end| {
+            matches.extend(longest_first.find_map(|&end| {
                 let construct = self.0.get(text.get(start..end)?)?.as_deref()?;
                 Some((start..end, construct))
             }));
         }
-        found
+        matches
     }
 }
 
-/// Returns the texts that identify a resource, each with what follows the construct path in its place.
+/// Returns the texts that identify a resource, each with the suffix for its construct path, such as `.Arn`.
 fn identifiers_of(state: &ResourceState) -> BTreeMap<String, String> {
     let mut identifiers = BTreeMap::new();
     for name in OWN_ATTRIBUTES {
@@ -194,7 +215,7 @@ fn identifiers_of(state: &ResourceState) -> BTreeMap<String, String> {
         });
         identifiers.extend(text.map(|text| (text.to_owned(), format!(".{name}"))));
     }
-    // Of two equal texts, the later one counts.
+    // If two texts are equal, the later suffix wins.
     identifiers.extend(reference(state).as_plain().map(|id| (id.to_owned(), String::new())));
     identifiers.extend(state.arn().map(|arn| (arn.to_owned(), ".Arn".to_owned())));
     identifiers

@@ -1,7 +1,8 @@
-//! A [`StackView`] has all that people and the review function learn about a plan. [`crate::render::plan`] turns views into text.
+//! The *view* of a plan: all that people, pipelines and the installation's review function learn about it. [`StackView`] is the
+//! type, `build.rs` makes it, and [`crate::render::plan`] turns it into text.
 //!
-//! A view contains stored forms, so a secret is its dynamic reference or a mask, and its earlier value is a mask. It contains no
-//! execution, and no time but that of an expiry, so equal plans give equal bytes.
+//! A view has no secret values. A secret appears as its dynamic reference or as a mask, and its earlier value as a mask. A view
+//! names no execution and no time, except for an expiry, so equal plans give equal bytes.
 
 pub mod approval;
 pub(crate) mod assets;

@@ -1,4 +1,7 @@
-//! Puts construct paths into the views of plans, because people know constructs and not logical ids.
+//! Adds construct paths to the view of a plan, because CDK users know `Api/Handler` and not the logical id `ApiHandler5E7490E8`.
+//!
+//! It names resources, the holders of policies, and the resources that unknown values wait for. [`name_imports`] does the same
+//! for values that come from earlier stacks of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,17 +20,16 @@ use crate::schema;
 use crate::state::{Record, ResourceState};
 use crate::value::Reason;
 
-/// The construct paths of resources on record, by their physical ids and their ARNs. A name that several have stands for none.
+/// The construct paths of recorded resources, by physical id and by ARN. The path is `None` if several resources share the key.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KnownResources(BTreeMap<String, Option<String>>);
 
 impl KnownResources {
-    /// Adds the resources of a stack. `paths` are by their ids.
+    /// Adds the resources of a stack. `paths` has the construct path of each resource.
     pub fn add(&mut self, record: &Record, paths: &BTreeMap<ResourceAddress, String>) {
-        for (state, path) in record
-            .resource_states()
-            .filter_map(|(id, state)| Some((state, name_for_people(id, state, paths)?)))
-        {
+        for (id, state) in record.resource_states() {
+            let Some(path) = name_for_people(id, state, paths) else { continue };
+
             // A policy or a custom resource may be identified by the resource to which it belongs.
             if facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name()) {
                 continue;
@@ -57,16 +59,24 @@ impl KnownResources {
             .collect()
     }
 
-    /// Replaces the ARN of a resource at the beginning of a text, such as that of a table in the ARN of its indexes, and the id of a
-    /// security group.
-    fn named(&self, text: &str) -> Option<String> {
+    /// Replaces the id of a security group, or a known ARN at the start of a text, with the construct path. For example, the ARN
+    /// of a table's index becomes `Data/Table.Arn/index/*`.
+    fn with_construct_path(&self, text: &str) -> Option<String> {
         if text.starts_with("sg-") {
             return self.path(text).map(str::to_owned);
         }
-        let ends = std::iter::once(text.len()).chain(text.rmatch_indices(['/', ':']).map(|(at, _)| at));
-        let mut parts =
-            ends.filter_map(|end| text.split_at_checked(end)).filter(|(arn, _)| arn.starts_with("arn:"));
-        parts.find_map(|(arn, rest)| Some(format!("{}.Arn{rest}", self.path(arn)?)))
+
+        // The longest prefix that is a known ARN wins.
+        let separators = text.rmatch_indices(['/', ':']).map(|(position, _)| position);
+        for end in std::iter::once(text.len()).chain(separators) {
+            if let Some((arn, rest)) = text.split_at_checked(end)
+                && arn.starts_with("arn:")
+                && let Some(path) = self.path(arn)
+            {
+                return Some(format!("{path}.Arn{rest}"));
+            }
+        }
+        None
     }
 }
 
@@ -94,16 +104,18 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
             }
         }
     }
+
     for permission in &mut view.permissions {
         permission.path = paths.get(permission.id.as_str()).cloned();
         permission.who_paths = known.paths_of_holders(&permission.who);
         permission.on_paths = known.paths_of_holders(&permission.on);
         let mut gained = permission.new_part().clone();
-        each_text(vec![&mut gained], &|text| known.named(text));
+        each_text(vec![&mut gained], &|text| known.with_construct_path(text));
         if gained != permission.what {
             permission.gained = Some(gained);
         }
     }
+
     for output in view.published_mut() {
         output.holds = automatic_output::in_words(&output.name, paths);
     }
@@ -111,6 +123,8 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
     for reader in view.readers.iter_mut().filter(|reader| !reader.output.contains('.')) {
         reader.holds = automatic_output::in_words(&reader.output, paths);
     }
+
+    // An unknown value says which resource it waits for.
     replace_unknown(view, &|reason| {
         let mut named = reason.clone();
         let (Reason::Pending { address, .. } | Reason::MayChange { address, .. }) = &mut named else {
@@ -126,15 +140,18 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
     unknowns(properties).filter_map(|reason| reason.pending_value()).collect()
 }
 
-/// Says in the views of a run, which are in its order, what the values stand for that earlier stacks have yet to publish.
+/// Fills in the imported values that an earlier stack of the run has yet to publish, with the planned value of that output.
+/// `views` are in the order of the run.
 pub(crate) fn name_imports(views: &mut [StackView]) {
     let mut published = BTreeMap::<String, String>::new();
     for view in views {
-        let unnamed = published.values().any(|value| secrets::has_secret(value)).then(|| view.clone());
+        // An import may turn out to be a secret. Its earlier value then has to be masked.
+        let view_before = published.values().any(|value| secrets::has_secret(value)).then(|| view.clone());
         replace_unknown(view, &|reason| published.get(&reason.to_string()).cloned());
-        if let Some(unnamed) = unnamed {
-            secrets::mask_imported(view, &unnamed);
+        if let Some(view_before) = view_before {
+            secrets::mask_imported(view, &view_before);
         }
+
         let Ok(root) = RecordKey::parse(&view.stack, &view.region) else {
             continue;
         };
@@ -151,7 +168,7 @@ fn replace_unknown(view: &mut StackView, words: &dyn Fn(&Reason) -> Option<Strin
     each_text(view.values_mut(), &|text| Some(Preview::parse(text).replace(words)));
 }
 
-/// Replaces the texts in some values for which a function returns another one.
+/// Calls `replaced` for each text in the values, at any depth, and replaces the text if it returns a new one.
 pub(super) fn each_text(mut values: Vec<&mut Value>, replaced: &dyn Fn(&str) -> Option<String>) {
     while let Some(value) = values.pop() {
         match value {

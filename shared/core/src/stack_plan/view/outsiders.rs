@@ -1,4 +1,7 @@
-//! Says what a plan means for stacks outside of the run that cannot refuse it: readers of its outputs, and dependents.
+//! Words the warnings about stacks that a plan affects, but that are not part of the run.
+//!
+//! A *reader* reads an output with `Fn::GetStackOutput`, and a *dependent* has only an `addDependency`. Unlike a stack that
+//! imports an export, neither can block the deploy, so the plan has to warn about them.
 
 use crate::address::ResourceAddress;
 use indexmap::{IndexMap, IndexSet};
@@ -19,7 +22,7 @@ pub(crate) fn readers_in_words(plan: &StackView) -> Vec<String> {
     sentences
 }
 
-/// Returns a sentence for each stack that depends on a leaving one.
+/// Returns a sentence for each stack that depends on the stack that the plan destroys.
 pub(crate) fn dependents_in_words(plan: &StackView) -> Vec<String> {
     let sentence = |dependent| {
         format!(
@@ -41,7 +44,7 @@ pub(crate) fn name_of(reader: &Reader) -> String {
 fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffect) -> String {
     let values: IndexSet<String> = reads.iter().map(|read| value_in_words(plan, read)).collect();
     let values = listed(&Vec::from_iter(values));
-    // A reader can follow only if there still is a value to read.
+    // `--update-consumers` helps only if the output still has a value.
     let has_new_value = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_some());
     let is_removed = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_none());
     let loss =
@@ -60,7 +63,7 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
             "{stack} reads {values}, whose old resource may be deleted: add `--update-consumers` to give \
              it the new value first"
         ),
-        ReaderEffect::Loses if reads.iter().all(|read| relay_of(read).is_some()) => {
+        ReaderEffect::Loses if reads.iter().all(|read| intermediate_output(read).is_some()) => {
             format!(
                 "{stack} has read {values}, whose resource may be deleted: deploy both stacks in one \
                  command"
@@ -74,12 +77,12 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
 
 fn value_in_words(plan: &StackView, read: &Reader) -> String {
     let holds = read.holds.clone().or_else(|| output_of(plan, read)?.holds.clone());
-    let (stack, output) = relay_of(read).unwrap_or((&plan.stack, &read.output));
+    let (stack, output) = intermediate_output(read).unwrap_or((&plan.stack, &read.output));
     holds.unwrap_or_else(|| format!("the output {output} of {stack}"))
 }
 
-/// Returns the stack and the output, if the value has not come straight from the plan's own stack.
-fn relay_of(read: &Reader) -> Option<(&str, &str)> {
+/// If the reader has got the value through a third stack, returns that stack and its output, which are written as `Stack.Output`.
+fn intermediate_output(read: &Reader) -> Option<(&str, &str)> {
     read.output.split_once('.')
 }
 

@@ -1,4 +1,7 @@
-//! Finds the outputs that the plans of one account change for its readers in others (requirement G12).
+//! Collects the outputs that the plans for one account will create or change (requirement G12).
+//!
+//! An app that spans several accounts is planned account by account. A stack in a later account may read such an output with
+//! `Fn::GetStackOutput`, and its plan has to treat the value as not known yet.
 
 use super::StackView;
 use crate::input::pending::PendingOutputs;
@@ -7,11 +10,15 @@ impl PendingOutputs {
     /// Adds the outputs that the plans of an account create or change.
     pub fn add(&mut self, account: &str, plans: &[StackView]) {
         for plan in plans {
-            let changed = plan.published().filter(|output| output.after.is_some());
-            // Nothing can be read with a role that CDK has yet to create for the reader.
-            let admits_reader = plan.resources.iter().any(|resource| resource.id.contains("GetStackOutput"));
-            for name in changed.map(|output| output.name.as_str()).chain(admits_reader.then_some("*")) {
-                self.insert(account, &plan.stack, &plan.region, name);
+            for output in plan.published().filter(|output| output.after.is_some()) {
+                self.insert(account, &plan.stack, &plan.region, output.name.as_str());
+            }
+
+            // Other accounts read through a role that CDK adds to the stack. Until it is deployed, all outputs are pending.
+            let has_step_for_role =
+                plan.resources.iter().any(|resource| resource.id.contains("GetStackOutput"));
+            if has_step_for_role {
+                self.insert(account, &plan.stack, &plan.region, "*");
             }
         }
     }

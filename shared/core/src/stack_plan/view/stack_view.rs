@@ -1,7 +1,8 @@
-//! The plan of a stack as people, pipelines and the review function get it. `docs/contributing/run-documents.md` describes its JSON.
+//! The types of a *view*: the plan of a stack as people, pipelines and the installation's review function get it.
+//! `docs/contributing/run-documents.md` describes its JSON.
 //!
-//! A client may read the view of another version. So every field has a default, unknown fields are ignored, and a name that this
-//! version does not know hides nothing else.
+//! A client may read a view that another version of cdkd has written. So every field has a default, unknown fields are ignored,
+//! and an unknown enum value does not make the rest unreadable.
 
 use std::ops::Not;
 
@@ -32,17 +33,17 @@ pub struct StackView {
     pub exports: Vec<ExportView>,
     /// The number of assets that a deploy publishes, or finds published.
     pub assets: usize,
-    /// How many of them resources begin to use while others have them already.
+    /// How many of the assets that the changed resources begin to use are already used by other deployed resources.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reused_assets: Option<usize>,
     pub warnings: Vec<String>,
     /// The permissions that the plan widens.
     #[serde(rename = "rights")]
     pub permissions: Vec<WidenedPermission>,
-    /// The moves into and out of the stack.
+    /// The resources that move into or out of the stack, or to another logical id, instead of being recreated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<MoveView>,
-    /// The moves that would keep resources which the stack loses without them.
+    /// The moves that cdkd suggests. Without them, the stack deletes these resources and creates equal ones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub offered_moves: Vec<MoveView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -53,12 +54,12 @@ pub struct StackView {
     /// The setting `Expires` with dates as its values, if it changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiry: Option<Difference>,
-    /// The ids and ARNs in the values of this view that belong to resources of the run or of its producers.
+    /// The ids and ARNs in the values of this view that belong to resources of the run, or of the stacks that it reads from.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub identifiers: Vec<NamedIdentifier>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
-    /// The stage of the stack, if the input names nothing in it.
+    /// The stage of the stack, if the user has not selected any stack of that stage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unnamed_stage: Option<String>,
     /// Whether the stack is in the run only because it uses values of others in it.
@@ -66,13 +67,15 @@ pub struct StackView {
     pub follows: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub readers: Vec<Reader>,
-    /// The stacks outside of the run that depend on this leaving stack only by `addDependency`, each as `Stack (region)`.
+    /// If this stack is being destroyed, the stacks outside of the run that depend on it only by `addDependency`. Each is written
+    /// as `Stack (region)`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dependents: Vec<String>,
     /// Whether the installation changes this stack only by a saved plan.
     #[serde(skip_serializing_if = "Not::not")]
     pub needs_saved_plan: bool,
-    /// The earlier values that are masked in this view, until [`mask_secrets`](super::mask_secrets) has masked them in the others.
+    /// The earlier values that have become secrets in this stack. They are kept here until [`mask_secrets`](super::mask_secrets)
+    /// has masked them in the other views too.
     #[serde(skip)]
     pub plaintexts: Plaintexts,
 }
@@ -107,7 +110,7 @@ pub struct ResourceView {
     pub because: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Not::not")]
     pub may_replace: bool,
-    /// Why the resource is checked or may be replaced, as far as other resources are the reason.
+    /// The values of other resources that may still change this resource, or cause its replacement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uncertain_inputs: Option<UncertainInputs>,
     /// Whether the deploy fails and keeps the resource if AWS wants to replace it.
@@ -118,7 +121,7 @@ pub struct ResourceView {
     pub policy: Option<DeletionPolicy>,
     #[serde(skip_serializing_if = "Not::not")]
     pub loses_data: bool,
-    /// Whether the resource has no data of its own, and gives up a store of another stack for an empty one.
+    /// Whether the resource has no data of its own, but switches from a stateful resource of another stack to an empty one.
     #[serde(skip_serializing_if = "Not::not")]
     pub gives_up_store: bool,
     /// In a rollback, the physical id of the earlier resource that returns instead of a new one.
@@ -137,7 +140,7 @@ pub struct ResourceView {
     /// The values that somebody has changed in AWS, and that the update overwrites or removes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overwrites: Vec<Overwrite>,
-    /// The places with secrets that the update writes. The plan cannot tell whether somebody has changed them in AWS.
+    /// The paths with secrets that the update writes. The plan cannot tell whether somebody has changed these values in AWS.
     #[serde(rename = "notCompared", skip_serializing_if = "Vec::is_empty")]
     pub not_compared: Vec<String>,
     /// Whether the resource that is to be updated no longer exists.
@@ -172,7 +175,7 @@ pub struct OutputView {
     /// Unknown parts are replaced by their reason in parentheses.
     #[serde(deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub after: Option<Value>,
-    /// What the value is in words, if CDK has made the output.
+    /// A description of the value, if CDK has generated the output for a reference between stacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holds: Option<String>,
 }
@@ -226,7 +229,7 @@ pub struct MoveView {
     pub physical_id: String,
 }
 
-/// Resources that a stack loses although equal ones appear, because nothing tells which one becomes which.
+/// Removed resources and new resources that are all equal, so that cdkd cannot tell which one has moved where.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AmbiguousMove {
@@ -247,7 +250,8 @@ pub struct Reader {
     /// What the output stands for, if CDK has named it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holds: Option<String>,
-    /// Whether it stands for the stacks of CloudFormation that may read the output from the proxy stack. These have no names.
+    /// Whether this entry stands for all CloudFormation stacks that may read the output from the proxy stack, which offers cdkd's
+    /// outputs to CloudFormation. cdkd does not know their names.
     #[serde(rename = "inCloudFormation", skip_serializing_if = "std::ops::Not::not")]
     pub is_in_cloudformation: bool,
 }
@@ -314,6 +318,7 @@ impl StackView {
                 values.extend(&mut statement.after);
             }
         }
+
         for difference in differences {
             values.extend(&mut difference.before);
             values.extend(&mut difference.after);
@@ -323,6 +328,7 @@ impl StackView {
             values.extend(&mut output.before);
             values.extend(&mut output.after);
         }
+
         for permission in &mut self.permissions {
             values.push(&mut permission.what);
             values.extend(&mut permission.gained);
@@ -355,7 +361,7 @@ impl ResourceView {
         }
     }
 
-    /// Whether the update meets, or may meet, something that was done outside of cdkd.
+    /// Whether the update overwrites, or may overwrite, a change that was made outside of cdkd.
     pub(crate) fn has_hotfixes(&self) -> bool {
         self.is_deleted_in_aws || !self.overwrites.is_empty() || !self.not_compared.is_empty()
     }
@@ -365,12 +371,12 @@ impl ResourceView {
         self.is(Operation::Retain) || self.policy.is_some_and(DeletionPolicy::retains)
     }
 
-    /// Whether the data that the app may lose by the step stays in AWS. A create loses only what was retained earlier.
+    /// Whether the data that the app loses stays in AWS. A create loses only the data of a resource that was retained earlier.
     pub(crate) fn leaves_data_in_aws(&self) -> bool {
         self.is_retained() || self.is(Operation::Create)
     }
 
-    /// Whether the step ends the resource's time in the stack, or may do so.
+    /// Whether the step deletes, retains or replaces the resource, or may replace it.
     pub fn removes(&self) -> bool {
         self.may_replace
             || matches!(

@@ -1,4 +1,7 @@
-//! Writes the values of a plan. Of two long ones, only what they have in common is left out.
+//! Formats the values in a plan for people.
+//!
+//! If a long value changes, such as a script, [`shortened`] keeps every difference with some context, and replaces the long
+//! unchanged parts with `…`.
 
 use serde_json::Value;
 use similar::{Algorithm, DiffTag, capture_diff_slices};
@@ -82,7 +85,8 @@ fn words(text: &str) -> Vec<&str> {
     words
 }
 
-/// Keeps so many characters at the start and at the end of a text, unless that saves little.
+/// Keeps the first `start` and the last `end` characters of a text, with `…` between them. A text that would hardly get shorter
+/// stays whole.
 fn elided(text: &str, start: usize, end: usize) -> String {
     let length = text.chars().count();
     if length <= start + end + CONTEXT / 2 {

@@ -1,6 +1,7 @@
-//! Finds the values on record that a plan turns into secrets, by comparing what a place holds before and after it.
+//! Finds the recorded plain-text values that a plan replaces with secrets, so that the view can mask them.
 //!
-//! Nothing says which value a reference stands for. So a value counts if a secret may have taken its place.
+//! For example, if `postgres://app:hunter22@db` becomes `postgres://app:{{resolve:…}}@db`, then `hunter22` is probably the
+//! secret. A plan reads no secrets, so it cannot be sure. It masks every value that a secret may have replaced.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -21,7 +22,7 @@ const NAMING_FIELDS: [&str; 4] = ["Name", "Key", "name", "key"];
 /// The characters that separate the parts of an address, a command line or a connection string.
 const SEPARATORS: &str = ":/@;=,&?\"'{}[]";
 
-/// Earlier values in plain text that are masked wherever they stand.
+/// Earlier plain-text values that are masked wherever they occur in the plans of a run.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Plaintexts(BTreeSet<String>);
 
@@ -59,7 +60,8 @@ impl Plaintexts {
         });
     }
 
-    /// Masks the plaintexts in a text. Its references stay, although one may have an earlier password such as `password` in it.
+    /// Masks the plaintexts in a text. Dynamic references stay intact, even if one contains an earlier password such as
+    /// `password`.
     pub(super) fn mask_text(&self, text: &mut String) {
         if self.0.contains(text) {
             MASK.clone_into(text);
@@ -75,16 +77,17 @@ impl Plaintexts {
     }
 }
 
-/// What has become a secret in one resource, or in the settings or outputs of one stack.
+/// The values that become secrets in one resource, or in the settings or outputs of one stack.
 #[derive(Default)]
 pub(super) struct EarlierSecrets {
-    /// The texts of the values that are masked in what this place held before, however short they are.
+    /// The values to mask in the earlier state of that resource or stack only. They may have any length.
     here: BTreeSet<String>,
+    /// The values that are distinctive enough to be masked in all plans.
     pub everywhere: Plaintexts,
 }
 
 impl EarlierSecrets {
-    /// Adds the parts of `before` whose place a secret has in `after`.
+    /// Adds the parts of `before` that `after` replaces with a secret.
     pub fn compare(&mut self, before: &Value, after: &Value) {
         if !contains_secret(after) {
             return;
@@ -144,6 +147,7 @@ impl EarlierSecrets {
     }
 }
 
+/// Walks through a value before and after the plan, and adds what it finds to `found`.
 struct Comparison<'f> {
     found: &'f mut EarlierSecrets,
     /// The values that have no counterpart afterwards.
@@ -168,6 +172,7 @@ impl Comparison<'_> {
         let added = after.iter().filter(|(key, _)| !before.contains_key(*key)).map(|(_, value)| value);
         let new_secrets: Vec<&Value> = added.filter(|value| contains_secret(value)).collect();
         self.has_new_secret |= !new_secrets.is_empty();
+
         for (key, old) in before {
             match after.get(key) {
                 Some(new) => self.values(old, new),
@@ -181,13 +186,16 @@ impl Comparison<'_> {
     fn lists(&mut self, before: &[Value], after: &[Value]) {
         let mut old: Vec<&Value> = before.iter().collect();
         let mut new: Vec<&Value> = after.iter().collect();
+
+        // The first pass pairs equal items, and the second pass pairs items with the same name.
         for is_pair in [strictly_equal, have_same_name] {
             old.retain(|item| {
-                let Some(at) = new.iter().position(|other| is_pair(item, other)) else { return true };
-                self.values(item, new.remove(at));
+                let Some(position) = new.iter().position(|other| is_pair(item, other)) else { return true };
+                self.values(item, new.remove(position));
                 false
             });
         }
+
         if !new.iter().any(|item| contains_secret(item)) && old.len() > new.len() {
             self.removed.extend(old.iter().map(|item| (*item).clone()));
         }
@@ -203,16 +211,19 @@ impl Comparison<'_> {
     fn texts(&mut self, before: &str, after: &str) {
         let old = Pieces::split(before);
         let new = Pieces::split(after);
-        // Either the text around the same secrets has changed, or secrets have taken the places of others.
+        // No plain text has become a secret if only the text around the same secrets changes, or if secrets only replace other
+        // secrets.
         if new.has_only_secrets_of(&old) || new.literals == old.literals {
             return;
         }
+
         self.found.add(before.to_owned());
         if let Some(old) = as_document(before)
             && let Some(new) = as_document(after)
         {
             return self.values(&old, &new);
         }
+
         if let Some(gaps) = new.gaps_in(before) {
             for gap in gaps {
                 self.found.everywhere.add(gap);
@@ -250,7 +261,7 @@ impl Comparison<'_> {
     }
 }
 
-/// Returns the texts in a removed value that may be secrets. A switch, an ARN and a reference are none.
+/// Returns the texts in a removed value that may be secrets. Booleans, ARNs and dynamic references are not.
 fn possible_secrets(value: &Value) -> Vec<String> {
     let mut texts = scalars(value);
     texts.retain(|text| {

@@ -1,4 +1,7 @@
-//! Finds the environment variables that become secrets without a dynamic reference, because their service fetches them.
+//! Finds the environment variables that become secrets without a dynamic reference, so that a plan can mask their earlier values.
+//!
+//! For example, a variable of an ECS container moves from `Environment` to `Secrets`. The template then has only the ARN of a
+//! secret, and ECS fetches the value itself.
 
 use serde_json::Value;
 

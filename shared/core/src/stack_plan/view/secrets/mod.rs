@@ -1,7 +1,8 @@
-//! Masks the earlier value of whatever is a secret now.
+//! Masks the earlier value of a property, parameter or output that becomes a secret.
 //!
-//! A record has a password in plain text if the template had it so. The plan that replaces it with a reference would show it as
-//! the value before, in the comment for a pull request and in the event of the review function.
+//! If a template had a password in plain text, the state record has it too. The plan that replaces it with a dynamic reference
+//! would show it as the old value, for example in the comment on a pull request. `earlier` finds such values, and this file masks
+//! them: first in the view of their own stack (`mask_view`), and then in all views of the run ([`mask_secrets`]).
 
 mod earlier;
 mod fetched;
@@ -38,13 +39,14 @@ pub fn mask_secrets(views: &mut [StackView]) {
     }
 }
 
-/// Lets [`mask_secrets`] mask the plain texts that a rollback puts back in the place of secrets. They are the values of these.
+/// A rollback may replace a secret with the plain text of an earlier template. This adds such texts to those that
+/// [`mask_secrets`] masks.
 pub(crate) fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let Some(state) = &step.before else { continue };
-        let mut found = EarlierSecrets::default();
-        found.compare(&step.desired, state.properties());
-        view.plaintexts.extend(&found.everywhere);
+        let mut secrets = EarlierSecrets::default();
+        secrets.compare(&step.desired, state.properties());
+        view.plaintexts.extend(&secrets.everywhere);
     }
 }
 
@@ -62,7 +64,7 @@ fn secrets_in_moved_outputs(views: &[StackView]) -> Plaintexts {
     found.everywhere
 }
 
-/// Masks in the values of a stack's outputs what its steps make a secret.
+/// Masks, in the values of a stack's outputs, the plain texts that its steps turn into secrets.
 pub(crate) fn mask_values<'v>(steps: &[Step], values: impl Iterator<Item = &'v mut Value>) {
     let found: Vec<EarlierSecrets> = steps.iter().map(earlier_secrets_in_step).collect();
     for value in values {
@@ -78,27 +80,29 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     let with_secrets = steps.iter().filter(|step| contains_secret(&step.desired));
     let successors: Vec<Step> = with_secrets.map(|step| Step::clone(step)).collect();
     for step in &mut *steps {
-        let mut found = earlier_secrets_in_step(step);
-        plaintexts.extend(&found.everywhere);
-        // A resource that goes may come again with a secret: under another id, or as the replacement of an earlier run.
+        let mut secrets = earlier_secrets_in_step(step);
+        plaintexts.extend(&secrets.everywhere);
+        // A removed resource may have a successor with a secret: a new resource under another id, or its replacement from an
+        // earlier run.
         if let Some(state) = &step.before
             && matches!(step.operation, Operation::Delete | Operation::Retain)
         {
-            let may_succeed = |new: &&Step| {
+            let may_be_successor = |new: &&Step| {
                 new.type_name == step.type_name
                     && (new.operation == Operation::Create || new.address == step.address)
             };
-            for successor in successors.iter().filter(may_succeed) {
-                found.compare(state.properties(), &successor.desired);
+            for successor in successors.iter().filter(may_be_successor) {
+                secrets.compare(state.properties(), &successor.desired);
             }
         }
-        if !found.is_empty() {
-            change_state(step, &|value| found.mask(value));
+        if !secrets.is_empty() {
+            change_state(step, &|value| secrets.mask(value));
         }
     }
     if plaintexts.is_empty() {
         return plaintexts;
     }
+
     for step in steps {
         change_state(step, &|value| plaintexts.mask(value));
         plaintexts.mask(&mut step.desired);
@@ -114,10 +118,10 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
 /// Masks a new view as far as its own plan tells. The view keeps what [`mask_secrets`] has to mask in the other ones.
 pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
-        let found = earlier_secrets_in_step(step);
-        if !found.is_empty() {
-            mask_resource(view, &step.address, &found);
-            view.plaintexts.extend(&found.everywhere);
+        let secrets = earlier_secrets_in_step(step);
+        if !secrets.is_empty() {
+            mask_resource(view, &step.address, &secrets);
+            view.plaintexts.extend(&secrets.everywhere);
         }
     }
     mask_settings(view);
@@ -126,36 +130,37 @@ pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
     mask_everywhere(view, &plaintexts);
 }
 
-/// Masks the earlier values of what has turned out to import a secret. `unnamed` is the view before its imports were named.
+/// Masks the earlier values of the properties and outputs whose imports have turned out to be secrets. `unnamed` is the same view
+/// before `name_imports` has filled in the imports.
 pub(super) fn mask_imported(view: &mut StackView, unnamed: &StackView) {
     for (resource, unnamed) in view.resources.iter_mut().zip(&unnamed.resources) {
-        let mut found = EarlierSecrets::default();
+        let mut secrets = EarlierSecrets::default();
         let named = resource.properties.iter().zip(&unnamed.properties).filter(|(now, then)| now != then);
         for (difference, _) in named {
             if let Difference { before: Some(before), after: Some(after), .. } = difference {
-                found.compare(before, after);
+                secrets.compare(before, after);
             }
         }
-        mask_differences(&mut resource.properties, &found);
-        view.plaintexts.extend(&found.everywhere);
+        mask_differences(&mut resource.properties, &secrets);
+        view.plaintexts.extend(&secrets.everywhere);
     }
     mask_outputs(view);
 }
 
 fn earlier_secrets_in_step(step: &Step) -> EarlierSecrets {
-    let mut found = EarlierSecrets::default();
+    let mut secrets = EarlierSecrets::default();
     if let Some(state) = &step.before {
-        found.compare(state.properties(), &step.desired);
+        secrets.compare(state.properties(), &step.desired);
         if step.phase == Phase::Apply {
-            found.add_removed(state.properties(), &step.desired);
-            found.add_fetched(state.properties(), &step.desired);
+            secrets.add_removed(state.properties(), &step.desired);
+            secrets.add_fetched(state.properties(), &step.desired);
         }
         // The record also has what a failed update has tried to set.
         for (name, attempted) in state.attempted() {
-            found.compare(attempted, &step.desired[name]);
+            secrets.compare(attempted, &step.desired[name]);
         }
     }
-    found
+    secrets
 }
 
 /// Changes the values in the resource state from before a step.
@@ -169,49 +174,50 @@ fn change_state(step: &mut Step, change: &dyn Fn(&mut Value)) {
     step.before = ResourceState::from_value(&document);
 }
 
-fn mask_differences<'d>(differences: impl IntoIterator<Item = &'d mut Difference>, found: &EarlierSecrets) {
+fn mask_differences<'d>(differences: impl IntoIterator<Item = &'d mut Difference>, secrets: &EarlierSecrets) {
     for before in differences.into_iter().filter_map(|difference| difference.before.as_mut()) {
-        found.mask(before);
+        secrets.mask(before);
     }
 }
 
-fn mask_resource(view: &mut StackView, id: &str, found: &EarlierSecrets) {
+fn mask_resource(view: &mut StackView, id: &str, secrets: &EarlierSecrets) {
     for resource in view.resources.iter_mut().filter(|resource| resource.id == id) {
-        mask_differences(&mut resource.properties, found);
+        mask_differences(&mut resource.properties, secrets);
         for live in resource.overwrites.iter_mut().filter_map(|overwrite| overwrite.live.as_mut()) {
-            found.mask(live);
+            secrets.mask(live);
         }
         for before in resource.statements.iter_mut().filter_map(|statement| statement.before.as_mut()) {
-            found.mask(before);
+            secrets.mask(before);
         }
     }
     // These changes show what the resource had before.
-    let earlier = [PermissionChange::NoLongerDeny, PermissionChange::Detach, PermissionChange::Unbind];
+    let with_earlier_values =
+        [PermissionChange::NoLongerDeny, PermissionChange::Detach, PermissionChange::Unbind];
     for permission in view
         .permissions
         .iter_mut()
-        .filter(|permission| permission.id == id && earlier.contains(&permission.change))
+        .filter(|permission| permission.id == id && with_earlier_values.contains(&permission.change))
     {
-        found.mask(&mut permission.what);
+        secrets.mask(&mut permission.what);
         if let Some(gained) = &mut permission.gained {
-            found.mask(gained);
+            secrets.mask(gained);
         }
     }
 }
 
 fn mask_settings(view: &mut StackView) {
     for prefix in SETTINGS_WITH_VALUES {
-        let is_meant = |setting: &Difference| setting.path.starts_with(prefix);
+        let has_prefix = |setting: &Difference| setting.path.starts_with(prefix);
         let mut sides = Sides::default();
-        for setting in view.settings.iter().filter(|setting| is_meant(setting)) {
-            // The items of a list are differences of their own, although they may have changed places.
+        for setting in view.settings.iter().filter(|setting| has_prefix(setting)) {
+            // Each item of a list has a difference of its own. They are compared together, because they may have been reordered.
             let list = setting.path.rsplit_once('.').filter(|(_, index)| index.parse::<usize>().is_ok());
             let name = list.map_or(setting.path.as_str(), |(list, _)| list);
             sides.add(name, setting.before.as_ref(), setting.after.as_ref());
         }
-        let found = sides.compare();
-        mask_differences(view.settings.iter_mut().filter(|setting| is_meant(setting)), &found);
-        view.plaintexts.extend(&found.everywhere);
+        let secrets = sides.compare();
+        mask_differences(view.settings.iter_mut().filter(|setting| has_prefix(setting)), &secrets);
+        view.plaintexts.extend(&secrets.everywhere);
     }
 }
 
@@ -220,11 +226,11 @@ fn mask_outputs(view: &mut StackView) {
     for output in view.published() {
         sides.add(&output.name, output.before.as_ref(), output.after.as_ref());
     }
-    let found = sides.compare();
+    let secrets = sides.compare();
     for before in view.published_mut().filter_map(|output| output.before.as_mut()) {
-        found.mask(before);
+        secrets.mask(before);
     }
-    view.plaintexts.extend(&found.everywhere);
+    view.plaintexts.extend(&secrets.everywhere);
 }
 
 fn mask_everywhere(view: &mut StackView, plaintexts: &Plaintexts) {

@@ -1,7 +1,8 @@
-//! Splits a text in stored form into its secrets and the literal text around them.
+//! Splits a text into its secrets (dynamic references and masks) and the literal text around them.
 //!
-//! A reference in a plan may have an unknown part, such as the ARN of a secret that the run creates. So it is recognized only by
-//! its braces.
+//! For example, `user:{{resolve:…}}@host` has the literals `user:` and `@host`. Matching them against an earlier text shows which
+//! part has become a secret. The usual parser is not used, because a reference in a plan may have an unknown part, such as the
+//! ARN of a secret that the run creates. So a reference is recognized only by its braces.
 
 use crate::value::MASK;
 
