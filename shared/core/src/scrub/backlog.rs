@@ -1,15 +1,18 @@
-//! Divides a unit that does not fit into memory or into one invocation.
+//! Splits up the S3 objects of one stack or run (a *unit*) if the scrub, the search for leaked secrets, cannot examine them all
+//! in memory or in one invocation.
 //!
-//! What is deployed is examined together with the recent objects. The rest is the backlog: old versions and documents of old runs. It
-//! is examined in slices, with what is deployed as evidence, and an invocation can end after any slice.
+//! The objects of the current deploy are examined first, together with the most recent other objects. The rest is the *backlog*:
+//! old versions, and documents of old runs. It is examined in slices, and an invocation can end after any slice. The current
+//! deploy serves as evidence for each slice, because it shows which values the app itself has.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::inventory::{StoredObject, Unit, objects_of_earlier_deploys};
 
-/// How much is examined together with what is deployed.
+/// How many recent objects are examined together with those of the current deploy.
 const RECENT: Limit = Limit { objects: 2000, bytes: 16_000_000 };
+/// The size of one slice of the backlog.
 const SLICE: Limit = Limit { objects: 1000, bytes: 8_000_000 };
 
 struct Limit {
@@ -45,13 +48,14 @@ impl<'u> Division<'u> {
             object.current && object.version.is_some() && !earlier.contains(&object.key)
         };
 
-        // What is new comes first, so that a daily search has it all among the recent objects. Of the rest, the objects in the state
-        // bucket come before the documents of runs, which are no evidence.
+        // Objects that were never examined come first, so that a daily scrub has them all among the recent objects. Next, the
+        // versioned objects of the state bucket come before the documents of runs, which give no evidence.
         let mut others: Vec<(usize, &StoredObject)> =
             unit.objects.iter().enumerate().filter(|(_, object)| !is_deployed(object)).collect();
         others.sort_by_key(|(_, object)| {
             (object.known, object.version.is_none(), !object.current, Reverse(object.modified))
         });
+
         let fitting = RECENT.fitting(others.iter().map(|(_, object)| *object));
         let in_backlog: BTreeSet<usize> = others[fitting..].iter().map(|(position, _)| *position).collect();
 

@@ -1,7 +1,7 @@
-//! Remembers which stacks were clean, so that the next run reads only what has changed.
+//! Remembers in which stacks the scrub has found no leaked secrets, so that the next scrub reads only what has changed.
 //!
-//! The document has the newest version of each object that was examined, and the versions of the secrets whose values were
-//! searched. It has nothing that was derived from a value.
+//! There is one document per region. For each clean stack, it has the newest examined version of each S3 object, and the version
+//! ids of the secrets that were searched for. It has nothing that is derived from the value of a secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,7 +63,7 @@ pub struct CleanStack {
 }
 
 impl CleanStack {
-    /// Remembers the objects of a stack, of which the newest versions come first.
+    /// Remembers the objects of a stack. The versions of each object have to be ordered from newest to oldest.
     pub fn new<'o>(
         objects: impl IntoIterator<Item = &'o StoredObject>,
         secrets: Vec<SecretVersions>,
@@ -75,14 +75,15 @@ impl CleanStack {
         Self { objects: newest, secrets }
     }
 
-    /// Marks the versions that were examined: the newest one of that time, and all older ones.
+    /// Sets `known` on the versions that were already examined: the remembered version of each object, and all older ones. The
+    /// versions have to be ordered from newest to oldest.
     pub(crate) fn mark_known(&self, objects: &mut [StoredObject]) {
-        let mut reached: Option<String> = None;
+        let mut examined_key: Option<String> = None;
         for object in objects {
             if self.objects.get(&object.key).is_some_and(|newest| newest == object.mark()) {
-                reached = Some(object.key.clone());
+                examined_key = Some(object.key.clone());
             }
-            object.known = reached.as_ref() == Some(&object.key);
+            object.known = examined_key.as_ref() == Some(&object.key);
         }
     }
 }
@@ -93,7 +94,7 @@ pub struct CleanStacks {
     pub stacks: BTreeMap<StackName, CleanStack>,
     /// The time before which all documents of runs were examined.
     pub runs_until: Timestamp,
-    /// The versions of the documents that are derived from the records, when they were last corrected.
+    /// The versions that the region's indexes, such as the index of exports, had when the scrub last corrected them.
     pub index: BTreeSet<String>,
 }
 
@@ -112,6 +113,7 @@ struct Document {
 #[derive(Serialize, Deserialize)]
 struct DocumentStack {
     objects: BTreeMap<String, String>,
+    /// Positions in the `secrets` of the [`Document`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     secrets: Vec<usize>,
 }
@@ -123,11 +125,15 @@ impl CleanStacks {
         if document.examiner != EXAMINER || document.region != *region {
             return None;
         }
-        let stack = |(name, stack): (StackName, DocumentStack)| {
-            let secrets = stack.secrets.iter().map(|number| document.secrets.get(*number).cloned());
-            Some((name, CleanStack { objects: stack.objects, secrets: secrets.collect::<Option<_>>()? }))
-        };
-        let stacks = document.stacks.into_iter().map(stack).collect::<Option<_>>()?;
+
+        let mut stacks = BTreeMap::new();
+        for (name, stack) in document.stacks {
+            let mut secrets = Vec::new();
+            for position in stack.secrets {
+                secrets.push(document.secrets.get(position)?.clone());
+            }
+            stacks.insert(name, CleanStack { objects: stack.objects, secrets });
+        }
         Some(Self { stacks, runs_until: document.runs_until, index: document.index })
     }
 
@@ -136,16 +142,17 @@ impl CleanStacks {
         let mut secrets = Vec::new();
         let mut stacks = BTreeMap::new();
         for (name, stack) in &self.stacks {
-            let mut own = Vec::with_capacity(stack.secrets.len());
+            let mut positions = Vec::with_capacity(stack.secrets.len());
             for secret in &stack.secrets {
                 let number = *numbers.entry(secret).or_insert_with(|| {
                     secrets.push(secret.clone());
                     secrets.len() - 1
                 });
-                own.push(number);
+                positions.push(number);
             }
-            stacks.insert(name.clone(), DocumentStack { objects: stack.objects.clone(), secrets: own });
+            stacks.insert(name.clone(), DocumentStack { objects: stack.objects.clone(), secrets: positions });
         }
+
         let document = Document {
             examiner: EXAMINER,
             region: region.clone(),

@@ -1,4 +1,8 @@
-//! Replaces plaintexts in single values, and notes what was found.
+//! Replaces the values of secrets (*plaintexts*) in a JSON value with dynamic references, and notes each as a [`Finding`] for the
+//! report. The scrub runs every stored document through this.
+//!
+//! If the template has a secret at the same path, the text is matched against the template. Otherwise it is searched for all
+//! known plaintexts. A plaintext stays if an [`Obstacle`] forbids its removal, for example because it is part of a physical id.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +15,12 @@ use crate::secrets::chance::{is_common, is_inside_word};
 use crate::secrets::redactor::{Found, Redactor};
 use crate::value::{MASK, Node, Piece, Secret, Text};
 
-/// A secret that stands somewhere in plain text.
+/// One occurrence of a secret in plain text.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     pub secret: Secret,
-    /// The positions of the plaintext among those with which the redactor was made. There are none if only the place
-    /// shows that the text is a secret.
+    /// The indexes of the matching plaintexts in the list from which the redactor was made. It is empty if the value is unknown,
+    /// and only the template shows that the text is a secret.
     pub numbers: Vec<usize>,
     /// The location in the document, such as `resources.Db.properties.Password`, without plaintexts.
     pub location: String,
@@ -47,9 +51,9 @@ pub enum Obstacle {
     CreateOnly,
     /// The deployed app has it in plain text, so a deploy of the same app needs it.
     InApp,
-    /// It has not come from the secret, and only has the same value.
+    /// The text has another source, and equals the secret only by chance.
     Chance,
-    /// The app shows it in an output. It counts as a setting for as long as that output exists.
+    /// The app shows the value in an output. It is treated as an ordinary setting as long as that output exists.
     InOutput,
     /// The app does not refer to the field, and nothing says that it is a credential. It may be a public id.
     OnlyLooksRandom,
@@ -99,7 +103,7 @@ pub enum Field<'f> {
 /// Replaces plaintexts, and remembers what it has found.
 pub(crate) struct Cleaner<'c> {
     redactor: &'c Redactor,
-    /// Secrets of which no value can be read any more. Only the template says where they stand.
+    /// The secrets whose values can no longer be read. Only the template shows where they are.
     lost: &'c BTreeSet<Secret>,
     evidence: &'c Evidence,
     pub findings: Vec<Finding>,
@@ -122,14 +126,16 @@ impl<'c> Cleaner<'c> {
         self.path.pop();
     }
 
-    fn at<T>(&mut self, segment: &str, work: impl FnOnce(&mut Self) -> T) -> T {
+    /// Runs `work` one level further down in the document.
+    fn within<T>(&mut self, segment: &str, work: impl FnOnce(&mut Self) -> T) -> T {
         self.enter(segment);
         let done = work(self);
         self.leave();
         done
     }
 
-    /// Returns the secret whose plaintext has this digest, and notes it. A short secret could be guessed from it.
+    /// Looks for a secret whose plaintext has the digest `wanted`, and notes it, because a short secret could be guessed from its
+    /// digest. Returns the secret if the digest may be replaced.
     pub fn digest(&mut self, wanted: &str, digest: impl Fn(&str) -> String) -> Option<Secret> {
         let plain = self.redactor.with_digest(wanted, digest)?;
         let found = self.redactor.find(plain).pop()?;
@@ -151,7 +157,8 @@ impl<'c> Cleaner<'c> {
         self.findings.push(Finding { secret: secret.clone(), numbers, location, stays });
     }
 
-    /// Notes the plaintexts in a name, which is never changed (requirement S10). A mere word in it is no secret.
+    /// Notes the plaintexts in a name. A name is never changed (requirement S10), and a plain word in it is not taken for a
+    /// secret.
     pub fn name(&mut self, name: &str, why: Obstacle) {
         for found in self.redactor.find(name) {
             if let Some(secret) = self.secret_of(&found)
@@ -170,11 +177,15 @@ impl<'c> Cleaner<'c> {
 
     /// Returns whether a name contains plaintexts, and notes them as removed. The caller has to drop the name.
     pub(crate) fn drops_name(&mut self, name: &str) -> bool {
-        let known = self.findings.len();
+        let earlier_findings = self.findings.len();
         self.name(name, Obstacle::Name);
 
         let mut has_leak = false;
-        for found in self.findings.iter_mut().skip(known).filter(|found| found.stays == Some(Obstacle::Name))
+        for found in self
+            .findings
+            .iter_mut()
+            .skip(earlier_findings)
+            .filter(|found| found.stays == Some(Obstacle::Name))
         {
             found.stays = None;
             has_leak = true;
@@ -204,12 +215,12 @@ impl<'c> Cleaner<'c> {
             }
             Node::List(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    self.at(&index.to_string(), |this| this.leftovers(item));
+                    self.within(&index.to_string(), |this| this.leftovers(item));
                 }
             }
             Node::Map(map) => {
                 for (key, item) in map {
-                    self.at(key, |this| {
+                    self.within(key, |this| {
                         this.leftover(key);
                         this.leftovers(item);
                     });
@@ -221,10 +232,10 @@ impl<'c> Cleaner<'c> {
 
     /// Notes the plaintexts in a text, unless an earlier finding already says that their secret stays.
     fn leftover(&mut self, text: &str) {
-        let known = self.findings.len();
+        let earlier_findings = self.findings.len();
         self.name(text, Obstacle::Name);
 
-        for found in self.findings.split_off(known) {
+        for found in self.findings.split_off(earlier_findings) {
             let is_alike = |other: &Finding| {
                 other.secret == found.secret && other.is_by_chance() == found.is_by_chance()
             };
@@ -251,22 +262,24 @@ impl<'c> Cleaner<'c> {
                 _ => Node::Number(number),
             },
             Node::List(items) => {
-                let own = if let Some(Node::List(wanted)) = wanted { wanted.as_slice() } else { &[] };
+                let wanted_children =
+                    if let Some(Node::List(wanted)) = wanted { wanted.as_slice() } else { &[] };
 
                 let mut cleaned = Vec::new();
                 for (index, item) in items.into_iter().enumerate() {
-                    let wanted = crate::secrets::redactor::find_counterpart(&item.preview(), index, own);
-                    cleaned.push(self.at(&index.to_string(), |this| this.node(item, wanted, field)));
+                    let wanted =
+                        crate::secrets::redactor::find_counterpart(&item.preview(), index, wanted_children);
+                    cleaned.push(self.within(&index.to_string(), |this| this.node(item, wanted, field)));
                 }
                 Node::List(cleaned)
             }
             Node::Map(map) => {
-                let own = if let Some(Node::Map(wanted)) = wanted { Some(wanted) } else { None };
+                let wanted_children = if let Some(Node::Map(wanted)) = wanted { Some(wanted) } else { None };
 
                 let mut cleaned = IndexMap::new();
                 for (key, item) in map {
-                    let wanted = own.and_then(|own| own.get(&key));
-                    let item = self.at(&key, |this| {
+                    let wanted = wanted_children.and_then(|wanted_children| wanted_children.get(&key));
+                    let item = self.within(&key, |this| {
                         this.name(&key, Obstacle::Name);
                         this.node(item, wanted, field)
                     });
@@ -278,7 +291,8 @@ impl<'c> Cleaner<'c> {
         }
     }
 
-    /// Replaces the plaintexts in a text. If the template has a secret in this place, its position counts. Otherwise the text is searched.
+    /// Replaces the plaintexts in a text. If the template has a secret in this text, the text is matched against the template.
+    /// Otherwise it is searched for the values of secrets.
     fn text(&mut self, text: Text, wanted: Option<&Text>, field: Field<'_>) -> Text {
         let stored = text.stored().unwrap_or_default();
         if let Some(wanted) = wanted.filter(|wanted| wanted.secrets().next().is_some()) {
@@ -310,8 +324,8 @@ impl<'c> Cleaner<'c> {
         found.iter().any(|found| found.exact && found.range == (0..secret.token.len()))
     }
 
-    /// Divides a text in the way in which the template has put it together. A secret takes the part that is one of its
-    /// plaintexts or its reference, and an unknown part takes whatever is left. Returns `None` if the text does not fit.
+    /// Splits a text into the parts from which the template has built it. A secret matches its reference or one of its
+    /// plaintexts, and an unknown piece matches anything. Returns `None` if the text does not match.
     fn split_like_template<'t>(&self, text: &'t str, pieces: &[Piece]) -> Option<Vec<Part<'t>>> {
         let Some((piece, others)) = pieces.split_first() else { return text.is_empty().then(Vec::new) };
 
@@ -327,12 +341,12 @@ impl<'c> Cleaner<'c> {
     /// Returns the beginnings of a text that a piece of the template may stand for, each with its length, the most likely first.
     fn candidates<'t>(&self, text: &'t str, piece: &Piece) -> impl Iterator<Item = (usize, Part<'t>)> {
         let beginning = |expected: &str| text.get(..expected.len()).filter(|start| *start == expected);
-        let mut known = Vec::new();
+        let mut exact = Vec::new();
 
         // An unknown value may have any length, and so may a secret whose value is lost.
         let has_any_length = match piece {
             Piece::Plain(plain) => {
-                known.extend(beginning(plain).map(|part| (part.len(), Part::Text(part))));
+                exact.extend(beginning(plain).map(|part| (part.len(), Part::Text(part))));
                 false
             }
             Piece::Secret(secret) => {
@@ -343,7 +357,7 @@ impl<'c> Cleaner<'c> {
                     .into_iter()
                     .map(|(part, number)| (part, Some(number)));
                 for (part, number) in as_reference.into_iter().chain(as_plaintext) {
-                    known.push((part.len(), Part::Secret { secret: secret.clone(), part, number }));
+                    exact.push((part.len(), Part::Secret { secret: secret.clone(), part, number }));
                 }
                 self.lost.contains(secret)
             }
@@ -358,7 +372,7 @@ impl<'c> Cleaner<'c> {
                 _ => (end, Part::Text(part)),
             }
         });
-        known.into_iter().chain(of_any_length)
+        exact.into_iter().chain(of_any_length)
     }
 
     /// Puts a text together again, with the reference of each secret in the place of its part.
@@ -378,14 +392,14 @@ impl<'c> Cleaner<'c> {
         out
     }
 
-    /// Replaces the plaintexts in a text of which nobody says what it is.
+    /// Searches a text for the values of secrets, and appends it to `out` with these replaced.
     fn replace_by_value(&mut self, text: &str, field: Field<'_>, out: &mut Text) {
         let mut copied = 0;
         for found in self.redactor.find(text) {
             let Some(secret) = self.secret_of(&found) else { continue };
             let part = text.get(found.range.clone()).unwrap_or_default();
 
-            // A template may have such a word by chance, and so may a longer word.
+            // A plain word may occur in a template by chance, and so may a word inside of a longer word.
             let is_of_template = matches!(field, Field::Property(_) | Field::Written);
             if is_common(part) && (is_of_template || is_inside_word(text, &found.range)) {
                 continue;
@@ -416,8 +430,9 @@ impl<'c> Cleaner<'c> {
 
     /// Whether the current property, or a part of it, is fixed when the resource is created, or says how a secret is generated.
     fn is_create_only(&self, schema: &TypeSchema) -> bool {
-        let at = self.path.iter().rposition(|segment| segment == "properties").map_or(0, |at| at + 1);
-        let path = PropertyPath::new(self.path.get(at..).unwrap_or_default().iter().cloned());
+        let start =
+            self.path.iter().rposition(|segment| segment == "properties").map_or(0, |index| index + 1);
+        let path = PropertyPath::new(self.path.get(start..).unwrap_or_default().iter().cloned());
         schema.is_create_only(&path)
             || schema.is_conditional_create_only(&path)
             || facts(&schema.type_name).update.generator == Some(path.top())

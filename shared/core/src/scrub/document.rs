@@ -1,7 +1,8 @@
-//! Replaces the plaintexts in documents other than records: templates, journals, documents of runs.
+//! Removes the values of secrets (*plaintexts*) from stored documents other than state records: templates, journals and the
+//! documents of runs. The scrub calls [`clean`] for each of them.
 //!
-//! These documents have many forms, so only the texts in them are looked at. Names and identifiers stay, because a run may
-//! have to find something by them.
+//! These documents have many forms, so this module only walks through their strings. A secret in a name or an identifier is
+//! reported but stays, because a run may have to look something up by that name.
 
 use std::collections::BTreeSet;
 
@@ -42,9 +43,10 @@ pub fn clean(
     let mut cleaner = Cleaner::new(redactor, lost, evidence);
     let Ok(document) = serde_json::from_slice::<Value>(body) else {
         let text = String::from_utf8_lossy(body);
-        let replaced = written(&text, &mut cleaner);
+        let replaced = cleaned_text(&text, &mut cleaner);
         return (cleaner.findings, replaced.map(String::into_bytes));
     };
+
     let mut replaced = document.clone();
     visit(&mut replaced, &mut cleaner);
     if replaced == document {
@@ -59,7 +61,7 @@ pub fn clean(
 fn visit(value: &mut Value, cleaner: &mut Cleaner<'_>) {
     match value {
         Value::String(text) => {
-            if let Some(replaced) = written(text, cleaner) {
+            if let Some(replaced) = cleaned_text(text, cleaner) {
                 *text = replaced;
             }
         }
@@ -88,7 +90,7 @@ fn visit(value: &mut Value, cleaner: &mut Cleaner<'_>) {
 }
 
 /// Returns a text without its plaintexts, or `None` if it has none.
-fn written(text: &str, cleaner: &mut Cleaner<'_>) -> Option<String> {
+fn cleaned_text(text: &str, cleaner: &mut Cleaner<'_>) -> Option<String> {
     let node = Node::text(text);
     let replaced = cleaner.node(node.clone(), None, Field::Written);
     if replaced == node {

@@ -1,8 +1,12 @@
-//! Decides why the value of a secret stands in a document, so that a scrub keeps the meaning of an app (requirement S26).
+//! Decides whether a text that equals a secret is a leak, so that the scrub does not change the meaning of an app
+//! (requirement S26).
 //!
-//! cdkd writes a reference wherever a secret flows. So a value in its own documents has come from the app, from AWS or from a
-//! handler, and only another tool can have leaked it. A reference in the place of what the app deploys would mean something else
-//! as soon as the secret changes.
+//! Suppose that a secret has the field `"bucket": "acme-logs"`, and the template also has `acme-logs` as a literal. A dynamic
+//! reference in its place would break the app as soon as the secret changes. So [`Evidence`] collects from the stored documents
+//! where each text has come from.
+//!
+//! cdkd itself always writes references. A value in its own documents has therefore come from the app, from AWS or from the
+//! handler of a custom resource. Only a record that another tool has written can have leaked it.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +28,7 @@ use crate::secrets::redactor::{Sensitivity, may_be_public, may_be_returned_id, m
 use crate::state::{Record, ResourceState};
 use crate::value::Secret;
 
-/// What the documents of a stack and its producers say about where texts come from.
+/// The texts in the documents of a stack, and of the stacks that it reads from, grouped by their source.
 #[derive(Clone, Default)]
 pub struct Evidence {
     /// What AWS shows to everybody: the account, the region, and the identifiers and attributes that it has chosen.
@@ -35,7 +39,7 @@ pub struct Evidence {
     computed: KnownTexts,
     /// See [`declared_outputs`].
     declared_outputs: BTreeSet<String>,
-    /// All that has another source than a secret, also in earlier deploys.
+    /// Every text that is known to have another source than a secret, including the texts of earlier deploys.
     explained: KnownTexts,
     /// The ids and the attributes that handlers have chosen themselves.
     returned: KnownTexts,
@@ -44,15 +48,15 @@ pub struct Evidence {
     has_foreign_records: bool,
     /// The references in outputs. Before a scrub, their plaintexts may have been passed on to other stacks.
     in_outputs: BTreeSet<String>,
-    /// For the documents of a run, what the search has found in stacks.
+    /// When the documents of a run are examined, the results of the search in the stacks.
     pub in_stacks: StackVerdicts,
 }
 
-/// The references whose values stand in the documents of stacks.
+/// The dynamic references whose values were found in the documents of stacks.
 #[derive(Clone, Default)]
 pub struct StackVerdicts {
     pub leaked: BTreeSet<String>,
-    /// Those that count as settings there.
+    /// The references whose values were judged to be ordinary settings.
     pub settings: BTreeSet<String>,
 }
 
@@ -79,10 +83,11 @@ impl Evidence {
         self.has_foreign_records
     }
 
-    /// Returns why a match has to stay, or `None` if it is a leak that can be removed.
+    /// Returns why a match has to stay, or `None` if it is a leak that can be removed. `part` is the text that matches `secret`.
     pub(super) fn obstacle(&self, secret: &Secret, part: &str, sensitivity: Sensitivity) -> Option<Obstacle> {
         if let Some(minted) = &secret.minted {
-            // What a handler has generated cannot be read again, so a resource that still has it must not get a mask.
+            // AWS or a handler has generated this secret. A handler's value cannot be read again, so it must not be masked while
+            // a resource still uses it.
             let is_needed = schema::is_custom(&minted.type_name) && self.computed.contains(part);
             return (is_needed || self.inputs.contains(part)).then_some(Obstacle::InApp);
         }
@@ -91,6 +96,7 @@ impl Evidence {
             return Some(Obstacle::Chance);
         }
 
+        // The value is a public id, which somebody has copied into the secret.
         if self.public.contains(part) || self.returned.contains(part) && may_be_returned_id(secret, part) {
             return Some(Obstacle::Chance);
         }
@@ -103,11 +109,14 @@ impl Evidence {
 
         let is_from_other_tool = self.foreign.contains(part) || has_leaked;
         let is_credential = sensitivity == Sensitivity::Credential;
+
+        // A setting or a plain word is a leak only if nothing else explains it.
         if sensitivity == Sensitivity::Setting || is_common(part) {
             let may_have_leaked = is_credential || is_from_other_tool && !is_common(part);
             return (!may_have_leaked || self.explained.contains(part)).then_some(Obstacle::Chance);
         }
 
+        // An app that shows a field in an output treats it as a setting, unless the value has come from another stack.
         let may_be_imported = self.foreign.contains(part) || self.in_outputs.contains(&secret.token);
         if self.declared_outputs.contains(part)
             && may_be_setting(secret, part)
@@ -121,13 +130,14 @@ impl Evidence {
             return Some(Obstacle::OnlyLooksRandom);
         }
 
-        // A field of an attribute store never changes, so its reference always means the same.
+        // The deployed app may need the value in plain text. That does not apply to an attribute that cdkd keeps in Secrets
+        // Manager: it never changes, so its reference always means the same.
         let is_computed = self.computed.contains(part) && !may_be_imported && !is_kept(secret);
         let is_deployed = self.inputs.contains(part) || is_computed;
         is_deployed.then_some(Obstacle::InApp)
     }
 
-    /// Adds any version of any document.
+    /// Adds the texts of one version of a stored document. Only records and revisions give evidence.
     pub fn add_version(&mut self, kind: &Kind, body: &[u8]) {
         let document = || serde_json::from_slice::<Value>(body).unwrap_or_default();
         let record = match kind {
@@ -139,11 +149,11 @@ impl Evidence {
 
         let document = document();
         // The first versions of cdkd wrote no checksum.
-        let is_own = |record: &Record| {
+        let is_written_by_cdkd = |record: &Record| {
             record.is_intact() || record.deploy().is_some() && document["checksum"].is_null()
         };
         let states = record.iter().flat_map(Record::resources).map(|(_, state)| state);
-        if record.as_ref().is_some_and(is_own) {
+        if record.as_ref().is_some_and(is_written_by_cdkd) {
             self.explained.add_all(&document);
             self.public.add_all(&document["stackName"]);
             for state in states {
@@ -153,6 +163,7 @@ impl Evidence {
             return;
         }
 
+        // Another tool has written this record, so its texts may be leaks.
         self.has_foreign_records = true;
         self.foreign.add_all(&document);
         self.explained.add_all(&document["stackName"]);
@@ -175,6 +186,7 @@ impl Evidence {
             }
         }
 
+        // Each record names the document with its deployed templates.
         let mut sources = BTreeSet::new();
         let mut has_revision = false;
         for (key, record) in &records {
@@ -186,6 +198,7 @@ impl Evidence {
                     .map_or_else(|| key.kept_template(prefix), |digest| key.revision(prefix, &digest)),
             );
         }
+
         let deployed = documents.iter().filter(|(object_key, _)| sources.contains(object_key));
         let deployed: Value =
             deployed.filter_map(|(_, body)| serde_json::from_slice::<Value>(body).ok()).collect();
@@ -211,7 +224,7 @@ impl Evidence {
         self.explained.add_all(input);
     }
 
-    /// Nobody can ask a handler again, so an attribute in use must not be masked.
+    /// Adds the attributes of custom resources that the templates use. They cannot be read again, and so must not be masked.
     fn add_used_attributes(&mut self, record: &Record, templates: &str) {
         for (id, state) in record.resource_states().filter(|(_, state)| schema::is_custom(state.type_name()))
         {
@@ -263,6 +276,7 @@ fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
     }
 }
 
+/// Adds the physical id and the attributes of a custom resource, unless they only repeat its properties.
 fn add_chosen_by_handler(texts: &mut KnownTexts, state: &ResourceState) {
     if !schema::is_custom(state.type_name()) {
         return;

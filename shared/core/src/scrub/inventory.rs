@@ -1,4 +1,8 @@
-//! Sorts stored objects by the stack that they belong to, and leaves out what has not changed since it was clean.
+//! The first step of a scrub, the search for leaked secrets: decides which S3 objects have to be examined.
+//!
+//! [`Inventory`] takes the listing of cdkd's buckets, and groups the object versions into a [`Unit`] for each stack and each run.
+//! It leaves out the units that have not changed since an earlier scrub found them clean. [`batches`] then divides the units
+//! among invocations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +44,7 @@ pub struct StoredObject {
 }
 
 impl StoredObject {
-    /// Returns what tells this version from others of the same object.
+    /// Returns the id of this version, or its `ETag` if it has no id.
     pub fn mark(&self) -> &str {
         // All versions from before versioning was switched on are called `null`.
         self.version.as_deref().filter(|version| *version != "null").unwrap_or(&self.etag)
@@ -83,12 +87,12 @@ impl Kind {
             ("cdkd-drift", Self::Observed),
         ] {
             if let Some(rest) = key.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/')) {
-                let rest = below(rest, prefix)?;
+                let rest = strip_folder(rest, prefix)?;
                 let is_revision = rest.split('/').nth(2) == Some("revisions");
                 return record_key(rest).map(if is_revision { Self::Revision } else { kind });
             }
         }
-        let rest = below(key, prefix)?;
+        let rest = strip_folder(key, prefix)?;
         if let Some(index) = rest.strip_prefix("_index/") {
             return index.split('/').next()?.parse().ok().map(Self::Index);
         }
@@ -102,7 +106,7 @@ impl Kind {
         let parts: Vec<&str> = rest.split('/').collect();
         let run = (*parts.first()?).to_owned();
         match parts.as_slice() {
-            // What this function has written itself, and what has only names, types and times.
+            // The scrub's own documents are skipped, and so are those that have only names, types and times.
             [_, "scrub", ..] | [_, TIMELINE] | [_, _, _, Progress::NAME] => None,
             [_, "templates" | "rewritten", region, template] => {
                 let stack = RecordKey::parse(template.strip_suffix(".json")?, region).ok()?;
@@ -117,8 +121,8 @@ impl Kind {
     }
 }
 
-/// Returns those objects of a stack that only concern its past: the history, and all revisions but the newest. Each object is given
-/// by its key and the time at which it was written.
+/// Returns the keys of the objects that describe only earlier deploys of a stack: the history, and all revisions but the newest.
+/// Each item of `objects` is a key with the time of its write.
 pub fn objects_of_earlier_deploys<'k>(
     objects: impl Iterator<Item = (&'k str, Timestamp)> + Clone,
 ) -> BTreeSet<String> {
@@ -131,7 +135,7 @@ pub fn objects_of_earlier_deploys<'k>(
     earlier.map(|(key, _)| key.to_owned()).collect()
 }
 
-fn below<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
+fn strip_folder<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
     key.strip_prefix(prefix)?.strip_prefix('/')
 }
 
@@ -160,7 +164,7 @@ pub struct Unit {
     /// The secrets with which the known versions were found clean.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<SecretVersions>,
-    /// Whether one of these has a new value, which may stand in the known versions.
+    /// Whether one of these secrets has a new value. The known versions then have to be searched for it too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rotated: bool,
 }
@@ -172,11 +176,18 @@ impl Unit {
     }
 }
 
+/// The stacks of a run, and the documents about the run as a whole.
+#[derive(Clone, Debug, Default)]
+struct RunObjects {
+    stacks: BTreeSet<RecordKey>,
+    objects: Vec<StoredObject>,
+}
+
 /// The objects of a listing, by what they belong to.
 #[derive(Clone, Debug, Default)]
 pub struct Inventory {
     stacks: BTreeMap<RecordKey, Vec<StoredObject>>,
-    runs: BTreeMap<String, (BTreeSet<RecordKey>, Vec<StoredObject>)>,
+    runs: BTreeMap<String, RunObjects>,
     indexes: BTreeMap<Region, Vec<StoredObject>>,
 }
 
@@ -184,6 +195,7 @@ impl Inventory {
     /// Adds a version of an object. Those of one object come one after the other, the newest first, as S3 lists them.
     /// `home` is the region of the functions, where records of version 1 are.
     pub fn add(&mut self, object: StoredObject, prefix: &str, home: &Region) {
+        // The objects of a nested stack belong to its root stack, which `lock_of` returns.
         let root = match Kind::classify(&object.key, prefix) {
             None => return,
             Some(
@@ -196,7 +208,7 @@ impl Inventory {
             Some(Kind::OldRecord(stack)) => lock_of(&RecordKey::new(stack, home.clone())),
             Some(Kind::StackOfRun { run, stack }) => {
                 let root = lock_of(&stack);
-                self.runs.entry(run).or_default().0.insert(root.clone());
+                self.runs.entry(run).or_default().stacks.insert(root.clone());
                 root
             }
             Some(Kind::Index(region)) => {
@@ -204,7 +216,7 @@ impl Inventory {
                 return;
             }
             Some(Kind::Run(run)) => {
-                self.runs.entry(run).or_default().1.push(object);
+                self.runs.entry(run).or_default().objects.push(object);
                 return;
             }
         };
@@ -227,13 +239,17 @@ impl Inventory {
         selection: &Selection,
         clean: &BTreeMap<Region, CleanStacks>,
     ) -> Vec<Region> {
-        let selected = |region: &Region| selection.region.as_ref().is_none_or(|selected| selected == region);
-        let changed = |(region, objects): &(&Region, &Vec<StoredObject>)| {
-            let known = clean.get(*region).map(|clean| &clean.index);
-            let now = objects.iter().map(|object| object.mark().to_owned()).collect::<BTreeSet<_>>();
-            selected(region) && known != Some(&now)
-        };
-        self.indexes.iter().filter(changed).map(|(region, _)| region.clone()).collect()
+        let mut changed = Vec::new();
+        for (region, objects) in &self.indexes {
+            let is_selected = selection.region.as_ref().is_none_or(|selected| selected == region);
+            let corrected_versions = clean.get(region).map(|clean| &clean.index);
+            let versions: BTreeSet<String> = objects.iter().map(|object| object.mark().to_owned()).collect();
+
+            if is_selected && corrected_versions != Some(&versions) {
+                changed.push(region.clone());
+            }
+        }
+        changed
     }
 
     /// Returns the units that have to be examined, and the number of stacks that have not changed since they were clean.
@@ -246,10 +262,11 @@ impl Inventory {
         clean: &BTreeMap<Region, CleanStacks>,
         is_rotated: impl Fn(&SecretVersions) -> bool,
     ) -> (Vec<Unit>, usize) {
-        let runs = self.runs.into_iter().map(|(run, (stacks, objects))| {
+        let runs = self.runs.into_iter().map(|(run, RunObjects { stacks, objects })| {
             (Owner::Run { run, stacks: stacks.into_iter().collect() }, objects)
         });
         let all = self.stacks.into_iter().map(|(key, objects)| (Owner::Stack(key), objects)).chain(runs);
+
         let mut units = Vec::new();
         let mut unchanged = 0;
         for (owner, mut objects) in all.filter(|(owner, _)| selection.has(owner)) {
@@ -257,6 +274,7 @@ impl Inventory {
                 Owner::Stack(key) => clean.get(&key.region).and_then(|clean| clean.stacks.get(&key.stack)),
                 Owner::Run { .. } => None,
             };
+
             let mut secrets = Vec::new();
             if let Some(earlier) = earlier {
                 earlier.mark_known(&mut objects);
@@ -269,12 +287,14 @@ impl Inventory {
                     object.known = object.modified < until;
                 }
             }
+
             let rotated = secrets.iter().any(&is_rotated);
             if !rotated && objects.iter().all(|object| object.known) {
                 unchanged += usize::from(matches!(owner, Owner::Stack(_)));
                 continue;
             }
-            // A record can only be understood together with its template.
+            // A record can only be examined together with its template, so the current documents are read again even if they are
+            // known.
             let earlier = objects_of_earlier_deploys(
                 objects
                     .iter()

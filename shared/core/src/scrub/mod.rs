@@ -1,18 +1,16 @@
-//! Finds secrets in plain text in what is stored, and removes them.
+//! The *scrub*: finds secrets that are stored in plain text in cdkd's buckets, and removes them.
 //!
-//! What cdkd writes has references in the place of secrets. But earlier versions of the cdkd command line tool wrote some
-//! plaintexts into records, other tools may do so, and people type them into templates. `cdkd-scrub` examines everything
-//! that is stored for a stack, including old versions of the objects:
+//! cdkd writes dynamic references in place of secrets. But earlier versions of the cdkd command line tool wrote some values into
+//! state records, other tools may do so, and people type them into templates. The state machine `cdkd-scrub` examines everything
+//! that is stored for a stack, including old versions of the S3 objects:
 //!
-//! 1. [`inventory`] sorts the objects by the stack that they belong to, and leaves out what has not changed since it was
-//!    [`clean`].
-//! 2. [`mod@template`] evaluates the template that is kept beside a record. It says which secret stands where.
-//! 3. [`record`] and [`document`] replace plaintexts by references, first where the template has a secret, then wherever
-//!    the value of a secret stands, unless the [`evidence`] says that it has come from elsewhere.
-//! 4. [`report`] says which secrets were found, since when, and whether they were rotated since.
+//! - [`inventory`] groups the objects by stack, and leaves out those that have not changed since they were found [`clean`].
+//! - [`mod@template`] evaluates the template of a record, to learn where the record should have which secret.
+//! - [`record`] and [`document`] replace the values with references: first where the template has a secret, and then wherever the
+//!   value of a secret occurs, unless the [`evidence`] shows that it has another source.
+//! - [`report`] says which secrets were found, since when, and whether they have been rotated.
 //!
-//! Nothing here has plaintexts of its own: they are in the [`Redactor`](crate::secrets::redactor::Redactor) that the
-//! caller makes.
+//! These modules hold no secret values themselves. The caller passes them in a [`Redactor`](crate::secrets::redactor::Redactor).
 
 pub mod backlog;
 pub mod clean;

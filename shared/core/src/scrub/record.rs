@@ -1,7 +1,10 @@
-//! Replaces the plaintexts in the record of a stack.
+//! Removes the values of secrets (*plaintexts*) from the state record of a stack.
 //!
-//! This works on the document and not on a [`Record`](crate::state::Record), because plaintexts may also be in fields
-//! that cdkd does not know, and everything else has to stay as it is.
+//! The scrub first calls [`references`], [`generated_secrets`] and [`producers`] to learn which secrets the record may have. It
+//! reads those secrets, and then calls [`clean`].
+//!
+//! This works on the JSON and not on a [`Record`](crate::state::Record), because plaintexts may also be in fields that cdkd does
+//! not know, and everything else has to stay as it is.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -44,8 +47,10 @@ const STRUCTURE: [&str; 10] = [
 const IDENTITY: [&str; 5] =
     ["resourceType", "dependencies", "deletionPolicy", "updateReplacePolicy", "provisionedBy"];
 
-/// Parses a record to find out which secrets it may have. Most records have none of their own. Of these, it returns only the
-/// fields in which [`producers`] looks, because a search spends most of its time on parsing.
+/// Parses a record, to find out which secrets it may have.
+///
+/// A scrub spends most of its time on parsing, and most records have no sign of a secret. For such a record, only the fields that
+/// [`producers`] needs are returned.
 pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
     #[derive(Deserialize)]
     struct Reads {
@@ -112,7 +117,7 @@ fn generated(type_name: &str, identifier: &str, attribute: &str) -> Secret {
     Secret { token: MASK.to_owned(), minted: Some(minted), ..Secret::default() }
 }
 
-/// Returns the secret with which an identifier ends. It is the first that AWS generates for the type.
+/// Returns the credential at the end of a resource's identifier. It is the first of the secrets that AWS generates for the type.
 fn credential_in(type_name: &str, identifier: &str) -> Secret {
     generated(type_name, identifier, schema::minted_secrets(type_name).first().unwrap_or(&""))
 }
@@ -163,7 +168,7 @@ pub fn clean(
     let mut work = RecordCleaner { cleaner: Cleaner::new(redactor, lost, evidence), wanted };
     let mut cleaned = Map::new();
 
-    // Identifiers that end with a credential lose it, wherever they stand.
+    // Some physical ids end with a credential. It is removed from them, in whichever field they are.
     let mut notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
     for note in notes.values_mut() {
         conceal_all(note, &mut |_, _| {});
@@ -171,7 +176,7 @@ pub fn clean(
 
     for (name, value) in record {
         let mut value = value.clone();
-        work.at(name, |work| {
+        work.within(name, |work| {
             conceal_all(&mut value, &mut |type_name, id| work.cleaner.removed(&credential_in(type_name, id)));
         });
         if !STRUCTURE.contains(&name.as_str()) && name != "outputTexts" {
@@ -189,7 +194,7 @@ pub fn clean(
         cleaned.extend(modified.map(|time| ("lastModified".to_owned(), time)));
     }
 
-    // What cdkd may not change is reported, whichever field it is.
+    // Report the plaintexts that remain in any field.
     for (name, value) in &cleaned {
         work.cleaner.leftovers(&Node::Map([(name.clone(), lift(value, None))].into()));
     }
@@ -207,7 +212,7 @@ struct RecordCleaner<'w> {
 impl RecordCleaner<'_> {
     /// Cleans one of the top-level fields. `notes` are those about the secrets in the outputs.
     fn field(&mut self, name: &str, value: &Value, notes: &mut SecretNotes) -> Value {
-        self.at(name, |this| match (name, value) {
+        self.within(name, |this| match (name, value) {
             ("resources", Value::Object(states)) => this.resources(states),
             ("pendingDeletes", Value::Array(states)) => this.pending_deletes(states),
             ("outputs" | "withdrawing", Value::Object(outputs)) => this.outputs(outputs, notes),
@@ -228,7 +233,7 @@ impl RecordCleaner<'_> {
         let mut cleaned = Map::new();
         for (address, state) in states {
             let wanted = self.wanted.resources.get(address);
-            cleaned.insert(address.clone(), self.at(address, |this| this.resource(state, wanted)));
+            cleaned.insert(address.clone(), self.within(address, |this| this.resource(state, wanted)));
         }
         Value::Object(cleaned)
     }
@@ -236,7 +241,7 @@ impl RecordCleaner<'_> {
     fn pending_deletes(&mut self, states: &[Value]) -> Value {
         let mut cleaned = Vec::new();
         for (index, state) in states.iter().enumerate() {
-            cleaned.push(self.at(&index.to_string(), |this| this.resource(state, None)));
+            cleaned.push(self.within(&index.to_string(), |this| this.resource(state, None)));
         }
         Value::Array(cleaned)
     }
@@ -245,7 +250,7 @@ impl RecordCleaner<'_> {
         let mut cleaned = Map::new();
         for (key, value) in outputs {
             let wanted = self.wanted.outputs.get(key);
-            let value = self.at(key, |this| {
+            let value = self.within(key, |this| {
                 this.cleaner.output_key(key);
                 this.output(value, wanted, key, notes)
             });
@@ -254,7 +259,8 @@ impl RecordCleaner<'_> {
         Value::Object(cleaned)
     }
 
-    /// Cleans a list of reads that protect nothing, so that a name in it may be masked. That of a stack cannot be, so its entry goes.
+    /// Cleans a list of references to other stacks that is only informative, so that its names may be masked. The name of a stack
+    /// cannot be masked, so such an entry is removed.
     fn reads(&mut self, reads: &[Value]) -> Value {
         let mut cleaned = Vec::new();
         for read in reads {
@@ -277,7 +283,7 @@ impl RecordCleaner<'_> {
     fn deploy(&mut self, deploy: &Map<String, Value>) -> Value {
         let mut cleaned = Map::new();
         for (name, value) in deploy {
-            let value = self.at(name, |this| match (name.as_str(), value) {
+            let value = self.within(name, |this| match (name.as_str(), value) {
                 ("stackId" | "revision" | "leftOver", _) => value.clone(),
                 ("builtOn", Value::Object(digests)) => this.built_on(digests),
                 _ => this.value(value, None, Field::Other),
@@ -288,7 +294,7 @@ impl RecordCleaner<'_> {
     }
 
     /// Does some work one step further down in the document. Findings get their place from these steps.
-    fn at<T>(&mut self, segment: &str, work: impl FnOnce(&mut Self) -> T) -> T {
+    fn within<T>(&mut self, segment: &str, work: impl FnOnce(&mut Self) -> T) -> T {
         self.cleaner.enter(segment);
         let done = work(self);
         self.cleaner.leave();
@@ -308,8 +314,8 @@ impl RecordCleaner<'_> {
 
     /// Cleans an output, and the note about its secrets.
     fn output(&mut self, value: &Value, wanted: Option<&Node>, key: &str, notes: &mut SecretNotes) -> Value {
-        let own = notes.get(key).map(|note| json!({ "": note }));
-        let node = lift(value, own.as_ref());
+        let note_of_output = notes.get(key).map(|note| json!({ "": note }));
+        let node = lift(value, note_of_output.as_ref());
         let cleaned = self.cleaner.node(node.clone(), wanted, Field::Other);
 
         if cleaned == node {
@@ -332,16 +338,18 @@ impl RecordCleaner<'_> {
         });
 
         if let Some(id) = fields.get("physicalId").and_then(Value::as_str) {
-            self.at("physicalId", |this| this.cleaner.name(id, Obstacle::Identifier));
+            self.within("physicalId", |this| this.cleaner.name(id, Obstacle::Identifier));
         }
 
         // The properties come first: they say which secret AWS repeats.
         let notes = value["metadata"]["cdkd"].get("texts");
         let sent = lift(fields.get("properties").unwrap_or(&Value::Null), notes);
         let wanted = wanted.map(|wanted| Node::Map(wanted.clone()));
-        let properties = self.at("properties", |this| {
+        let properties = self.within("properties", |this| {
             this.cleaner.node(sent.clone(), wanted.as_ref(), Field::Property(&schema))
         });
+
+        // If a property was cleaned, the notes about the secrets in the properties have to be renewed too.
         if properties != sent
             && let Ok((marked, placeholders)) = SecretPlaceholders::substitute(&properties)
         {
@@ -361,19 +369,21 @@ impl RecordCleaner<'_> {
         let attempted =
             state.get_mut("metadata").and_then(|own| own.pointer_mut("/cdkd/attempted/properties"));
         if let Some(properties) = attempted {
-            *properties = self.at("attempted", |this| this.value(properties, None, Field::Other));
+            *properties = self.within("attempted", |this| this.value(properties, None, Field::Other));
         }
 
-        let is_of_cdkd = value["metadata"]["cdkd"].is_object();
+        // All other fields of the resource state follow.
+        let is_written_by_cdkd = value["metadata"]["cdkd"].is_object();
         for (name, value) in fields {
-            let known = name == "physicalId" || name == "properties" || IDENTITY.contains(&name.as_str());
-            if known {
+            let is_handled =
+                name == "physicalId" || name == "properties" || IDENTITY.contains(&name.as_str());
+            if is_handled {
                 continue;
             }
-            let cleaned = self.at(name, |this| match (name.as_str(), value) {
-                // A reference in the data of a handler would be sent as a text. And cdkd has masked the attributes of its own
-                // resources already, as far as they are not visible anyway.
-                ("attributes", _) if schema::is_custom(type_name) || is_of_cdkd => {
+            let cleaned = self.within(name, |this| match (name.as_str(), value) {
+                // These attributes are only masked. A reference in the attributes of a custom resource would be passed on as
+                // literal text. And where cdkd has written the entry, it has already masked what is not visible anyway.
+                ("attributes", _) if schema::is_custom(type_name) || is_written_by_cdkd => {
                     this.value(value, None, Field::FromAws)
                 }
                 ("attributes" | "observedProperties", _) => {
@@ -404,21 +414,21 @@ impl RecordCleaner<'_> {
         let mut cleaned = metadata.clone();
         for (name, value) in &mut cleaned {
             if name != "cdkd" {
-                *value = self.at(name, |this| this.value(value, None, Field::Other));
+                *value = self.within(name, |this| this.value(value, None, Field::Other));
             }
         }
         Value::Object(cleaned)
     }
 
-    /// Replaces the digests of plaintexts, from which a short secret could be guessed, by those of the references that the
-    /// producer's record now has.
+    /// Cleans `builtOn`, which has a digest of each imported value. A short secret could be guessed from its digest, so that is
+    /// replaced by the digest of the reference that the exporting stack's record now has.
     fn built_on(&mut self, digests: &Map<String, Value>) -> Value {
         let digest_text = |text: &str| digest(&Value::from(text));
 
         let mut cleaned = digests.clone();
         for (export, value) in &mut cleaned {
             let Some(stored) = value.as_str() else { continue };
-            if let Some(secret) = self.at(export, |this| this.cleaner.digest(stored, digest_text)) {
+            if let Some(secret) = self.within(export, |this| this.cleaner.digest(stored, digest_text)) {
                 *value = digest_text(&secret.token).into();
             }
         }

@@ -1,4 +1,8 @@
-//! Says which secrets stood in plain text, where and since when, and which stacks could not be examined.
+//! The results of a scrub, the search for leaked secrets: which secrets were stored in plain text, where and since when, and
+//! which stacks could not be examined.
+//!
+//! [`Findings`] collects the matches in the objects of one stack or run. [`Examined`] is the stored result for that stack or run,
+//! and [`Report`] sums up all of them.
 
 mod text;
 
@@ -25,7 +29,7 @@ use crate::value::Secret;
 /// How many secrets and stacks the response of an execution lists. The report has all.
 const LISTED: usize = 20;
 
-/// How a stack was found, and left.
+/// The result of the scrub for one stack, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Outcome {
@@ -56,7 +60,7 @@ pub struct FoundSecret {
 }
 
 impl FoundSecret {
-    /// Adds since when the same secret stood elsewhere, and whether it has had that value since.
+    /// Merges `since` and `rotated` from another finding of the same secret.
     fn add_times(&mut self, other: &Self) {
         self.since = self.since.min(other.since);
         self.rotated = match (self.rotated, other.rotated) {
@@ -99,7 +103,8 @@ pub struct Examined {
     /// Whether a document was left for the next search, because a run is using it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub postponed: bool,
-    /// Whether a value stays only for what the app deploys today, so that the next search has to judge the same objects again.
+    /// Whether a value was left only because of what the app deploys today. The next scrub then has to judge the same objects
+    /// again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub depends_on_app: bool,
     /// The references whose values stand in the objects, and count as settings.
@@ -162,7 +167,7 @@ impl Examined {
         self.depends_on_app |= earlier.depends_on_app;
     }
 
-    /// `count` says in how many versions a secret stood at a place that both know.
+    /// Merges secrets into this result. If both have the same location, `count` combines their numbers of versions.
     fn merge(&mut self, secrets: Vec<FoundSecret>, count: fn(usize, usize) -> usize) {
         for secret in secrets {
             let is_same = |known: &&mut FoundSecret| {
@@ -211,7 +216,7 @@ pub struct Findings {
     /// Whether any plaintext stays.
     pub left: bool,
     depends_on_app: bool,
-    /// The first place at which the value of each secret stands by chance, by the reference.
+    /// For each reference whose value matches only by chance, the location of the first match.
     by_chance: BTreeMap<String, String>,
 }
 
@@ -220,8 +225,8 @@ impl Findings {
         self.secrets.is_empty()
     }
 
-    /// Adds what was found in one version of an object. `region` is that of the stack. `is_newest` says of a plaintext, by
-    /// its position, whether it is the value that the secret has now.
+    /// Adds the findings in one version of an object. `region` is that of the stack. `is_newest` gets one of a finding's
+    /// `numbers`, and says whether that plaintext is the current value of its secret.
     pub fn add(
         &mut self,
         object: &StoredObject,
@@ -236,6 +241,7 @@ impl Findings {
                 self.by_chance.entry(reference(secret)).or_insert_with(|| location.clone());
                 continue;
             }
+
             self.left |= stays.is_some();
             let reference = reference(secret);
             let region = secret.region.as_deref().unwrap_or(region).to_owned();
@@ -247,11 +253,13 @@ impl Findings {
                     rotated: None,
                     locations: Vec::new(),
                 });
+
             known.since = known.since.min(object.modified);
             for newest in numbers.iter().filter_map(|number| is_newest(*number)) {
-                // One location with the value of today is enough to have to rotate.
+                // If any location has the current value, the secret still has to be rotated.
                 known.rotated = Some(known.rotated.unwrap_or(true) && !newest);
             }
+
             let same = |other: &&mut SecretLocation| other.object == object.key && other.path == *location;
             let remedy = stays.map(|obstacle: Obstacle| obstacle.remedy().to_owned());
             match known.locations.iter_mut().find(same) {
@@ -369,8 +377,9 @@ impl Report {
             }
             needs.entry(key.to_string()).or_default().extend(reads);
         }
+
         let waiting: BTreeSet<String> =
-            self.not_examined().iter().map(|examined| named(&examined.owner)).collect();
+            self.not_examined().iter().map(|examined| owner_name(&examined.owner)).collect();
         let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
         order.into_iter().filter(|stack| waiting.contains(stack)).collect()
     }
@@ -431,12 +440,13 @@ impl Report {
             "report": report, "text": text,
         });
         let response = with_warnings(response, &first_items(&self.warnings));
-        let unknown = self.not_examined();
-        if !unknown.is_empty() {
-            let reasons: Vec<String> = unknown.iter().map(|examined| explained(examined)).collect();
+
+        let not_examined = self.not_examined();
+        if !not_examined.is_empty() {
+            let reasons: Vec<String> = not_examined.iter().map(|examined| explained(examined)).collect();
             let message = format!(
                 "{} could not be examined: {}",
-                several(unknown.len(), "stack"),
+                several(not_examined.len(), "stack"),
                 abridged(&reasons, 5, "; ")
             );
             let order = self.order();
@@ -448,27 +458,29 @@ impl Report {
                 ));
             }
             let stacks: Vec<String> =
-                unknown.iter().take(LISTED).map(|examined| named(&examined.owner)).collect();
+                not_examined.iter().take(LISTED).map(|examined| owner_name(&examined.owner)).collect();
             return Err(error
                 .detail("notExamined", stacks)
                 .detail("order", order)
                 .detail("answer", response));
         }
+
         if fail && !secrets.is_empty() {
             let references: Vec<String> =
                 secrets.iter().map(|secret| format!("`{}`", secret.reference)).collect();
             let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
-            let deliver = self
+            let delivery_hint = self
                 .command_to_deliver()
                 .map(|command| format!(", and give the resources the new values with {command}"));
             return Err(Error::new(Code::PlaintextSecretsFound, message)
-                .hint(format!("rotate these secrets{}; the report `{text}` in the bucket `cdkd-runs-*` says where they were found", deliver.unwrap_or_default()))
+                .hint(format!("rotate these secrets{}; the report `{text}` in the bucket `cdkd-runs-*` says where they were found", delivery_hint.unwrap_or_default()))
                 .detail("answer", response));
         }
         Ok(response)
     }
 
-    /// Returns the command that gives rotated secrets to the stacks that had them. Without stacks, it would revert those of other apps.
+    /// Returns the command that sends the new values of rotated secrets to the affected stacks. Returns `None` if no stack is
+    /// affected, because the command without stacks would revert the drift of other apps too.
     fn command_to_deliver(&self) -> Option<NextCommand> {
         let mut stacks = Vec::new();
         for examined in self.examined.iter().filter(|examined| !examined.secrets.is_empty()) {
@@ -489,7 +501,7 @@ impl Report {
     }
 }
 
-fn named(owner: &Owner) -> String {
+fn owner_name(owner: &Owner) -> String {
     match owner {
         Owner::Stack(key) => key.to_string(),
         Owner::Run { run, .. } => format!("the run `{run}`"),
@@ -498,7 +510,7 @@ fn named(owner: &Owner) -> String {
 
 fn explained(examined: &Examined) -> String {
     let why = examined.error.as_ref().map_or("", |error| error.message.as_str());
-    format!("{}: {why}", named(&examined.owner))
+    format!("{}: {why}", owner_name(&examined.owner))
 }
 
 #[cfg(test)]

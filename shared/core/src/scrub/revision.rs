@@ -1,11 +1,14 @@
-//! Keeps records and their [revisions](crate::revision) tied together while secrets are removed from them.
+//! Renews the checksum of a state record after the scrub has removed secrets from it.
+//!
+//! The checksum tells cdkd that no other tool has changed the record since it was deployed from its [revision](crate::revision),
+//! the stored templates and settings. The scrub's own edit must not look like such a change.
 
 use serde_json::{Map, Value, json};
 
 use crate::name::RecordKey;
 use crate::state::Record;
 
-/// Gives a cleaned record a new checksum, if the one of the record `before` was right.
+/// Gives the `cleaned` record a new checksum, but only if the record had a valid checksum `before` it was cleaned.
 pub fn renew_checksum(key: &RecordKey, before: &[u8], cleaned: &mut Map<String, Value>) {
     if Record::parse(before, key).is_ok_and(|before| before.is_intact())
         && let Ok(after) = Record::parse(&serde_json::to_vec(cleaned).unwrap_or_default(), key)

@@ -1,4 +1,8 @@
-//! The documents that the steps of a search for secrets hand to each other, below `runs/{name}/scrub/`.
+//! The documents that the steps of a scrub, the search for leaked secrets, pass to each other. They are stored below
+//! `runs/{name}/scrub/`.
+//!
+//! The first step writes a [`SearchPlan`], and divides the work into batches. A [`Batch`] has several *units*, each with the S3
+//! objects of one stack or run. Its examination writes a [`BatchResult`], and the last step combines those into the report.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +21,7 @@ use crate::timestamp::Timestamp;
 pub struct SearchPlan {
     pub execution: String,
     pub dry_run: bool,
+    /// Whether the execution fails if a secret is found.
     pub fail: bool,
     /// Whether all stacks are searched, and not only some that the input names.
     pub all: bool,
@@ -43,7 +48,7 @@ pub struct BatchResult {
     pub execution: String,
     /// One element for each unit that was examined so far, in the order of the batch.
     pub examined: Vec<Examined>,
-    /// The results of later units by their positions. They were finished beside one that needs another invocation.
+    /// The results of units that have finished before an earlier unit, by their positions in the batch.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ahead: BTreeMap<usize, Examined>,
 }
@@ -80,11 +85,11 @@ pub struct BeforeRemoval {
 #[serde(rename_all = "camelCase")]
 pub struct BacklogProgress {
     pub execution: String,
-    /// Up to here it is known to which secrets the objects refer.
+    /// The objects before this position have been read, to learn which secrets they refer to.
     pub read: usize,
-    /// The objects that name a secret or a producer which no other has named before them.
+    /// The objects that were the first to refer to some secret, or to some stack that they read values from.
     pub informative: Vec<usize>,
-    /// Up to here the objects have been searched and cleaned.
+    /// The objects before this position have been searched and cleaned.
     pub searched: usize,
     /// The secrets for which the first slice was searched.
     pub secrets: Option<Vec<SecretVersions>>,

@@ -1,7 +1,8 @@
-//! Says which secret stands where in a record, by the template that is kept beside it.
+//! Evaluates the stored template of a stack, to tell the scrub where the state record should have which secret.
 //!
-//! The template is evaluated with the resources, parameters and outputs on record. Whatever cannot be evaluated is
-//! unknown, and there the record is searched for the values of secrets instead.
+//! If the template has `{{resolve:…}}` in a property and the record has plain text there, that text is a leaked secret, even if
+//! the secret has since been rotated. The evaluation uses the recorded resources and parameters. A value that cannot be evaluated
+//! is unknown, and the scrub can only search it for the values of known secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +21,7 @@ use crate::template::{
 };
 use crate::value::{Node, Reason, Secret, Text};
 
-/// What a template says about the values on record.
+/// The values that the template gives to the recorded properties and outputs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wanted {
     /// The properties by the logical id of their resource. Some may be missing.
@@ -44,7 +45,7 @@ pub fn may_have_secrets(template: &[u8]) -> bool {
     memchr::memmem::find(template, HEAD.as_bytes()).is_some()
 }
 
-/// Returns the references to secrets that stand as a whole in a template. Those in parts are found by [`wanted`].
+/// Returns the dynamic references that are written in one piece. Those that are built with `Fn::Join` are found by [`wanted`].
 pub fn references(template: &[u8]) -> BTreeSet<Secret> {
     let text = String::from_utf8_lossy(template);
     find_all(&text).iter().map(DynamicReference::secret).collect()
@@ -126,7 +127,7 @@ fn outputs(
     evaluate: impl Fn(&Value) -> Result<Node>,
 ) -> (BTreeMap<String, Node>, Vec<String>) {
     let mut values = BTreeMap::new();
-    let mut unclear = BTreeSet::new();
+    let mut ambiguous_keys = BTreeSet::new();
     let mut exported: Vec<(String, &Output)> = Vec::new();
     for (name, output) in &template.outputs {
         let export = match &output.export_name {
@@ -153,7 +154,7 @@ fn outputs(
         // An output is also published under its export name.
         if let Some(export) = export.filter(|export| export != name) {
             if template.outputs.contains_key(&export) {
-                unclear.insert(export);
+                ambiguous_keys.insert(export);
             } else {
                 exported.push((export, output));
             }
@@ -168,11 +169,11 @@ fn outputs(
         }
     }
 
-    values.retain(|key, _| !unclear.contains(key));
+    values.retain(|key, _| !ambiguous_keys.contains(key));
     (values, Vec::new())
 }
 
-/// The values of other stacks. They are not read for this, and are searched by the values of secrets.
+/// Gives an unknown value for each reference to another stack. The scrub searches these values for known secrets instead.
 struct NotRead;
 
 impl Imports for NotRead {

@@ -1,5 +1,10 @@
-//! An *attribute store* is a secret in Secrets Manager with those attributes of one resource that may not be on record, and that
-//! nobody could ask for again. The record has dynamic references to its fields.
+//! Keeps the secret attributes of a resource in Secrets Manager instead of the state record.
+//!
+//! A custom resource may return a password that cannot be read again later. cdkd writes such attributes into an *attribute
+//! store*: one secret per resource, with a JSON field for each value. The record gets a dynamic reference to the field, and the
+//! value is then said to be *kept*.
+//!
+//! The key of a field is `{number}-{label}`, such as `3-part-2c`. The label says what kind of value it is.
 
 use std::collections::BTreeSet;
 
@@ -19,15 +24,16 @@ pub const PREFIX: &str = "cdkd-attributes/";
 /// The bytes that a secret can have (AWS Secrets Manager User Guide, "AWS Secrets Manager quotas").
 const CAPACITY: usize = 65_536;
 
-/// The label of a field that has a part of an attribute. It is followed by the delimiters that the part cannot contain.
+/// The label of a field with a part of an attribute that may be a secret. The delimiters at which the attribute was split follow
+/// in hexadecimal, and the part contains none of them.
 const PART: &str = "part";
-/// The same for a part that is known to be a credential.
+/// Like [`PART`], for a part that is known to be a credential.
 const CREDENTIAL: &str = "credential";
 /// The label of a field that has a secret which a handler has repeated.
 const REPEATED: &str = "secret";
 /// The label of a field that has a whole response with `NoEcho`. It is followed by the client token of the call.
 const RESPONSE: &str = "response";
-/// Where templates usually split a setting.
+/// The delimiters at which templates usually split a value.
 const DELIMITERS: [&str; 6] = [",", ".", "/", ":", ";", "|"];
 /// The type of a [`GeneratedSecret`] that is another text in Base64.
 const BASE64: &str = "Fn::Base64";
@@ -62,7 +68,8 @@ pub fn pieces(attribute: &str) -> Text {
     pieces_with(attribute, |token| is_kept(&token.secret()).then(|| Piece::Secret(token.secret())))
 }
 
-/// Whether a secret is a part of an attribute that `Fn::Split` would have to look into.
+/// Whether a kept part of an attribute may contain `delimiter`. `Fn::Split` cannot be evaluated then, because it does not see the
+/// value.
 pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
     let Some((_, key)) = location(&secret.token) else { return false };
     let mut label = key.split('-').skip(1);
@@ -86,7 +93,7 @@ pub(crate) fn delimiters_of(attribute: &str) -> BTreeSet<String> {
     encoded.filter_map(|delimiter| String::from_utf8(hex::decode(delimiter).ok()?).ok()).collect()
 }
 
-/// Where a response with `NoEcho` is kept. Its text stands on record for the response.
+/// The location of a kept response with `NoEcho`. The record has it as `{call}@{store}`.
 #[derive(Clone, Copy, derive_more::Display)]
 #[display("{call}@{store}")]
 pub struct KeptResponse<'k> {
@@ -96,13 +103,14 @@ pub struct KeptResponse<'k> {
 }
 
 impl<'k> KeptResponse<'k> {
-    /// Earlier versions of cdkd have only the call on record, and have kept nothing.
+    /// Returns `None` for the record of an earlier version of cdkd, which names only the call and has kept no response.
     pub fn parse(text: &'k str) -> Option<Self> {
         text.split_once('@').map(|(call, store)| Self { call, store })
     }
 }
 
-/// Returns the secret that stands for a text in Base64, if all secrets in the text are kept attributes.
+/// Returns a secret that stands for `Fn::Base64` of a text, so that the text can be encoded once its secrets are read. Returns
+/// `None` unless all secrets in the text are kept attributes.
 pub(crate) fn in_base64(text: &Text) -> Option<Secret> {
     if !text.secrets().all(is_kept) {
         return None;
@@ -142,18 +150,20 @@ impl AttributeStore {
 
     /// Keeps a value, and returns the reference to it. The same value gets the same reference, so its users do not change.
     fn keep(&mut self, value: &str, label: &str) -> String {
-        let has_label = |key: &str| key.split_once('-').is_some_and(|(_, own)| own == label);
-        let known = self
+        let has_label = |key: &str| key.split_once('-').is_some_and(|(_, key_label)| key_label == label);
+        let existing_key = self
             .fields
             .iter()
             .find(|(key, kept)| *kept == value && has_label(key))
             .map(|(key, _)| key.clone());
-        self.has_changed |= known.is_none();
+        self.has_changed |= existing_key.is_none();
 
-        let key = known.unwrap_or_else(|| {
+        let key = existing_key.unwrap_or_else(|| {
             let numbers = self.fields.keys().filter_map(|key| key.split('-').next()?.parse::<u64>().ok());
             format!("{}-{label}", numbers.max().unwrap_or(0) + 1)
         });
+
+        // The field moves to the end, because the oldest fields are dropped when the store is full.
         self.fields.shift_remove(&key);
         self.fields.insert(key.clone(), value.into());
 
@@ -165,7 +175,8 @@ impl AttributeStore {
         format!("{HEAD}secretsmanager:{}:SecretString:{key}::{TAIL}", self.name)
     }
 
-    /// Returns a text with references in the place of all that is not visible anyway. The delimiters stay, so that templates can split it.
+    /// Splits a text at the `delimiters`, and replaces each part with a reference unless it `is_visible` anyway. The delimiters
+    /// stay, so that templates can still split the text.
     pub(crate) fn conceal_parts(
         &mut self,
         text: &str,
@@ -175,7 +186,8 @@ impl AttributeStore {
         self.keep_parts(text, PART, delimiters, is_visible)
     }
 
-    /// Does the same for an attribute that is a credential by its name. Its value may still show that it is none.
+    /// Like [`Self::conceal_parts`], for an attribute whose name says that it is a credential. A part such as a URL or `true`
+    /// stays visible.
     pub(crate) fn conceal_credential(&mut self, text: &str, delimiters: &BTreeSet<String>) -> String {
         self.keep_parts(text, CREDENTIAL, delimiters, &is_no_credential)
     }
@@ -216,8 +228,8 @@ impl AttributeStore {
         self.keep(text, &label.join("-"))
     }
 
-    /// Conceals a field that may be a setting so that templates can still split it. A mere word, such as a stage, stays, because
-    /// it may become part of a name.
+    /// Conceals a value that may be an ordinary setting, in a way that templates can still split. A plain word, such as the name
+    /// of a stage, stays visible, because it may become part of a resource's name.
     fn conceal_setting(&mut self, text: &str) -> String {
         if is_common(text) && text.chars().all(char::is_alphabetic) {
             return text.to_owned();
@@ -225,7 +237,7 @@ impl AttributeStore {
         self.conceal_parts(text, &DELIMITERS.map(str::to_owned).into(), &|_| false)
     }
 
-    /// A key cannot be hidden and still work, so only a credential in it is.
+    /// Conceals the key of an object only if it contains a credential, because templates cannot look up a concealed key.
     fn conceal_key(&mut self, key: &str, redactor: &Redactor) -> String {
         let has_credential = redactor.find(key).iter().any(Found::may_be_credential);
         if has_credential { self.keep(key, REPEATED) } else { key.to_owned() }

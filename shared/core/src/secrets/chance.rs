@@ -1,4 +1,8 @@
-//! Tells a secret that has leaked from a value that matches by chance. Teams keep regions, stages and names beside their passwords.
+//! Heuristics that tell a leaked secret from a text that only matches a secret by chance.
+//!
+//! A JSON secret often has settings beside its password, such as `"region": "us-east-1"` or `"stage": "prod"`. Masking every
+//! `prod` would damage the state record. So the redactor and the scrub ask these functions whether a key names a credential, and
+//! whether a value is only a common word, a name or an address.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -11,13 +15,13 @@ use crate::arn::Arn;
 /// A longer value hardly ever stands somewhere by chance.
 pub(super) const LONGEST_BY_CHANCE: usize = 15;
 
-/// These say anywhere in a name that it has to do with a credential.
+/// A name that contains one of these texts refers to a credential.
 const CREDENTIAL_PARTS: &str = "accesskey accountkey apikey authkey connectionstring credential encryptionkey licensekey masterkey \
     mnemonic passphrase passwd password privatekey secret sharedkey signingkey token";
-/// These say so only as whole words.
+/// These refer to a credential only as whole words of a name.
 const CREDENTIAL_WORDS: &str = "dbpass hmac jwt pass pepper pw pwd salt";
 
-/// Texts that come from elsewhere than a secret. Case is ignored, because AWS changes that of names.
+/// A set of texts that are known to have another source than a secret. Case is ignored, because AWS changes the case of names.
 #[derive(Clone, Default)]
 pub struct KnownTexts(BTreeSet<String>);
 
@@ -41,7 +45,7 @@ impl KnownTexts {
         }
     }
 
-    /// Whether a text is a part of one of them.
+    /// Whether `part` occurs in one of the known texts.
     pub fn contains(&self, part: &str) -> bool {
         let part = zeroize::Zeroizing::new(part.to_ascii_lowercase());
         self.0.iter().any(|text| text.contains(part.as_str()))
@@ -69,8 +73,8 @@ fn is_id_of_ec2(text: &str) -> bool {
     })
 }
 
-/// Whether a plaintext is a mere word or number, such as `postgres` or `5432`, which stands in many places by chance. One that
-/// is long or has mixed cases is none, because passwords are generated like that.
+/// Whether a text is a plain word or number, such as `postgres` or `5432`, which occurs in many places by chance. A long text or
+/// one with mixed case is not, because generated passwords look like that.
 pub(crate) fn is_common(text: &str) -> bool {
     let text = text.as_bytes();
     let is_word = match text {
@@ -87,25 +91,30 @@ pub(crate) fn is_inside_word(text: &str, part: &Range<usize>) -> bool {
         || text.get(part.end..).is_some_and(|after| after.starts_with(char::is_alphabetic))
 }
 
+/// Whether the key of a field says that its value is a credential.
 pub(super) fn is_credential_by_key(key: &str, value: &str) -> bool {
     names_credential(key) || is_passphrase(key, value) || is_secret_id(key, value)
 }
 
-/// The secret id of a role in Vault is its password. That of Secrets Manager is a name.
+/// Whether a field is the secret id of a role in Vault, which is a password. A secret id of Secrets Manager is only a name.
 fn is_secret_id(key: &str, value: &str) -> bool {
     words(key).concat().ends_with("secretid") && is_uuid(value)
 }
 
-/// Whether a key ends in the word for its credential. `DB_PASSWORD_PROD` does, and `PASSWORD_RESET_PAGE` only mentions one.
+/// Whether a key ends in a word for a credential, apart from qualifiers. `DB_PASSWORD_PROD` does, and `PASSWORD_RESET_PAGE` does
+/// not.
 pub(super) fn ends_in_credential(key: &str) -> bool {
     const QUALIFIERS: &str = "admin b base current dev development live new old plain previous primary prod production qa raw \
         readonly ro rw secondary stage staging string test text v value";
 
     let mut words = words(key);
-    while words.last().is_some_and(|last| is_in(QUALIFIERS, last)) && !ends_in_credential_part(&words) {
+    while words.last().is_some_and(|last| is_in_word_list(QUALIFIERS, last))
+        && !ends_in_credential_part(&words)
+    {
         words.pop();
     }
-    let is_last_word = |last: &String| is_in(CREDENTIAL_WORDS, last) || last == "key" || last == "auth";
+    let is_last_word =
+        |last: &String| is_in_word_list(CREDENTIAL_WORDS, last) || last == "key" || last == "auth";
     ends_in_credential_part(&words) || words.last().is_some_and(is_last_word)
 }
 
@@ -120,7 +129,7 @@ fn ends_in_credential_part(words: &[String]) -> bool {
     CREDENTIAL_PARTS.split(' ').any(|part| singular.ends_with(part))
 }
 
-fn is_in(list: &str, word: &str) -> bool {
+fn is_in_word_list(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed == word)
 }
 
@@ -132,19 +141,21 @@ pub(super) fn names_resource(key: &str) -> bool {
     words(key).last().is_some_and(|last| ENDINGS.iter().any(|ending| last.ends_with(ending)))
 }
 
-/// Whether a value is too long to be a name, under a key that may also stand for the key of an object or of an item.
+/// Whether a field such as `key` or `auth` has a credential. Such a field may also have the key of an S3 object or of a table
+/// item, so the value has to be long, and must not look like a path.
 fn is_passphrase(key: &str, value: &str) -> bool {
     const SHORTEST: usize = 14;
 
     let is_path = value.contains('/') && (value.contains('.') || value.starts_with("alias/"));
     let is_key = match &words(key)[..] {
-        [.., kind, last] if last == "key" => !is_in("cache object partition range sort tag", kind),
+        [.., kind, last] if last == "key" => !is_in_word_list("cache object partition range sort tag", kind),
         words => words.last().is_some_and(|last| last == "auth" || last == "key"),
     };
     is_key && value.len() >= SHORTEST && !is_path
 }
 
-/// Whether a field looks like an id, and its key does not say otherwise. If a handler returns it, the secret has it from there.
+/// Whether the value of a field looks like an id, and its key names no credential. If a custom resource returns such a value, the
+/// secret has probably got it from that resource.
 pub(super) fn may_be_id(key: &str, value: &str) -> bool {
     let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
     !is_credential_by_key(key, value) && value.split(['-', '/']).all(|part| is_hex(part) || is_common(part))
@@ -162,7 +173,7 @@ fn words(name: &str) -> Vec<String> {
     spaced.split_whitespace().map(str::to_lowercase).collect()
 }
 
-/// Whether the name of a field or an attribute says that its value is a credential, and not only something about one.
+/// Whether a name says that its value is a credential. `ApiToken` does, but `TokenUrl` only names something about a credential.
 pub(crate) fn names_credential(name: &str) -> bool {
     const ABOUT: &str = "algorithm arn audience count date enabled endpoint expiration expiry header host id issuer length lifetime name path \
         prefix region scope status time timeout ttl type uri url validity version";
@@ -171,19 +182,20 @@ pub(crate) fn names_credential(name: &str) -> bool {
     let joined = words.concat();
 
     let has_word = CREDENTIAL_PARTS.split(' ').any(|part| joined.contains(part))
-        || words.iter().any(|word| is_in(CREDENTIAL_WORDS, word));
-    let is_about =
-        words.last().is_some_and(|last| is_in(ABOUT, last) || is_in(ABOUT, last.trim_end_matches('s')));
+        || words.iter().any(|word| is_in_word_list(CREDENTIAL_WORDS, word));
+    let is_about = words.last().is_some_and(|last| {
+        is_in_word_list(ABOUT, last) || is_in_word_list(ABOUT, last.trim_end_matches('s'))
+    });
     // Such tokens are published in DNS.
     let is_public = joined.contains("dkimtoken") || joined == "verificationtoken";
-    has_word && !is_about && !is_public && !is_in("clienttoken nexttoken servicetoken", &joined)
+    has_word && !is_about && !is_public && !is_in_word_list("clienttoken nexttoken servicetoken", &joined)
 }
 
 /// Whether a text consists of words and numbers, such as a region, a version or a path.
 fn is_name(text: &str) -> bool {
     const LONGEST: usize = 20;
     let is_word = |part: &str| {
-        // Such as a zone, the family of an instance, or a number with its unit.
+        // A short code, such as a zone (`1a`), an instance family (`t4g`) or a number with its unit (`512mb`).
         let unit = part.trim_start_matches(|letter: char| letter.is_ascii_digit());
         let is_code = part.len() <= 3 || unit.len() <= 2 && part.len() <= 8 || unit == "xlarge";
         if is_code && part.chars().all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit()) {
@@ -208,10 +220,13 @@ pub(crate) fn is_address(value: &str) -> bool {
             value.len() <= 2 || ["disable", "false", "require", "true"].contains(&value)
         })
     };
+
+    // A query that has only simple options, such as `?sslmode=require`, is ignored.
     let rest = match rest.split_once('?') {
-        Some((place, query)) if query.split('&').all(is_switch) => place,
+        Some((without_query, query)) if query.split('&').all(is_switch) => without_query,
         _ => rest,
     };
+
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     if is_arn(value) || is_id_of_ec2(value) {
         return true;
@@ -221,23 +236,24 @@ pub(crate) fn is_address(value: &str) -> bool {
         Some((host, port)) if port.parse::<u16>().is_ok() => host,
         _ => authority,
     };
-    let is_number = [authority, host].iter().any(|text| text.parse::<IpAddr>().is_ok());
-    let has_plain_signs = host
+    let is_ip_address = [authority, host].iter().any(|text| text.parse::<IpAddr>().is_ok());
+    let has_host_characters = host
         .chars()
         .all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter));
     let has_domain = host.rsplit_once('.').is_some_and(|(_, top)| {
         "app aws cloud com dev internal io local net org tech".split(' ').any(|known| known == top)
             || top.len() == 2 && top.chars().all(char::is_alphabetic)
     });
-    let is_host = is_number || has_plain_signs && (has_domain || !scheme.is_empty());
+    let is_host = is_ip_address || has_host_characters && (has_domain || !scheme.is_empty());
 
-    // The paths of AWS have ids, as those of issuers and queues do. Elsewhere, such a part is the token of a webhook.
+    // A URL of AWS may have ids in its path, as those of token issuers and queues do. In other URLs, such a part may be the token
+    // of a webhook.
     let is_of_aws = host.ends_with(".amazonaws.com")
         && path.chars().all(|letter| letter.is_alphanumeric() || "-_./".contains(letter));
     is_host && scheme.split([':', '+']).all(is_name) && (is_name(path) || is_of_aws)
 }
 
-/// Whether a long word changes between small letters and other signs more often than a name does.
+/// Whether a long word switches between lower case and other characters more often than a name does.
 fn looks_generated(word: &str) -> bool {
     let runs: Vec<usize> = word
         .split(|letter: char| !letter.is_ascii_lowercase())

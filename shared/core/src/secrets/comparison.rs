@@ -1,4 +1,8 @@
-//! Decides by plaintexts whether two stored texts stand for the same value.
+//! Decides during a deploy whether a property with a hidden secret really changes.
+//!
+//! The state record may have `***` or a dynamic reference where the template has another text. The plan reads no secrets, and so
+//! leaves such a value *undecided*. The deploy then compares the *live forms*, which are the texts with the secret values filled
+//! in.
 
 use serde_json::Value;
 
@@ -8,7 +12,7 @@ use super::redactor::is_name_key;
 use crate::json;
 use crate::value::{MASK, Piece, Text};
 
-/// A text in the properties of a resource, whose stored forms do not tell whether it changes.
+/// A text in the properties of a resource that may or may not change, depending on the values of its secrets.
 #[derive(Clone, Debug)]
 pub struct UndecidedValue {
     /// The JSON pointer of the text in the properties.
@@ -17,10 +21,11 @@ pub struct UndecidedValue {
     pub desired: Text,
 }
 
+/// Whether the resource already has the desired value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
     Same,
-    /// Both have the same value today, and AWS does not tell what it has got.
+    /// Both texts resolve to the same value today, but AWS does not return the value that the resource got when it was deployed.
     SameToday,
     Different,
     Unknown,
@@ -29,13 +34,15 @@ pub enum Comparison {
 impl UndecidedValue {
     /// Whether the text on record refers to a secret of the user, and the desired one no longer does.
     pub(crate) fn drops_reference(&self) -> bool {
-        let mut own = self.recorded.secrets().filter(|secret| secret.minted.is_none() && !is_kept(secret));
-        own.any(|secret| self.desired.secrets().all(|other| other.token != secret.token))
+        let mut user_secrets =
+            self.recorded.secrets().filter(|secret| secret.minted.is_none() && !is_kept(secret));
+        user_secrets.any(|secret| self.desired.secrets().all(|other| other.token != secret.token))
     }
 
-    /// Compares live forms. `recorded` is missing if its secrets cannot be read, and `in_aws` is what [`Self::find_in`] has returned.
+    /// Compares the live forms of both texts. `recorded` is `None` if its secrets cannot be read, and `in_aws` is the result of
+    /// [`Self::find_in`].
     ///
-    /// A secret may have been rotated since the deploy, so AWS knows better than a reference what the resource has.
+    /// A secret may have been rotated since the last deploy, so the value in AWS takes precedence over the recorded reference.
     pub fn compare(&self, recorded: Option<&str>, desired: &str, in_aws: &[&Value]) -> Comparison {
         let pattern = Pattern::new(&self.recorded.stored().unwrap_or_default());
         let is_equal = recorded == Some(desired);
@@ -63,42 +70,50 @@ impl UndecidedValue {
             return Comparison::Same;
         }
 
-        match (is_equal, aws_has(&|text| pattern.matches(text))) {
-            (true, false) => Comparison::SameToday,
-            (false, true) => Comparison::Different,
-            _ => Comparison::Unknown,
+        // AWS does not have the desired value. It may have another value of the recorded form, or return nothing useful.
+        let aws_has_other_value = aws_has(&|text| pattern.matches(text));
+        if is_equal && !aws_has_other_value {
+            Comparison::SameToday
+        } else if !is_equal && aws_has_other_value {
+            Comparison::Different
+        } else {
+            Comparison::Unknown
         }
     }
 
-    /// Returns what a model of AWS has in the place of the text. `properties` are the desired ones. AWS may reorder a list, so
-    /// each item counts unless it has another name.
+    /// Returns the values at this text's pointer in `model`, the properties that AWS has returned. `properties` are the desired
+    /// ones.
+    ///
+    /// AWS may reorder a list, so every item is a candidate, unless its name differs from that of the desired item.
     pub fn find_in<'m>(&self, model: &'m Value, properties: &Value) -> Vec<&'m Value> {
-        let mut found = vec![model];
-        let mut own = properties;
+        let mut candidates = vec![model];
+        let mut desired = properties;
         for segment in json::segments(&self.pointer) {
-            if let (true, Ok(index)) = (own.is_array(), segment.parse::<usize>()) {
-                own = &own[index];
-                found = found
+            if desired.is_array()
+                && let Ok(index) = segment.parse::<usize>()
+            {
+                desired = &desired[index];
+                candidates = candidates
                     .into_iter()
                     .flat_map(json::listed)
-                    .filter(|item| !has_other_name(item, own))
+                    .filter(|item| !has_other_name(item, desired))
                     .collect();
             } else {
-                own = &own[&segment];
-                found = found.into_iter().filter_map(|value| value.get(&segment)).collect();
+                desired = &desired[&segment];
+                candidates = candidates.into_iter().filter_map(|value| value.get(&segment)).collect();
             }
         }
-        found
+        candidates
     }
 }
 
-/// Whether a text has a mask of which nothing says what it stands for.
+/// Whether a text has a mask (`***`) without a note that says which secret it hides.
 pub fn has_bare_mask(text: &Text) -> bool {
     text.pieces().iter().any(|piece| matches!(piece, Piece::Plain(plain) if plain.contains(MASK)))
 }
 
-fn has_other_name(item: &Value, own: &Value) -> bool {
-    let mut members = own.as_object().into_iter().flatten();
+fn has_other_name(item: &Value, desired_item: &Value) -> bool {
+    let mut members = desired_item.as_object().into_iter().flatten();
     members.find(|(key, _)| is_name_key(key)).is_some_and(|(key, name)| item[key] != *name)
 }
 

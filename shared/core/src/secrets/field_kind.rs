@@ -1,5 +1,8 @@
-//! Sorts the fields of a JSON secret by the signs of a credential that they have. Settings take too many forms to be recognized by
-//! theirs, so a field without such a sign is a setting.
+//! Classifies a field of a JSON secret as a setting, a random-looking value or a credential.
+//!
+//! A secret such as `{"host": "db.internal", "password": "…"}` mixes both. The redactor and the scrub have to remove credentials
+//! wherever they occur, but must leave settings alone. Settings take too many forms to be recognized, so this module looks for
+//! the signs of a credential, and treats every other field as a setting.
 
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -13,9 +16,9 @@ use super::dynamic_reference::HEAD;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FieldKind {
     Setting,
-    /// It looks generated, as both a key and a public client id do.
+    /// The value looks generated. It may be an API key, but also a public client id.
     Random,
-    /// Its key says so, or it contains a password or a token.
+    /// The key names a credential, or the value contains a password or a token.
     Credential,
 }
 
@@ -39,7 +42,7 @@ const TOKEN_PREFIXES: &[&str] = &[
     "xox",
 ];
 
-/// The parameters of URLs that carry a credential, beside those whose names say so anywhere.
+/// The query parameters that carry a credential in a URL, in addition to those that `names_credential` accepts.
 const SIGNING_PARAMETERS: &[&str] = &["auth", "key", "sig", "signature"];
 
 impl FieldKind {
@@ -47,20 +50,22 @@ impl FieldKind {
         let by_value = Self::classify_value(key, value);
 
         // A password may look like the name of a host, but not like a URL or an ARN.
-        let says_where = is_address(value) && value.contains(':');
-        if !is_credential_by_key(key, value) || says_where {
+        let is_url_or_arn = is_address(value) && value.contains(':');
+        if !is_credential_by_key(key, value) || is_url_or_arn {
             return by_value;
         }
         if ends_in_credential(key) || by_value != Self::Setting {
             return Self::Credential;
         }
 
-        // The key only mentions a credential, which is no reason to delete anything. Tokens and keys are generated, so a value
-        // that reads as words can only be a password that a person has chosen.
+        // The key only mentions a credential, as `PASSWORD_HINT` does, and the value reads as words. Tokens and API keys are
+        // generated, so the value can at most be a password that a person has chosen. That is too uncertain to treat it as a
+        // credential.
         let is_sentence_or_path = value.contains(' ') || value.starts_with('/');
         if mentions_password(key) && !is_sentence_or_path { Self::Random } else { Self::Setting }
     }
 
+    /// Classifies a value by its most sensitive part. It may be a JSON object, a list or a connection string.
     fn classify_value(key: &str, value: &str) -> Self {
         let is_authorization =
             value.strip_prefix("Basic ").or_else(|| value.strip_prefix("Bearer ")).is_some_and(looks_random);
@@ -104,7 +109,7 @@ impl FieldKind {
         if is_token { Self::Credential } else { Self::Random }
     }
 
-    /// Judges a URL without its scheme. The name of its host may look as it likes, because DNS keeps no secrets.
+    /// Judges a URL without its scheme. The host name is ignored, because DNS names are public.
     fn classify_url(key: &str, url: &str, is_plain_address: bool) -> Self {
         let (authority, path) = url.split_once('/').unwrap_or((url, ""));
         if authority.rsplit_once('@').is_some_and(|(user, _)| looks_random(user)) {
@@ -157,7 +162,7 @@ fn assigns_credential(text: &str) -> bool {
     })
 }
 
-/// Whether a text has letters, digits and one of the signs that rules for passwords ask for, and names do without.
+/// Whether a text has letters, digits and a special character. Password rules ask for such a character, and names have none.
 fn looks_like_password(text: &str) -> bool {
     const SHORTEST: usize = 8;
 

@@ -1,7 +1,8 @@
-//! Finds a plaintext in a text, also where AWS repeats it in another form (requirement S22).
+//! Finds the value of a secret (its *plaintext*) in a text, also where AWS repeats it in another form (requirement S22). The
+//! redactor uses this to find what it has to mask.
 //!
-//! AWS does not return every value as it was sent. It cuts long values off in error messages, drops the newline at
-//! the end, writes names in lower case, and encodes what becomes part of a URL or a header.
+//! AWS does not return every value as it was sent. It cuts long values off in error messages, drops the newline at the end,
+//! writes names in lower case, and encodes what becomes part of a URL or a header.
 
 use std::cell::OnceCell;
 use std::ops::Range;
@@ -25,26 +26,31 @@ pub(super) struct Haystack<'t> {
     unescaped: OnceCell<Option<Unescaped>>,
 }
 
-/// What a text with percent escapes (RFC 3986) stands for. Which characters are escaped differs from one encoder to another.
+/// A text with its percent escapes (RFC 3986) decoded. Encoders differ in which characters they escape, so the text is decoded
+/// instead of encoding the plaintext.
 struct Unescaped {
     bytes: Zeroizing<Vec<u8>>,
-    /// The position of each byte in the text, and the length of the text.
+    /// For each decoded byte, its position in the original text. The length of that text comes last.
     positions: Vec<usize>,
 }
 
 impl Unescaped {
     /// Returns `None` if there are no escapes.
     fn parse(text: &str) -> Option<Self> {
-        let first = memchr::memchr(b'%', text.as_bytes())?;
+        let first_percent = memchr::memchr(b'%', text.as_bytes())?;
         let mut bytes = Zeroizing::new(Vec::with_capacity(text.len()));
         let mut positions = Vec::with_capacity(text.len());
-        let mut at = 0;
-        while let Some(byte) = text.as_bytes().get(at) {
-            let digits = if at >= first && *byte == b'%' { text.get(at + 1..at + 3) } else { None };
+        let mut position = 0;
+        while let Some(byte) = text.as_bytes().get(position) {
+            let digits = if position >= first_percent && *byte == b'%' {
+                text.get(position + 1..position + 3)
+            } else {
+                None
+            };
             let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
             bytes.push(escaped.unwrap_or(*byte));
-            positions.push(at);
-            at += if escaped.is_some() { 3 } else { 1 };
+            positions.push(position);
+            position += if escaped.is_some() { 3 } else { 1 };
         }
         positions.push(text.len());
         (bytes.len() < text.len()).then_some(Self { bytes, positions })
@@ -82,8 +88,14 @@ struct Form {
     text: Zeroizing<String>,
     ignores_case: bool,
     whole_word: bool,
-    /// Whether the characters before and after this form contain some bits of the plaintext.
-    around: (bool, bool),
+    overhang: Overhang,
+}
+
+/// Whether the Base64 character on either side of a form has some bits of the plaintext, and so has to be masked too.
+#[derive(Clone, Copy, Default)]
+struct Overhang {
+    left: bool,
+    right: bool,
 }
 
 impl Form {
@@ -92,7 +104,7 @@ impl Form {
             text: Zeroizing::new(text.into()),
             ignores_case: false,
             whole_word: false,
-            around: (false, false),
+            overhang: Overhang::default(),
         }
     }
 
@@ -111,6 +123,7 @@ impl Form {
         if within.text.len() < self.text.len() {
             return;
         }
+
         let lower_case = || Zeroizing::new(within.text.to_ascii_lowercase());
         let text = if self.ignores_case { within.lower_case.get_or_init(lower_case) } else { within.text };
         for start in occurrences(text, &self.text) {
@@ -121,11 +134,15 @@ impl Form {
             if self.whole_word && (is_word(before) || is_word(after)) {
                 continue;
             }
+
             let is_base64 = |letter: &char| letter.is_ascii_alphanumeric() || "+/-_".contains(*letter);
-            let wider = |wanted: bool, letter: Option<char>| {
+            let extra_length = |wanted: bool, letter: Option<char>| {
                 usize::from(wanted && letter.as_ref().is_some_and(is_base64))
             };
-            found.push(start - wider(self.around.0, before)..end + wider(self.around.1, after));
+            found.push(
+                start - extra_length(self.overhang.left, before)
+                    ..end + extra_length(self.overhang.right, after),
+            );
         }
     }
 }
@@ -164,6 +181,7 @@ impl Forms {
             }
             return found;
         }
+
         for form in &self.all {
             form.find(within, &mut found);
         }
@@ -185,9 +203,13 @@ impl Forms {
 
         for start in occurrences(text, head) {
             let rest = text.get(start..).unwrap_or_default();
-            let same = rest.chars().zip(self.plain.chars()).take_while(|(a, b)| a == b);
-            let (count, bytes) =
-                same.fold((0, 0), |(count, bytes), (piece, _)| (count + 1, bytes + piece.len_utf8()));
+            let mut count = 0;
+            let mut bytes = 0;
+            for (character, _) in rest.chars().zip(self.plain.chars()).take_while(|(a, b)| a == b) {
+                count += 1;
+                bytes += character.len_utf8();
+            }
+
             let after = text.get(start + bytes..).unwrap_or_default();
             let is_cut_off = count > DISTINCT && (after.starts_with("...") || after.starts_with('…'));
             if count * 2 >= self.length || is_cut_off {
@@ -223,27 +245,27 @@ fn in_base64(plain: &str) -> Vec<Form> {
     for engine in [&STANDARD, &URL_SAFE] {
         let whole = Zeroizing::new(engine.encode(plain));
         forms.push(Form::derived(whole.trim_end_matches('=')));
-        for before in 0..3 {
-            let mut bytes = Zeroizing::new(vec![0; before]);
+        for bytes_before in 0..3 {
+            let mut bytes = Zeroizing::new(vec![0; bytes_before]);
             bytes.extend(plain.as_bytes());
             let encoded = Zeroizing::new(engine.encode(&*bytes));
             // Each character has six bits. Those at both ends may have bits of other bytes.
-            let start = (before * 8).div_ceil(6);
+            let start = (bytes_before * 8).div_ceil(6);
             let end = bytes.len() * 8 / 6;
-            let around = (before > 0, bytes.len() % 3 > 0);
+            let overhang = Overhang { left: bytes_before > 0, right: bytes.len() % 3 > 0 };
             if let Some(inner) = encoded.get(start..end) {
-                forms.push(Form { around, ..Form::derived(inner) });
+                forms.push(Form { overhang, ..Form::derived(inner) });
             }
         }
     }
     // Most plaintexts have the same form in both alphabets.
-    let mut known: Vec<Form> = Vec::new();
+    let mut distinct: Vec<Form> = Vec::new();
     for form in forms {
-        if !form.text.is_empty() && known.iter().all(|other| *other.text != *form.text) {
-            known.push(form);
+        if !form.text.is_empty() && distinct.iter().all(|other| *other.text != *form.text) {
+            distinct.push(form);
         }
     }
-    known
+    distinct
 }
 
 #[cfg(test)]

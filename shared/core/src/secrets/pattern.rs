@@ -1,4 +1,8 @@
-//! What is known of a text in which secrets are masked, or replaced by their references.
+//! Matches a text whose secrets are hidden against other texts.
+//!
+//! In a state record, a secret is a mask (`***`) or a dynamic reference. A [`Pattern`] treats each as a wildcard, called a *gap*:
+//! `user:***@host` matches `user:abc@host`. cdkd uses this to tell whether a recorded value may equal a new one, without reading
+//! secrets.
 
 use super::dynamic_reference::stored_pieces;
 use crate::value::{MASK, Piece};
@@ -39,7 +43,8 @@ impl Pattern {
         text.strip_suffix(self.suffix()).is_some_and(|rest| self.start_of_last_gap(rest).is_some())
     }
 
-    /// Returns the shortest parts of a text that match. If the pattern begins or ends with a gap, nothing tells where such a part ends.
+    /// Returns the shortest parts of a text that match. Returns none if the pattern begins or ends with a gap, because the bounds
+    /// of a match are then unknown.
     pub fn find_in<'t>(&self, text: &'t str) -> Vec<&'t str> {
         if self.prefix().is_empty() || self.suffix().is_empty() {
             return Vec::new();
@@ -55,6 +60,7 @@ impl Pattern {
         found.filter(|part| part.rfind(self.prefix()) == Some(0)).collect()
     }
 
+    /// Matches the pattern up to its last gap against the start of a text, and returns the position at which that gap begins.
     fn start_of_last_gap(&self, text: &str) -> Option<usize> {
         let mut rest = text.strip_prefix(self.prefix())?;
         for part in self.parts.get(1..self.gaps())? {

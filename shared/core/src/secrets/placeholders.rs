@@ -24,8 +24,8 @@ const CLOSE: char = '\u{fdd1}';
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SecretPlaceholders(Vec<Secret>);
 
-/// The strings of a stored value in document form, by JSON pointer. It contains only the strings that
-/// [`dynamic_reference::stored_pieces`] would not split correctly.
+/// The notes that say which parts of a stored string are secrets, by the JSON pointer of the string. Each note is the result of
+/// [`Node::to_document`]. Only strings that [`dynamic_reference::stored_pieces`] would split wrongly have a note.
 pub type SecretNotes = Map<String, Value>;
 
 impl SecretPlaceholders {

@@ -1,9 +1,10 @@
-//! Removes plaintexts of secrets from what AWS returns, before any of it is stored, reported or logged.
+//! Removes the values of secrets (*plaintexts*) from what AWS returns, before any of it is stored, reported or logged.
 //!
-//! cdkd itself writes dynamic references only. But AWS repeats in attributes, models and error messages what
-//! it was sent. If a string of a model contains a secret in the same place as the template, it is replaced by
-//! the dynamic reference of the template. Any other plaintext is masked (requirements S1, S7), in whatever form AWS repeats it
-//! (requirement S22).
+//! cdkd itself writes only dynamic references, but AWS repeats what it was sent in attributes, properties and error messages. If
+//! the template has a secret at the same path, the plaintext is replaced by that dynamic reference. Any other plaintext is masked
+//! (requirements S1, S7), in whatever form AWS repeats it (requirement S22).
+//!
+//! A JSON secret has several *fields*, and some are ordinary settings. `Sensitivity` says how serious a match is.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -49,8 +50,9 @@ pub struct KnownSecret<'a> {
 /// One secret may have several plaintexts, if old values of it are known.
 #[derive(Default)]
 pub struct Redactor {
-    secrets: Vec<Known>,
-    /// What is never masked in a model. A redactor for messages has none, and masks every match.
+    secrets: Vec<SearchedValue>,
+    /// The texts that are never masked in the properties of a resource. A redactor for messages has `None`, and masks every
+    /// match.
     visible: Option<KnownTexts>,
 }
 
@@ -67,7 +69,8 @@ pub struct SecretFlow {
     pub shown: BTreeSet<String>,
 }
 
-struct Known {
+/// A plaintext to search for: a whole secret, or one field of a JSON secret.
+struct SearchedValue {
     secret: Secret,
     forms: Forms,
     /// The position of the secret among those with which the redactor was made.
@@ -77,19 +80,19 @@ struct Known {
     sensitivity: Sensitivity,
 }
 
-/// What it means if a value stands somewhere in plain text.
+/// How serious it is if a value occurs somewhere in plain text, from least to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Sensitivity {
-    /// It is a setting beside the field to which the app refers.
+    /// A setting in a secret, where the app refers only to other fields.
     OtherSetting,
-    /// It is a setting to which the app refers. Only another tool can have leaked it.
+    /// A setting that the app refers to. cdkd never writes it in plain text, so a leak can only come from another tool.
     Setting,
-    /// It looks random, and stands beside the field to which the app refers. It may be a credential or a public id.
+    /// A random-looking field that the app does not refer to. It may be a credential or a public id.
     OtherRandomField,
     Credential,
 }
 
-impl Known {
+impl SearchedValue {
     fn new(secret: Secret, plain: &str, number: usize) -> Self {
         let (connection, is_setting) = match key_of(&secret) {
             Some(_) if is_kept(&secret) => (false, is_kept_on_suspicion(&secret)),
@@ -100,6 +103,20 @@ impl Known {
         Self { secret, forms: Forms::new(plain), number, connection, sensitivity }
     }
 
+    /// Whether a match of this value can raise the sensitivity of a longer match that contains it.
+    fn matters_inside_of(&self, outer: Sensitivity) -> bool {
+        match outer {
+            // A field that the app does not refer to must not hide a credential. But it may contain a weak one by chance.
+            Sensitivity::OtherSetting | Sensitivity::OtherRandomField => {
+                self.sensitivity == Sensitivity::Credential && !is_common(self.forms.plain())
+            }
+            // If the longer field is harmless, so is a field inside of it, unless the key of that field names a credential.
+            _ => is_kept(&self.secret) || key_of(&self.secret).is_none_or(names_credential),
+        }
+    }
+
+    /// Returns the sensitivity of one match. A match of only the beginning of the value is less serious, unless an ellipsis shows
+    /// that AWS has cut the value off.
     fn sensitivity_at(&self, text: &str, range: &Range<usize>) -> Sensitivity {
         let plain = self.forms.plain().trim_end();
         let part = text.get(range.clone()).unwrap_or_default();
@@ -135,14 +152,22 @@ fn sensitivity_of_field(key: &str, plain: &str, is_referred_to: bool) -> Sensiti
     }
 }
 
-/// A place in a text that has a plaintext.
+/// What replaces a plaintext.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Replacement {
+    /// Its dynamic reference, or [`MASK`] if it belongs to several secrets.
+    Reference,
+    Mask,
+}
+
+/// An occurrence of a plaintext in a text.
 pub(crate) struct Found<'r> {
     pub range: Range<usize>,
     /// The secret, or `None` if several plaintexts overlap or are equal.
     pub secret: Option<&'r Secret>,
     /// Whether the text has the plaintext there as it is, and not in another form.
     pub exact: bool,
-    /// A field of a secret may be a setting, and many URLs and ARNs begin alike.
+    /// How serious the match is. Not every match is a leak: a field may be a setting, and many URLs and ARNs begin alike.
     pub sensitivity: Sensitivity,
     /// The positions of the secrets among those with which the redactor was made.
     pub numbers: Vec<usize>,
@@ -162,14 +187,15 @@ impl Redactor {
                 continue;
             }
             for (secret, value) in fields(secret, plain) {
-                known.push(Known { connection: false, ..Known::new(secret, &value, number) });
+                known.push(SearchedValue { connection: false, ..SearchedValue::new(secret, &value, number) });
             }
-            known.push(Known::new(secret.clone(), plain, number));
+            known.push(SearchedValue::new(secret.clone(), plain, number));
         }
         Self { secrets: known, visible: None }
     }
 
-    /// Creates the redactor for a scrub. Those of the `secrets` that are not `referred_to` are [other fields](fields_beside).
+    /// Creates the redactor for a scrub, which searches stored documents for leaks. `secrets` may include [fields](fields_beside)
+    /// that the app does not use. `referred_to` has those that it does use.
     pub fn for_scrub(secrets: &[KnownSecret<'_>], referred_to: &BTreeSet<Secret>) -> Self {
         let mut redactor = Self::new(secrets.iter().copied());
 
@@ -189,6 +215,7 @@ impl Redactor {
         let is_given = |known: &KnownSecret<'_>| flow.given.contains(known.secret);
         let mut redactor = Self::new(secrets.iter().copied().filter(is_given));
 
+        // A resource that reads secrets itself may return any of them. Only clear credentials are masked then.
         if flow.reads_secrets {
             let others = secrets.iter().copied().filter(|known| !is_given(known) && !is_kept(known.secret));
             let others = Self::new(others).secrets.into_iter();
@@ -204,7 +231,7 @@ impl Redactor {
         Self { visible: Some(flow.visible.clone()), ..redactor }
     }
 
-    /// Whether a match in a model tells nothing about a secret.
+    /// Whether a match in the properties of a resource reveals nothing about a secret.
     fn is_harmless(&self, text: &str, range: &Range<usize>) -> bool {
         let Some(visible) = &self.visible else { return false };
         let part = text.get(range.clone()).unwrap_or_default();
@@ -218,12 +245,12 @@ impl Redactor {
     /// Redacts a message. Each plaintext is replaced by its dynamic reference, or by [`MASK`] if several
     /// secrets have the same plaintext.
     pub fn text(&self, text: &str) -> String {
-        self.replace_plaintexts(text, true).unwrap_or_else(|| text.to_owned())
+        self.replace_plaintexts(text, Replacement::Reference).unwrap_or_else(|| text.to_owned())
     }
 
     /// Whether a text contains a plaintext.
     pub fn finds(&self, text: &str) -> bool {
-        self.replace_plaintexts(text, false).is_some()
+        self.replace_plaintexts(text, Replacement::Mask).is_some()
     }
 
     /// Whether a text is a plaintext as a whole.
@@ -247,7 +274,9 @@ impl Redactor {
                 {
                     return Value::String(stored);
                 }
-                Value::String(self.replace_plaintexts(text, false).unwrap_or_else(|| text.clone()))
+                Value::String(
+                    self.replace_plaintexts(text, Replacement::Mask).unwrap_or_else(|| text.clone()),
+                )
             }
             Value::Number(number) => {
                 let text = number.to_string();
@@ -268,7 +297,7 @@ impl Redactor {
                 let mut out = Map::new();
                 for (key, item) in map {
                     let wanted = if let Some(Node::Map(wanted)) = desired { wanted.get(key) } else { None };
-                    let name = self.replace_plaintexts(key, false).unwrap_or_else(|| key.clone());
+                    let name = self.replace_plaintexts(key, Replacement::Mask).unwrap_or_else(|| key.clone());
                     out.insert(name, self.value(item, wanted));
                 }
                 Value::Object(out)
@@ -279,8 +308,8 @@ impl Redactor {
 
     /// Returns the stored form of `wanted` if it contains secrets and `text` is its live form.
     fn stored_form(&self, text: &str, wanted: &Text) -> Option<String> {
-        let secrets = wanted.secrets().next().is_some();
-        if secrets && self.is_live_form(text, wanted.pieces()) { wanted.stored() } else { None }
+        let has_secrets = wanted.secrets().next().is_some();
+        if has_secrets && self.is_live_form(text, wanted.pieces()) { wanted.stored() } else { None }
     }
 
     /// Returns the plaintexts of a secret that begin a text, each with its position among those with which the redactor was
@@ -317,51 +346,47 @@ impl Redactor {
         }
     }
 
-    /// Finds the plaintexts in a text, in any form in which AWS repeats them (requirement S22). Places that overlap are joined.
+    /// Finds the plaintexts in a text, in any form in which AWS repeats them (requirement S22). Overlapping matches are joined.
     pub(crate) fn find(&self, text: &str) -> Vec<Found<'_>> {
         let within = Haystack::new(text);
-        let mut found: Vec<(Range<usize>, &Known)> = Vec::new();
+        let mut matches: Vec<(Range<usize>, &SearchedValue)> = Vec::new();
         for known in self.secrets.iter().filter(|known| !known.connection) {
-            found.extend(known.forms.find(&within).into_iter().map(|range| (range, known)));
+            matches.extend(known.forms.find(&within).into_iter().map(|range| (range, known)));
         }
-        found.retain(|(range, _)| !self.is_harmless(text, range));
-        found.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
+        matches.retain(|(range, _)| !self.is_harmless(text, range));
+        matches.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
+
         let mut joined = Vec::new();
         let mut next = 0;
-        while let Some((range, known)) = found.get(next) {
-            // `owner` is the secret that the joined place belongs to, if it is only one.
+        while let Some((range, known)) = matches.get(next) {
             let mut end = range.end;
+            // The secret of the joined match, as long as there is only one.
             let mut owner = Some(&known.secret);
             let mut numbers = vec![known.number];
             let mut sensitivity = known.sensitivity_at(text, range);
             next += 1;
-            while let Some((other, known)) = found.get(next).filter(|(other, _)| other.start < end) {
-                // An occurrence inside of a longer one is a part of the longer plaintext.
-                let inside = other.end <= end && (other.start, other.end) != (range.start, end);
-                let counts = match sensitivity {
-                    _ if !inside => true,
-                    // A field to which the app does not refer hides no credential, but may contain a weak one by chance.
-                    Sensitivity::OtherSetting | Sensitivity::OtherRandomField => {
-                        known.sensitivity == Sensitivity::Credential && !is_common(known.forms.plain())
-                    }
-                    // What explains a longer field explains its parts, unless the key of one says otherwise.
-                    _ => is_kept(&known.secret) || key_of(&known.secret).is_none_or(names_credential),
-                };
-                if counts {
-                    sensitivity = sensitivity.max(known.sensitivity_at(text, other));
+
+            while let Some((other_range, other)) = matches.get(next).filter(|(later, _)| later.start < end) {
+                // A match inside of a longer one is a part of the longer plaintext.
+                let is_inside =
+                    other_range.end <= end && (other_range.start, other_range.end) != (range.start, end);
+                if !is_inside || other.matters_inside_of(sensitivity) {
+                    sensitivity = sensitivity.max(other.sensitivity_at(text, other_range));
                 }
-                if !inside && owner != Some(&known.secret) {
+
+                if !is_inside && owner != Some(&other.secret) {
                     owner = None;
                 }
-                if !inside && !numbers.contains(&known.number) {
-                    numbers.push(known.number);
+                if !is_inside && !numbers.contains(&other.number) {
+                    numbers.push(other.number);
                 }
-                if other.end > end {
+                if other_range.end > end {
                     owner = None;
-                    end = other.end;
+                    end = other_range.end;
                 }
                 next += 1;
             }
+
             let range = range.start..end;
             let exact = text.get(range.clone()) == Some(known.forms.plain());
             joined.push(Found { range, secret: owner, exact, sensitivity, numbers });
@@ -369,10 +394,8 @@ impl Redactor {
         joined
     }
 
-    /// Replaces all plaintexts in a text. The result is `None` if there are none. If `with_references` is
-    /// true, a plaintext that belongs to only one secret is replaced by its dynamic reference instead of
-    /// [`MASK`].
-    fn replace_plaintexts(&self, text: &str, with_references: bool) -> Option<String> {
+    /// Replaces all plaintexts in a text. Returns `None` if there are none.
+    fn replace_plaintexts(&self, text: &str, replacement: Replacement) -> Option<String> {
         let found = self.find(text);
         if found.is_empty() {
             return None;
@@ -382,7 +405,7 @@ impl Redactor {
         for Found { range, secret, .. } in found {
             out.push_str(text.get(copied..range.start).unwrap_or_default());
             out.push_str(match secret {
-                Some(secret) if with_references => secret.token.as_str(),
+                Some(secret) if replacement == Replacement::Reference => secret.token.as_str(),
                 _ => MASK,
             });
             copied = range.end;
@@ -403,7 +426,7 @@ pub(crate) fn may_be_public(secret: &Secret, plain: &str) -> bool {
         && key_of(secret).is_some_and(|key| FieldKind::classify(key, plain) != FieldKind::Credential)
 }
 
-/// Whether a secret is a field whose key leaves open that its value is a setting.
+/// Whether a secret is a field whose key does not name a credential, so that its value may be a setting.
 pub(crate) fn may_be_setting(secret: &Secret, plain: &str) -> bool {
     !is_kept(secret) && key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
 }
@@ -423,7 +446,7 @@ fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
     let whole = tokens.first().and_then(|token| parse(token).ok());
     let Some(Reference::SecretsManager { id, key: None, stage, version }) = whole else { return Vec::new() };
     let Ok(Value::Object(document)) = serde_json::from_str(plain) else { return Vec::new() };
-    let of = |(key, value): (String, Value)| {
+    let with_reference = |(key, value): (String, Value)| {
         let text = Zeroizing::new(match value {
             Value::String(text) => text,
             Value::Number(number) => number.to_string(),
@@ -435,10 +458,11 @@ fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
         let is_secret = !CONNECTION.contains(&key.as_str()) && !text.is_empty();
         is_secret.then(|| (Secret { token, ..secret.clone() }, text))
     };
-    document.into_iter().filter_map(of).collect()
+    document.into_iter().filter_map(with_reference).collect()
 }
 
-/// Returns the other fields of the secret to one of whose fields a reference leads, without mere words. `whole` is its text.
+/// Given a reference to one field of a JSON secret, returns the fields of that secret that are not plain words. `whole` is the
+/// text of the whole secret.
 pub fn fields_beside(field: &Secret, whole: &str) -> Vec<(Secret, Zeroizing<String>)> {
     let tokens = find_all(&field.token);
     let reference = tokens.first().and_then(|token| parse(token).ok()).filter(|_| !is_kept(field));

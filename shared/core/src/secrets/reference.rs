@@ -1,8 +1,10 @@
-//! Parses the part of a dynamic reference that follows the name of the service.
+//! Parses the part of a dynamic reference that follows the name of the service, so that the secret or parameter can be read.
 //!
-//! Source: AWS CloudFormation User Guide, "Get a secret or secret value from Secrets Manager", "Get a
-//! plaintext value from Systems Manager Parameter Store", "Get a secure string value from Systems Manager
-//! Parameter Store".
+//! For example, `{{resolve:secretsmanager:db:SecretString:password}}` has the secret id `db` and the key `password`.
+//! [`super::dynamic_reference`] finds the references in a string.
+//!
+//! Source: AWS CloudFormation User Guide, "Get a secret or secret value from Secrets Manager", "Get a plaintext value from
+//! Systems Manager Parameter Store", "Get a secure string value from Systems Manager Parameter Store".
 
 use super::dynamic_reference::{DynamicReference, Service, find_all};
 use crate::arn::Arn;

@@ -1,6 +1,7 @@
-//! Checks whether a secret is in stored bytes, however it was escaped or encoded on its way there.
+//! Checks whether the value of a secret occurs in some bytes, however it was escaped or encoded on its way there.
 //!
-//! `cdkdctl verify` and the tests judge the [redactor](super::redactor) with this search, so the two share no code.
+//! `cdkdctl verify` and the tests use this search to check that no stored document or log has a secret. It is a check of the
+//! [redactor](super::redactor), so the two deliberately share no code.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};

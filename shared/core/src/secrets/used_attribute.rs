@@ -1,4 +1,8 @@
-//! How templates use an attribute that only a handler or CloudFormation knows.
+//! Describes how templates use an attribute that cannot be read from AWS, because only the handler of a custom resource or
+//! CloudFormation knows it.
+//!
+//! cdkd has to store such an attribute, although it may be a secret. Its use decides whether it goes into the state record in
+//! plain text or into an [attribute store](super::attribute_store), and at which delimiters it is split there.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +32,7 @@ pub struct UsedAttribute {
 pub enum Visibility {
     /// Its type says that it is no secret, or it is used where AWS shows it to everybody, as in a name.
     Plain,
-    /// Only what is visible anyway does.
+    /// Only the parts that are visible elsewhere anyway are recorded in plain text.
     #[default]
     IfVisible,
     /// It is a secret that AWS has generated.

@@ -1,4 +1,7 @@
-//! Writes the report of a scrub for people: in full, as it is stored, or in brief.
+//! Writes the report of a scrub, the search for leaked secrets, as text for people.
+//!
+//! The full text is stored with the run, and lists every S3 object in which a secret was found. The brief text lists only the
+//! stacks.
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -22,7 +25,8 @@ impl Report {
         self.write(Detail::EveryObject)
     }
 
-    /// Returns the report with the stacks of each secret. Runs and revisions only repeat what a state record has.
+    /// Returns the report with only the stacks in which each secret was found. Other documents only repeat what a state record
+    /// has.
     pub fn brief_text(&self) -> String {
         self.write(Detail::Brief)
     }
@@ -77,11 +81,13 @@ impl Report {
         let mut named_locations = 0;
         for examined in &self.examined {
             let Owner::Stack(key) = &examined.owner else { continue };
-            let is_same =
-                |own: &&FoundSecret| own.reference == secret.reference && own.region == secret.region;
-            let Some(own) = examined.secrets.iter().find(is_same) else { continue };
+            let is_same = |in_stack: &&FoundSecret| {
+                in_stack.reference == secret.reference && in_stack.region == secret.region
+            };
+            let Some(in_stack) = examined.secrets.iter().find(is_same) else { continue };
 
-            let in_records = own.locations.iter().filter(|location| location.object.ends_with("/state.json"));
+            let in_records =
+                in_stack.locations.iter().filter(|location| location.object.ends_with("/state.json"));
             let paths: IndexSet<String> = in_records
                 .filter(|location| !location.path.is_empty())
                 .map(|location| location.path.clone())
@@ -115,14 +121,14 @@ impl Report {
     }
 
     fn add_not_examined(&self, out: &mut String) {
-        let unknown = self.not_examined();
-        if unknown.is_empty() {
+        let not_examined = self.not_examined();
+        if not_examined.is_empty() {
             return;
         }
 
         out.push('\n');
-        wrap(out, 0, &format!("{} could not be examined:", several(unknown.len(), "stack")));
-        for examined in unknown {
+        wrap(out, 0, &format!("{} could not be examined:", several(not_examined.len(), "stack")));
+        for examined in not_examined {
             wrap(out, 2, &explained(examined));
         }
         let order = self.order();
