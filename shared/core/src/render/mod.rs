@@ -1,4 +1,7 @@
-//! Turns what the engine has decided or done into text and pages for people. Nothing that decides uses this module.
+//! Turns plans and results into output for people: plans (`plan`), the references between stacks (`graph`), the timing of a run
+//! (`timeline`), notifications (`notice`), and the client's view of a result (`result`).
+//!
+//! This module only presents. No code that makes a decision uses it.
 
 pub mod graph;
 pub mod notice;

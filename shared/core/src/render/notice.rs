@@ -1,7 +1,8 @@
-//! The notification at the end of a run. Chat tools, people who get emails, and programs all get the same
-//! facts.
+//! Builds the notifications that cdkd publishes to SNS: at the end of a run, before a stack expires, and if a state record is
+//! lost.
 //!
-//! Chat tools read the form of Amazon Q Developer (its Administrator Guide, "Custom notifications").
+//! Each [`Notice`] has the same facts as plain text for emails, and as JSON for chat tools and programs. The JSON has the form of
+//! Amazon Q Developer (its Administrator Guide, "Custom notifications").
 
 use serde_json::{Value, json};
 
@@ -29,8 +30,8 @@ pub struct EndedExecution {
 }
 
 impl EndedExecution {
-    /// Whether somebody has to look at the run: it has failed, was not only a plan, and no newer run has replaced it. Nobody has to
-    /// if it has stopped for a question.
+    /// Whether somebody has to look at the run, because it has failed. That does not apply to a dry run, to a run that a newer
+    /// one has superseded, or to a run that has stopped to ask the user.
     pub fn needs_attention(&self) -> bool {
         let input = parse(self.input.as_deref());
         let is_superseded = self.error.as_deref() == Some(Code::Superseded.name());
@@ -38,7 +39,7 @@ impl EndedExecution {
         has_failed && !is_superseded && !asks_for_dry_run(&input) && !self.has_stopped_to_ask(&input)
     }
 
-    /// Whether the run has changed nothing, and the terminal that has started it goes on with a plan and a question.
+    /// Whether the run has stopped before any change, so that `cdkdctl` can show the plan and ask for approval.
     fn has_stopped_to_ask(&self, input: &Value) -> bool {
         let failed_with = |code: Code| self.error.as_deref() == Some(code.name());
         let details = &parse(self.cause.as_deref())["details"];
@@ -102,14 +103,18 @@ impl Notice {
         if run.operation.only_examines() || asks_for_dry_run(&input) || ended.has_stopped_to_ask(&input) {
             return None;
         }
+
         let cause: Option<Cause> = serde_json::from_value(parse(ended.cause.as_deref())).ok();
         let details = cause.as_ref().map(|cause| json!(cause.details)).unwrap_or_default();
+
+        // A successful run lists its stacks in its output, and a failed run in the details of its error.
         let summaries = if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
         let summaries = summaries.as_array().map(Vec::as_slice).unwrap_or_default();
-        let word = |summary: &Value, field: &str| summary[field].as_str().unwrap_or_default().to_owned();
+        let text_field =
+            |summary: &Value, field: &str| summary[field].as_str().unwrap_or_default().to_owned();
 
         // A run that was stopped or has failed early has reported nothing about its stacks.
-        let mut names: Vec<String> = summaries.iter().map(|summary| word(summary, "stack")).collect();
+        let mut names: Vec<String> = summaries.iter().map(|summary| text_field(summary, "stack")).collect();
         if names.is_empty() {
             names = stacks.iter().map(|key| key.stack.to_string()).collect();
         }
@@ -119,39 +124,32 @@ impl Notice {
         }
         let has_failed = ended.status != "SUCCEEDED";
         let retains_all = input["retainAll"] == true;
-        let verb = match (run.operation, has_failed) {
-            (RunOperation::Destroy, false) if retains_all => "Stopped managing",
-            (RunOperation::Destroy, true) if retains_all => "Could not stop managing",
-            (RunOperation::Destroy, false) => "Destroyed",
-            (RunOperation::Destroy, true) => "Could not destroy",
-            (_, false) if output["outcome"] == "unchanged" => "Nothing to change in",
-            (_, false) if input["rollbackTo"].is_string() => "Rolled back",
-            (_, true) if input["rollbackTo"].is_string() => "Could not roll back",
-            (_, false) => "Deployed",
-            (_, true) => "Could not deploy",
-        };
-        let title = cut(&format!("{verb} {}", named(&names)), TITLE);
+        let verb = verb_of_title(run.operation, ended, &input, &output);
+        let title = cut(&format!("{verb} {}", list_of_stacks(&names)), TITLE);
 
         let line = |entry: &Value| {
             let outcome = match entry["outcome"].as_str().unwrap_or_default() {
                 "destroyed" => Outcome::Destroyed.in_words_of_run(retains_all),
                 other => other,
             };
-            format!("{} ({}): {outcome}", word(entry, "stack"), word(entry, "region"))
+            format!("{} ({}): {outcome}", text_field(entry, "stack"), text_field(entry, "region"))
         };
         let mut lines: Vec<String> = summaries.iter().map(line).collect();
         if lines.is_empty() {
             lines.extend(stacks.iter().map(ToString::to_string));
         }
+
         let code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
         if let Some(code) = &code {
             let message = cause.as_ref().map(|cause| cause.message.clone()).or_else(|| ended.cause.clone());
             lines
                 .push(format!("{code}: {}", message.unwrap_or_else(|| "the execution was ended".to_owned())));
         }
+
         let hint = cause.as_ref().and_then(|cause| cause.hint.clone());
-        let by = input["startedBy"].as_str().map(|by| format!("started by {by}"));
-        let text: Vec<String> = lines.iter().cloned().chain(hint.clone()).chain(by.clone()).collect();
+        let started_by = input["startedBy"].as_str().map(|started_by| format!("started by {started_by}"));
+        let text: Vec<String> = lines.iter().cloned().chain(hint.clone()).chain(started_by.clone()).collect();
+
         let mut chat = json!({
             "version": "1.0",
             "source": "custom",
@@ -159,7 +157,7 @@ impl Notice {
             "content": {
                 "textType": "client-markdown",
                 "title": title,
-                "description": cut(&lines.iter().cloned().chain(by).collect::<Vec<_>>().join("\n"), DESCRIPTION),
+                "description": cut(&lines.iter().cloned().chain(started_by).collect::<Vec<_>>().join("\n"), DESCRIPTION),
             },
             "metadata": {
                 "threadId": run.name,
@@ -175,8 +173,32 @@ impl Notice {
         if let Some(hint) = hint {
             chat["content"]["nextSteps"] = json!([cut(&hint, DESCRIPTION)]);
         }
+
         let is_printable = |letter: &char| (' '..='~').contains(letter);
         Some(Self { title: title.chars().filter(is_printable).collect(), text: text.join("\n"), chat })
+    }
+}
+
+/// Returns the words before the names of the stacks in the title, such as "Could not deploy".
+fn verb_of_title(
+    operation: RunOperation,
+    ended: &EndedExecution,
+    input: &Value,
+    output: &Value,
+) -> &'static str {
+    let has_failed = ended.status != "SUCCEEDED";
+    let retains_all = input["retainAll"] == true;
+
+    match (operation, has_failed) {
+        (RunOperation::Destroy, false) if retains_all => "Stopped managing",
+        (RunOperation::Destroy, true) if retains_all => "Could not stop managing",
+        (RunOperation::Destroy, false) => "Destroyed",
+        (RunOperation::Destroy, true) => "Could not destroy",
+        (_, false) if output["outcome"] == "unchanged" => "Nothing to change in",
+        (_, false) if input["rollbackTo"].is_string() => "Rolled back",
+        (_, true) if input["rollbackTo"].is_string() => "Could not roll back",
+        (_, false) => "Deployed",
+        (_, true) => "Could not deploy",
     }
 }
 
@@ -185,13 +207,13 @@ fn parse(text: Option<&str>) -> Value {
     text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
-/// Whether the input of a deploy or a destroy asks for a dry run. With the field in the wrong one of the two places, the
-/// run is refused, and changes nothing either.
+/// Whether the input asks for a dry run. A deploy and a destroy have the field in different places. If it is in the wrong one,
+/// the run is refused, and so changes nothing either.
 fn asks_for_dry_run(input: &Value) -> bool {
     input["options"]["dryRun"] == true || input["dryRun"] == true
 }
 
-fn named(names: &[String]) -> String {
+fn list_of_stacks(names: &[String]) -> String {
     match names {
         [] => "an app".to_owned(),
         names if names.len() <= NAMED => names.join(", "),

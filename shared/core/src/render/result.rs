@@ -1,5 +1,7 @@
-//! What a client reads of `result.json` and of the output of an execution. The installation may be of another version than the
-//! client, so every field is optional, and one that cannot be read does not hide the others.
+//! The types with which a client, such as `cdkdctl`, reads `result.json` and the output of an execution.
+//!
+//! The installation may have another version than the client. So every field is optional, and a field that cannot be read does
+//! not make the others unreadable.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +25,8 @@ pub struct ResultView {
     pub stacks: Vec<StackResult>,
     pub notices: Vec<String>,
     pub warnings: Vec<String>,
-    /// Only in a dry run: the views of the plans. If one cannot be read, there are none, so that no part passes for the whole.
+    /// Only in a dry run: the views of the plans. If one cannot be read, the list is empty, so that a part is never mistaken for
+    /// all.
     pub shown: Vec<StackView>,
     #[serde(rename = "answer")]
     pub output: OutputView,
@@ -50,7 +53,8 @@ impl ResultView {
     }
 }
 
-/// Names the resources that a run has created, and then retained. A step with a warning of its own has said so already.
+/// Names the resources that a failed run has created, and that its rollback has retained. Steps with a warning of their own are
+/// left out.
 fn retained_by_rollback(stack: &StackResult) -> Vec<String> {
     let steps = stack.steps.as_deref().unwrap_or_default();
     let is_new = |id: &str| steps.iter().any(|step| step.operation == Work::Create && step.logical_id == id);

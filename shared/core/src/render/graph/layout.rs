@@ -1,7 +1,8 @@
-//! Arranges the boxes of the drawing in columns. A stack stands to the right of those from which it reads.
+//! Computes where the boxes are in the HTML drawing of the references between stacks. Each box is a stack, and is in a column to
+//! the right of the stacks that it reads from.
 //!
-//! A line that skips a column gets a lane between the boxes of that column, as in Sugiyama's layered drawings. Lines bend only in the
-//! gaps between columns, so none runs through a box.
+//! A line that skips a column gets a *lane* between the boxes of that column, as in Sugiyama's layered drawings. Boxes and lanes
+//! are both *slots*. Lines bend only in the gaps between columns, so none runs through a box.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +17,9 @@ pub(super) struct Spot {
 }
 
 pub(super) const HEIGHT: f64 = 44.0;
+/// The vertical gap between two boxes.
 const GAP: f64 = 18.0;
-const BETWEEN: f64 = 190.0;
+const COLUMN_GAP: f64 = 190.0;
 const MARGIN: f64 = 24.0;
 /// The number of passes that move boxes close to those with which they are linked.
 const SWEEPS: usize = 6;
@@ -62,23 +64,24 @@ impl Layout {
         let column_of = columns(&reads);
         let chains = chains(drawing, &column_of);
 
-        let mut near: BTreeMap<Slot, BTreeSet<Slot>> = BTreeMap::new();
+        let mut neighbors: BTreeMap<Slot, BTreeSet<Slot>> = BTreeMap::new();
         for chain in &chains {
             for (right, left) in chain.iter().zip(chain.iter().skip(1)) {
-                near.entry(*right).or_default().insert(*left);
-                near.entry(*left).or_default().insert(*right);
+                neighbors.entry(*right).or_default().insert(*left);
+                neighbors.entry(*left).or_default().insert(*right);
             }
         }
+
         let mut by_column: BTreeMap<usize, Vec<Slot>> = BTreeMap::new();
-        for slot in near.keys() {
+        for slot in neighbors.keys() {
             let column = match slot {
-                Slot::Box(at) => column_of.get(at).copied().unwrap_or_default(),
+                Slot::Box(index) => column_of.get(index).copied().unwrap_or_default(),
                 Slot::Lane { column, .. } => *column,
             };
             by_column.entry(column).or_default().push(*slot);
         }
         let mut columns: Vec<Vec<Slot>> = by_column.into_values().collect();
-        order(&mut columns, &near);
+        reduce_crossings(&mut columns, &neighbors);
 
         let tallest = columns.iter().map(|column| height_of(column)).fold(0.0, f64::max);
         let mut spots = BTreeMap::new();
@@ -90,22 +93,23 @@ impl Layout {
                 spots.insert(*slot, Spot { x, y, width });
                 y += slot.height();
             }
-            x += width + BETWEEN;
+            x += width + COLUMN_GAP;
         }
-        Self { spots, chains, width: x - BETWEEN + MARGIN, height: MARGIN + tallest - GAP + MARGIN }
+        Self { spots, chains, width: x - COLUMN_GAP + MARGIN, height: MARGIN + tallest - GAP + MARGIN }
     }
 
     /// Returns the places of the boxes with their positions in the drawing.
     pub(crate) fn boxes(&self) -> impl Iterator<Item = (usize, Spot)> {
         self.spots.iter().filter_map(|(slot, spot)| match slot {
-            Slot::Box(at) => Some((*at, *spot)),
+            Slot::Box(index) => Some((*index, *spot)),
             Slot::Lane { .. } => None,
         })
     }
 }
 
+/// Returns the slots that each line passes, from right to left.
 fn chains(drawing: &Drawing<'_>, column_of: &BTreeMap<usize, usize>) -> Vec<Vec<Slot>> {
-    let column = |at: usize| column_of.get(&at).copied().unwrap_or_default();
+    let column = |index: usize| column_of.get(&index).copied().unwrap_or_default();
     let mut chains = Vec::new();
     for &(from, to, kind, problem) in drawing.lines.keys() {
         // The line that closes a cycle leads to the right.
@@ -127,11 +131,13 @@ fn height_of(column: &[Slot]) -> f64 {
 /// Returns a width that is enough for the name, and for the region with a note in smaller letters.
 fn width(drawing: &Drawing<'_>, slot: Slot) -> f64 {
     const NOTE: usize = 18;
-    let Slot::Box(at) = slot else { return 0.0 };
-    let wide = |letters: usize, each: f64| f64::from(u32::try_from(letters.min(60)).unwrap_or(60)) * each;
-    let Some((place, _)) = drawing.places.get(at) else { return 0.0 };
-    let name = wide(place.short_name().chars().count(), 7.6);
-    name.max(wide(place.region.chars().count() + NOTE, 6.2)) + 24.0
+    let Slot::Box(index) = slot else { return 0.0 };
+    let text_width = |letters: usize, letter_width: f64| {
+        f64::from(u32::try_from(letters.min(60)).unwrap_or(60)) * letter_width
+    };
+    let Some((vertex, _)) = drawing.vertices.get(index) else { return 0.0 };
+    let name_width = text_width(vertex.short_name().chars().count(), 7.6);
+    name_width.max(text_width(vertex.region.chars().count() + NOTE, 6.2)) + 24.0
 }
 
 /// Returns the column of each box: one more than the highest column of those from which it reads. Only
@@ -148,17 +154,18 @@ fn columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize> {
         let mut work = vec![Visit::Enter(*start)];
         while let Some(visit) = work.pop() {
             match visit {
-                Visit::Enter(at) if done.contains_key(&at) || open.contains(&at) => {}
-                Visit::Enter(at) => {
-                    open.insert(at);
-                    work.push(Visit::Leave(at));
-                    work.extend(reads.get(&at).into_iter().flatten().map(|to| Visit::Enter(*to)));
+                Visit::Enter(index) if done.contains_key(&index) || open.contains(&index) => {}
+                Visit::Enter(index) => {
+                    open.insert(index);
+                    work.push(Visit::Leave(index));
+                    work.extend(reads.get(&index).into_iter().flatten().map(|to| Visit::Enter(*to)));
                 }
-                Visit::Leave(at) => {
-                    let furthest = reads.get(&at).into_iter().flatten().filter_map(|to| done.get(to)).max();
+                Visit::Leave(index) => {
+                    let furthest =
+                        reads.get(&index).into_iter().flatten().filter_map(|to| done.get(to)).max();
                     let column = furthest.map_or(0, |column| column + 1);
-                    done.insert(at, column);
-                    open.remove(&at);
+                    done.insert(index, column);
+                    open.remove(&index);
                 }
             }
         }
@@ -166,10 +173,11 @@ fn columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize> {
     done
 }
 
-/// Moves each slot near the middle of its linked slots: by columns from the left, then from the right, and so on.
-fn order(columns: &mut [Vec<Slot>], near: &BTreeMap<Slot, BTreeSet<Slot>>) {
+/// Sorts each column by the average height of the slots that each slot is linked with, so that fewer lines cross. The passes
+/// alternate between left to right and right to left.
+fn reduce_crossings(columns: &mut [Vec<Slot>], neighbors: &BTreeMap<Slot, BTreeSet<Slot>>) {
     let mut middles: BTreeMap<Slot, f64> = BTreeMap::new();
-    let place = |column: &[Slot], middles: &mut BTreeMap<Slot, f64>| {
+    let update_middles = |column: &[Slot], middles: &mut BTreeMap<Slot, f64>| {
         let mut top = -height_of(column) / 2.0;
         for slot in column {
             middles.insert(*slot, top + slot.height() / 2.0);
@@ -177,20 +185,21 @@ fn order(columns: &mut [Vec<Slot>], near: &BTreeMap<Slot, BTreeSet<Slot>>) {
         }
     };
     for column in columns.iter() {
-        place(column, &mut middles);
+        update_middles(column, &mut middles);
     }
+
     for sweep in 0..SWEEPS {
         for number in 0..columns.len() {
             let number = if sweep % 2 == 0 { number } else { columns.len() - 1 - number };
             let Some(column) = columns.get_mut(number) else { continue };
             let barycenter = |slot: &Slot| {
-                let others = near.get(slot).into_iter().flatten();
+                let others = neighbors.get(slot).into_iter().flatten();
                 let all: Vec<f64> = others.filter_map(|other| middles.get(other).copied()).collect();
                 let count = f64::from(u32::try_from(all.len()).unwrap_or(u32::MAX)).max(1.0);
                 all.iter().sum::<f64>() / count
             };
             column.sort_by(|a, b| barycenter(a).total_cmp(&barycenter(b)).then(a.cmp(b)));
-            place(column, &mut middles);
+            update_middles(column, &mut middles);
         }
     }
 }
@@ -220,13 +229,13 @@ mod tests {
                 assert!(apart, "{one:?} {other:?}");
             }
         }
-        let alone = drawing.places.iter().position(|(place, _)| place.name == "Alone").unwrap();
+        let alone = drawing.vertices.iter().position(|(place, _)| place.name == "Alone").unwrap();
         assert!(!spots.contains_key(&alone), "what nothing links is listed, not drawn");
     }
 
     #[test]
     fn chains_and_circles() {
-        let chain: BTreeMap<usize, Vec<usize>> = (0..20_000).map(|at| (at, vec![at + 1])).collect();
+        let chain: BTreeMap<usize, Vec<usize>> = (0..20_000).map(|index| (index, vec![index + 1])).collect();
         let columns_of_chain = columns(&chain);
         assert_eq!((columns_of_chain[&0], columns_of_chain[&20_000]), (20_000, 0));
         let cycle = BTreeMap::from([(0, vec![1]), (1, vec![2]), (2, vec![0])]);

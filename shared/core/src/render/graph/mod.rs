@@ -1,7 +1,7 @@
-//! Shows people and their tools which stacks depend on which, before they change anything.
+//! Builds the graph of the references between deployed stacks, so that people can see who uses a stack before they change it.
 //!
-//! A [`Picture`] has the references of all stacks. It comes in four forms: JSON, DOT for Graphviz, Mermaid,
-//! and a page for browsers that needs no other files.
+//! [`from_records`] makes a [`Picture`] from the state records of all stacks. It can be rendered as JSON, as DOT for Graphviz, as
+//! Mermaid, or as a self-contained HTML page. The last three share a `Drawing` of boxes and lines.
 
 mod layout;
 mod page;
@@ -68,7 +68,8 @@ struct StackNode {
     reads: Vec<Read>,
 }
 
-/// A retired export, and what it waits for.
+/// A retired export: the template no longer has it, but it stays until its importers are gone. So do the `resources` that it
+/// names.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Retired {
     pub export: ExportName,
@@ -122,7 +123,7 @@ enum VertexId {
     /// A stack that CloudFormation manages in this region.
     CloudFormation(String),
     /// The stack and region as the record spells them, if they are not valid names.
-    Odd(String, String),
+    InvalidName(String, String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -149,58 +150,47 @@ pub fn from_records<'r>(
         let reads = record.reads.as_ref().map_err(|error| unreadable(key, error))?;
         extracts.insert(key, (record, reads));
     }
-    let source = |stack: &str, region: &str| match RecordKey::parse(stack, region) {
-        Ok(key) => VertexId::Stack(key),
-        Err(_) => VertexId::Odd(stack.to_owned(), region.to_owned()),
-    };
-    let of = |source: &VertexId| match source {
+
+    let record_of = |source: &VertexId| match source {
         VertexId::Stack(key) => extracts.get(key).map(|(record, _)| *record),
         _ => None,
     };
+
     let mut stacks = Vec::new();
-    let mut silent = Vec::new();
+    let mut with_unknown_imports = Vec::new();
     for (key, (record, reads)) in &extracts {
-        let mut all = Vec::new();
+        let mut stack_reads = Vec::new();
         for Import { export_name, source_stack, source_region } in &reads.imports {
-            let source = source(source_stack, source_region);
-            let producer = of(&source);
-            let value = producer.and_then(|producer| producer.exports.get(export_name.as_str()));
-            let built_on = record.built_on.get(export_name.as_str());
-            // Older deploys did not record the value that they used. Then the import counts as stale if any
-            // consumer may still have an earlier value of the export.
-            let superseded = producer
-                .is_some_and(|producer| producer.superseded.contains(ExportName::borrowed(export_name)));
-            let withdrawn = producer
-                .is_some_and(|producer| producer.withdrawing.contains(ExportName::borrowed(export_name)));
-            all.push(Read {
-                stale: value
-                    .is_some_and(|value| built_on.map_or(superseded, |built_on| digest(value) != *built_on)),
-                missing: value.is_none() && !withdrawn,
-                retired: producer.is_some_and(|producer| producer.retired.contains_key(export_name.as_str())),
-                ..Read::new(Kind::Strong, export_name, source)
-            });
+            let source = VertexId::parse(source_stack, source_region);
+            let producer = record_of(&source);
+            stack_reads.push(Read::for_import(export_name, source, record, producer));
         }
+
         for read @ OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
-            let source = source(source_stack, source_region);
-            let missing = of(&source).is_none();
-            // CloudFormation still has that stack.
+            let source = VertexId::parse(source_stack, source_region);
+            let missing = record_of(&source).is_none();
+            // The source has no record because CloudFormation manages it.
             if missing && reads.is_from_cloudformation(read) {
                 continue;
             }
-            all.push(Read { missing, ..Read::new(Kind::Weak, output_name, source) });
+            stack_reads.push(Read { missing, ..Read::new(Kind::Weak, output_name, source) });
         }
+
         for CfnImport { export_name, source_region } in &reads.cfn_imports {
             let source = VertexId::CloudFormation(source_region.clone());
-            all.push(Read::new(Kind::Foreign, export_name, source));
+            stack_reads.push(Read::new(Kind::Foreign, export_name, source));
         }
+
         if !record.says_imports {
-            silent.push((*key).clone());
+            with_unknown_imports.push((*key).clone());
         }
+
         let retired = record.retired.iter().map(|(export, resources)| {
-            let is_it = |import: &Import| {
+            let is_this_export = |import: &Import| {
                 import.export_name == *export && key.region.as_str() == import.source_region
             };
-            let importers = extracts.iter().filter(|(_, (_, reads))| reads.imports.iter().any(is_it));
+            let importers =
+                extracts.iter().filter(|(_, (_, reads))| reads.imports.iter().any(is_this_export));
             Retired {
                 export: export.clone(),
                 resources: resources.clone(),
@@ -208,15 +198,17 @@ pub fn from_records<'r>(
                 is_in_proxy: extracts.get(&lock_of(key)).is_some_and(|(root, _)| root.has_proxy),
             }
         });
+
         stacks.push(StackNode {
             retired: retired.collect(),
             key: (*key).clone(),
             exports: record.exports.keys().cloned().collect(),
             withdrawing: record.withdrawing.clone(),
-            reads: all,
+            reads: stack_reads,
         });
     }
-    let warnings = cannot_say("what these stacks import", &silent).into_iter().collect();
+
+    let warnings = cannot_say("what these stacks import", &with_unknown_imports).into_iter().collect();
     Ok(Picture { stacks, warnings })
 }
 
@@ -234,10 +226,12 @@ impl Picture {
     /// Marks the reads whose outputs are gone, or have other values by now.
     pub fn compare_reads(&mut self, records: &[Extract<'_>], outputs: &Outputs) {
         for reader in readers::all(records).filter(|reader| outputs.contains_key(&reader.source)) {
-            let Ok(at) = self.stacks.binary_search_by(|stack| stack.key.cmp(reader.key)) else { continue };
+            let Ok(position) = self.stacks.binary_search_by(|stack| stack.key.cmp(reader.key)) else {
+                continue;
+            };
             let value = reader.value_in(outputs);
             let source = VertexId::Stack(reader.source.clone());
-            for read in &mut self.stacks[at].reads {
+            for read in &mut self.stacks[position].reads {
                 if read.kind == Kind::Weak && read.name == reader.output && read.source == source {
                     read.missing = value.is_none();
                     read.stale = value.is_some() && reader.compare(value) == Match::Other;
@@ -279,16 +273,16 @@ impl Picture {
 
 impl StackNode {
     fn to_json(&self) -> Value {
-        let of = |kind: Kind| -> Vec<Value> {
+        let reads_of_kind = |kind: Kind| -> Vec<Value> {
             let reads = self.reads.iter().filter(|read| read.kind == kind);
             reads.map(Read::to_json).collect()
         };
         let mut document = json!({
             "stack": self.key.stack.as_str(),
             "region": self.key.region.as_str(),
-            "imports": of(Kind::Strong),
-            "outputReads": of(Kind::Weak),
-            "cfnImports": of(Kind::Foreign),
+            "imports": reads_of_kind(Kind::Strong),
+            "outputReads": reads_of_kind(Kind::Weak),
+            "cfnImports": reads_of_kind(Kind::Foreign),
             "exports": self.exports,
             "withdrawing": self.withdrawing,
         });
@@ -299,7 +293,43 @@ impl StackNode {
     }
 }
 
+impl VertexId {
+    fn parse(stack: &str, region: &str) -> Self {
+        match RecordKey::parse(stack, region) {
+            Ok(key) => Self::Stack(key),
+            Err(_) => Self::InvalidName(stack.to_owned(), region.to_owned()),
+        }
+    }
+}
+
 impl Read {
+    /// Describes an import of the stack `consumer`. `producer` is the record of the exporting stack, if it has one.
+    fn for_import(
+        export_name: &str,
+        source: VertexId,
+        consumer: &RecordReferences,
+        producer: Option<&RecordReferences>,
+    ) -> Self {
+        let read = Self::new(Kind::Strong, export_name, source);
+        let Some(producer) = producer else { return Self { missing: true, ..read } };
+
+        let value = producer.exports.get(export_name);
+        let stale = value.is_some_and(|value| match consumer.built_on.get(export_name) {
+            Some(used_digest) => digest(value) != *used_digest,
+            // Older deploys did not record the value that they used. Then the import is stale if any consumer may still have
+            // an earlier value of the export.
+            None => producer.superseded.contains(ExportName::borrowed(export_name)),
+        });
+
+        let is_withdrawn = producer.withdrawing.contains(ExportName::borrowed(export_name));
+        Self {
+            stale,
+            missing: value.is_none() && !is_withdrawn,
+            retired: producer.retired.contains_key(export_name),
+            ..read
+        }
+    }
+
     fn new(kind: Kind, name: &str, source: VertexId) -> Self {
         Self { kind, name: name.to_owned(), source, stale: false, missing: false, retired: false }
     }
@@ -311,7 +341,9 @@ impl Read {
                 json!({ name: self.name, "stack": key.stack.as_str(), "region": key.region.as_str() })
             }
             VertexId::CloudFormation(region) => json!({ name: self.name, "region": region }),
-            VertexId::Odd(stack, region) => json!({ name: self.name, "stack": stack, "region": region }),
+            VertexId::InvalidName(stack, region) => {
+                json!({ name: self.name, "stack": stack, "region": region })
+            }
         };
         for (field, holds) in [("stale", self.stale), ("missing", self.missing), ("retired", self.retired)] {
             if holds {
@@ -372,7 +404,7 @@ impl Vertex {
             VertexId::CloudFormation(region) => {
                 Self { name: "CloudFormation".to_owned(), region: region.clone() }
             }
-            VertexId::Odd(stack, region) => Self { name: stack.clone(), region: region.clone() },
+            VertexId::InvalidName(stack, region) => Self { name: stack.clone(), region: region.clone() },
         }
     }
 }
@@ -387,20 +419,21 @@ struct Line<'p> {
 /// The boxes, and the lines between them. The key of a line begins with the positions of its two boxes: first
 /// the stack that reads, then the one from which it reads.
 struct Drawing<'p> {
-    places: Vec<(Vertex, Option<&'p StackNode>)>,
+    vertices: Vec<(Vertex, Option<&'p StackNode>)>,
     lines: BTreeMap<(usize, usize, Kind, Option<&'static str>), Line<'p>>,
 }
 
 impl<'p> Drawing<'p> {
     fn new(picture: &'p Picture) -> Self {
-        let mut places: BTreeMap<Vertex, Option<&StackNode>> = BTreeMap::new();
+        let mut vertices: BTreeMap<Vertex, Option<&StackNode>> = BTreeMap::new();
         for stack in &picture.stacks {
-            places.insert(Vertex::new(&stack.key), Some(stack));
+            vertices.insert(Vertex::new(&stack.key), Some(stack));
             for read in &stack.reads {
-                places.entry(Vertex::source(&read.source)).or_default();
+                vertices.entry(Vertex::source(&read.source)).or_default();
             }
         }
-        let positions: BTreeMap<Vertex, usize> = places.keys().cloned().zip(0..).collect();
+
+        let positions: BTreeMap<Vertex, usize> = vertices.keys().cloned().zip(0..).collect();
         let mut lines: BTreeMap<_, Line<'_>> = BTreeMap::new();
         for stack in &picture.stacks {
             let from = positions.get(&Vertex::new(&stack.key)).copied().unwrap_or_default();
@@ -411,7 +444,7 @@ impl<'p> Drawing<'p> {
                 lines.entry((from, to, read.kind, problem)).or_insert(new).names.push(&read.name);
             }
         }
-        Self { places: places.into_iter().collect(), lines }
+        Self { vertices: vertices.into_iter().collect(), lines }
     }
 }
 

@@ -1,4 +1,6 @@
-//! Writes the picture as a page for browsers. The page fetches nothing, and shows everything without its script.
+//! Writes the graph of the references between stacks as an HTML page: an SVG drawing with a box for each stack, and a table.
+//!
+//! The functions here fill the placeholders of `page.html`. The page loads no other files, and works without its script.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -28,29 +30,29 @@ pub(super) fn html(picture: &Picture) -> String {
         ("{drawing}", svg(&drawing)),
         ("{rows}", rows(&drawing)),
         ("{withdrawing}", withdrawing(picture)),
-        ("{alone}", alone(&drawing)),
+        ("{alone}", stacks_without_references(&drawing)),
     ];
     fill(PAGE, &parts)
 }
 
 fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
-    let reads = |kind: Kind| {
+    let count_reads = |kind: Kind| {
         picture.stacks.iter().flat_map(|stack| &stack.reads).filter(|read| read.kind == kind).count()
     };
-    let problem = |word: &str| {
+    let count_problems = |word: &str| {
         let lines = drawing.lines.values().filter(|line| line.problem == Some(word));
         lines.map(|line| line.names.len()).sum::<usize>()
     };
     let mut text = format!(
         "{}, {}, {}.",
         several(picture.stacks.len(), "stack"),
-        several(reads(Kind::Strong), "import"),
-        several(reads(Kind::Weak) + reads(Kind::Foreign), "Fn::GetStackOutput reference")
+        several(count_reads(Kind::Strong), "import"),
+        several(count_reads(Kind::Weak) + count_reads(Kind::Foreign), "Fn::GetStackOutput reference")
     );
-    for (word, said) in [("old value", "still using an old value"), ("missing", "missing")] {
-        let count = problem(word);
+    for (word, phrase) in [("old value", "still using an old value"), ("missing", "missing")] {
+        let count = count_problems(word);
         if count > 0 {
-            let _ = write!(text, " {count} {said}.");
+            let _ = write!(text, " {count} {phrase}.");
         }
     }
     text.push_str(" Arrows go from a stack to what it reads. Choose a stack to see what depends on it; Escape shows all.");
@@ -73,15 +75,29 @@ fn svg(drawing: &Drawing<'_>) -> String {
         "<div class=\"canvas\"><svg style=\"min-width:{narrowest:.0}px\" width=\"{width:.0}\" height=\"{height:.0}\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" aria-label=\"The stacks and their references\">\n\
          <defs><marker id=\"tip\" viewBox=\"0 0 8 8\" refX=\"7\" refY=\"4\" markerWidth=\"7\" markerHeight=\"7\" orient=\"auto\"><path d=\"M0 0L8 4L0 8z\" fill=\"context-stroke\"/></marker></defs>\n"
     );
+
+    let labels = add_lines(&mut out, drawing, &layout);
+    add_boxes(&mut out, drawing, &layout);
+
+    // The labels come last, so that nothing covers them.
+    out.push_str(&labels);
+    out.push_str("</svg></div>");
+    out
+}
+
+/// Draws the lines, and returns the SVG of their labels.
+fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String {
     let mut labels = String::new();
-    let mut taken = Vec::new();
-    let routes = layout.chains.iter().zip(routes(&layout));
+    let mut label_positions = Vec::new();
+
+    let routes = layout.chains.iter().zip(routes(layout));
     for (((from, to, ..), line), (chain, mut points)) in drawing.lines.iter().zip(routes) {
         let Some(right_end) = points.first().copied() else { continue };
         // The tip is at the last point, and the line that closes a cycle leads to the right.
         if chain.first() != Some(&Slot::Box(*from)) {
             points.reverse();
         }
+
         let class = class(line);
         let ends = format!("data-from=\"{from}\" data-to=\"{to}\"");
         let title = escaped(&names(line).join(", "));
@@ -93,10 +109,11 @@ fn svg(drawing: &Drawing<'_>) -> String {
         // The label stands in the gap before the box on the right. It is hidden if it would cover another one.
         let x = right_end.x - 8.0;
         let y = right_end.y - 3.0;
-        let is_crowded = taken
+        let is_crowded = label_positions
             .iter()
             .any(|(left, top): &(f64, f64)| (left - x).abs() < 1.0 && (top - y).abs() < LINE_HEIGHT);
-        taken.extend((!is_crowded).then_some((x, y)));
+        label_positions.extend((!is_crowded).then_some((x, y)));
+
         let crowded = if is_crowded { " crowded" } else { "" };
         let text = escaped(&short_label(line));
         let _ = writeln!(
@@ -104,8 +121,13 @@ fn svg(drawing: &Drawing<'_>) -> String {
             "<text class=\"label {class}{crowded}\" {ends} x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"
         );
     }
-    for (at, spot) in layout.boxes() {
-        let Some((place, stack)) = drawing.places.get(at) else { continue };
+    labels
+}
+
+/// Draws the box of each stack.
+fn add_boxes(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) {
+    for (index, spot) in layout.boxes() {
+        let Some((vertex, stack)) = drawing.vertices.get(index) else { continue };
         let (class, note) = match stack {
             None => ("absent", "no state found".to_owned()),
             Some(stack) if !stack.withdrawing.is_empty() => {
@@ -114,27 +136,27 @@ fn svg(drawing: &Drawing<'_>) -> String {
             Some(stack) if stack.exports.is_empty() => ("", String::new()),
             Some(stack) => ("", several(stack.exports.len(), "export")),
         };
+
         let exports = stack.iter().flat_map(|stack| stack.exports.iter().chain(&stack.withdrawing));
         let exports = exports.map(ExportName::as_str).collect::<Vec<_>>().join(", ");
-        let text = escaped(&format!("{} {} {exports}", place.name, place.region).to_lowercase());
+
+        // The script of the page searches this text.
+        let text = escaped(&format!("{} {} {exports}", vertex.name, vertex.region).to_lowercase());
         let _ = writeln!(
             out,
-            "<g class=\"box {class}\" tabindex=\"0\" data-at=\"{at}\" data-text=\"{text}\" transform=\"translate({:.1} {:.1})\"><title>{}</title><rect width=\"{:.1}\" height=\"{HEIGHT}\" rx=\"7\"/><text x=\"12\" y=\"18\">{}</text><text class=\"small\" x=\"12\" y=\"34\">{}</text></g>",
+            "<g class=\"box {class}\" tabindex=\"0\" data-at=\"{index}\" data-text=\"{text}\" transform=\"translate({:.1} {:.1})\"><title>{}</title><rect width=\"{:.1}\" height=\"{HEIGHT}\" rx=\"7\"/><text x=\"12\" y=\"18\">{}</text><text class=\"small\" x=\"12\" y=\"34\">{}</text></g>",
             spot.x,
             spot.y,
             escaped(&exports),
             spot.width,
-            escaped(&shortened(&place.short_name())),
+            escaped(&shortened(&vertex.short_name())),
             escaped(&if note.is_empty() {
-                place.region.clone()
+                vertex.region.clone()
             } else {
-                format!("{} · {note}", place.region)
+                format!("{} · {note}", vertex.region)
             }),
         );
     }
-    out.push_str(&labels);
-    out.push_str("</svg></div>");
-    out
 }
 
 /// Returns the data of an SVG path that passes each point horizontally.
@@ -147,7 +169,7 @@ fn curve(points: &[Point]) -> String {
     data
 }
 
-/// Returns the names for which a line stands. Those that CDK has made are said in words.
+/// Returns the exports or outputs that a line stands for. A name that CDK has generated is replaced by a description.
 fn names(line: &Line<'_>) -> Vec<String> {
     let in_words = |name: &&str| {
         automatic_output::in_words(name, &BTreeMap::new()).unwrap_or_else(|| (*name).to_owned())
@@ -183,11 +205,14 @@ fn class(line: &Line<'_>) -> String {
     format!("{kind}{}", if line.problem.is_some() { " problem" } else { "" })
 }
 
+/// Returns the rows of the table, one for each line of the drawing.
 fn rows(drawing: &Drawing<'_>) -> String {
     let mut out = String::new();
-    let name = |at: usize| {
-        let place = drawing.places.get(at).map(|(place, _)| place);
-        place.map(|place| escaped(&format!("{} ({})", place.short_name(), place.region))).unwrap_or_default()
+    let name = |index: usize| {
+        let vertex = drawing.vertices.get(index).map(|(vertex, _)| vertex);
+        vertex
+            .map(|vertex| escaped(&format!("{} ({})", vertex.short_name(), vertex.region)))
+            .unwrap_or_default()
     };
     for ((from, to, ..), line) in &drawing.lines {
         let how = match line.kind {
@@ -213,12 +238,13 @@ fn rows(drawing: &Drawing<'_>) -> String {
     out
 }
 
+/// Lists the exports that an unfinished run is removing.
 fn withdrawing(picture: &Picture) -> String {
-    let going = picture.stacks.iter().filter(|stack| !stack.withdrawing.is_empty());
+    let withdrawing_stacks = picture.stacks.iter().filter(|stack| !stack.withdrawing.is_empty());
     let line = |stack: &StackNode| {
         format!("<li>{}: {}</li>\n", escaped(&stack.key.to_string()), escaped(&stack.withdrawing.join(", ")))
     };
-    let items: String = going.map(line).collect();
+    let items: String = withdrawing_stacks.map(line).collect();
     if items.is_empty() {
         return String::new();
     }
@@ -228,12 +254,12 @@ fn withdrawing(picture: &Picture) -> String {
 }
 
 /// Lists the stacks that no line touches.
-fn alone(drawing: &Drawing<'_>) -> String {
+fn stacks_without_references(drawing: &Drawing<'_>) -> String {
     let linked: BTreeSet<usize> = drawing.lines.keys().flat_map(|(from, to, ..)| [*from, *to]).collect();
-    let names = drawing.places.iter().enumerate().filter(|(at, _)| !linked.contains(at));
+    let names = drawing.vertices.iter().enumerate().filter(|(index, _)| !linked.contains(index));
     let mut items = String::new();
-    for (_, (place, _)) in names {
-        let _ = writeln!(items, "<li>{} ({})</li>", escaped(&place.name), escaped(&place.region));
+    for (_, (vertex, _)) in names {
+        let _ = writeln!(items, "<li>{} ({})</li>", escaped(&vertex.name), escaped(&vertex.region));
     }
     if items.is_empty() {
         return String::new();

@@ -1,4 +1,7 @@
-//! Finds the points through which the lines of the drawing run.
+//! Computes the points of each line in the HTML drawing of the references between stacks.
+//!
+//! [`super::layout`] has already placed the *slots* that a line passes: the boxes at its two ends, and a *lane* (a gap between
+//! boxes) in each column between them. This module chooses the height at which each line meets its boxes.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +16,15 @@ pub(super) struct Point {
     pub y: f64,
 }
 
-/// The box at which a line ends, and the slot from which it comes there.
+/// One end of a line: the box that it touches, and the next slot on the line.
 struct End {
-    at: Slot,
+    slot_of_box: Slot,
     neighbor: Slot,
 }
 
 impl End {
     fn first_of<'s>(mut slots: impl Iterator<Item = &'s Slot>) -> Option<Self> {
-        Some(Self { at: *slots.next()?, neighbor: *slots.next()? })
+        Some(Self { slot_of_box: *slots.next()?, neighbor: *slots.next()? })
     }
 }
 
@@ -30,7 +33,7 @@ pub(super) fn routes(layout: &Layout) -> Vec<Vec<Point>> {
     let right_ends: Vec<End> = layout.chains.iter().filter_map(|chain| End::first_of(chain.iter())).collect();
     let left_ends: Vec<End> =
         layout.chains.iter().filter_map(|chain| End::first_of(chain.iter().rev())).collect();
-    let heights = spread(layout, &right_ends).into_iter().zip(spread(layout, &left_ends));
+    let heights = heights_of_ends(layout, &right_ends).into_iter().zip(heights_of_ends(layout, &left_ends));
     layout
         .chains
         .iter()
@@ -42,15 +45,19 @@ pub(super) fn routes(layout: &Layout) -> Vec<Vec<Point>> {
 fn route(layout: &Layout, chain: &[Slot], right_y: f64, left_y: f64) -> Vec<Point> {
     let [right, lanes @ .., left] = chain else { return Vec::new() };
     let start = Point { x: spot(layout, *right).x, y: right_y };
+
+    // A stack that reads from itself gets a small loop.
     if right == left {
         let y = spot(layout, *right).y + HEIGHT;
         return vec![start, Point { x: start.x - LOOP, y: start.y.midpoint(y) }, Point { y, ..start }];
     }
+
     let mut points = vec![start];
     for lane in lanes {
         let Spot { x, y, width } = spot(layout, *lane);
         points.extend([Point { x: x + width, y }, Point { x, y }]);
     }
+
     let Spot { x, width, .. } = spot(layout, *left);
     points.push(Point { x: x + width, y: left_y });
     points
@@ -62,18 +69,20 @@ fn spot(layout: &Layout, slot: Slot) -> Spot {
 
 /// Returns the height of each end. The ends at one box are spread along its side in the order of their neighbors, so that they do
 /// not cross. Lines that share a lane also share their end.
-fn spread(layout: &Layout, ends: &[End]) -> Vec<f64> {
+fn heights_of_ends(layout: &Layout, ends: &[End]) -> Vec<f64> {
     let mut by_box: BTreeMap<Slot, Vec<(usize, Slot)>> = BTreeMap::new();
     for (line, end) in ends.iter().enumerate() {
-        by_box.entry(end.at).or_default().push((line, end.neighbor));
+        by_box.entry(end.slot_of_box).or_default().push((line, end.neighbor));
     }
+
     let mut heights = BTreeMap::new();
-    for (at, mut lines) in by_box {
+    for (slot_of_box, mut lines) in by_box {
         lines.sort_by(|(_, one), (_, other)| spot(layout, *one).y.total_cmp(&spot(layout, *other).y));
+
         let bundles: Vec<_> =
             lines.chunk_by(|(_, one), (_, other)| one == other && matches!(one, Slot::Lane { .. })).collect();
         let distance = HEIGHT / f64::from(u32::try_from(bundles.len() + 1).unwrap_or(u32::MAX));
-        let mut y = spot(layout, at).y;
+        let mut y = spot(layout, slot_of_box).y;
         for bundle in bundles {
             y += distance;
             heights.extend(bundle.iter().map(|(line, _)| (*line, y)));

@@ -1,4 +1,7 @@
-//! Writes the picture as text that other tools draw. Arrows go from a stack to those from which it reads.
+//! Writes the graph of the references between stacks as DOT for Graphviz, or as a Mermaid flowchart.
+//!
+//! Each node is a stack, and each arrow points to a stack that it reads from. The arrow of an `Fn::ImportValue` between stacks of
+//! cdkd is solid, and the others are dashed or dotted.
 
 use std::fmt::Write as _;
 
@@ -12,8 +15,8 @@ pub(super) fn dot(picture: &Picture) -> String {
     let mut out = String::from(
         "digraph estate {\n  rankdir=RL;\n  node [shape=box, style=rounded, fontname=\"Helvetica\"];\n  edge [fontname=\"Helvetica\", fontsize=10];\n",
     );
-    for (index, (place, stack)) in drawing.places.iter().enumerate() {
-        let label = quoted(&format!("{} ({})", place.name, place.region));
+    for (index, (vertex, stack)) in drawing.vertices.iter().enumerate() {
+        let label = quoted(&format!("{} ({})", vertex.name, vertex.region));
         let style = match stack {
             None => ", style=\"rounded,dashed\"",
             Some(stack) if !stack.withdrawing.is_empty() => ", color=red",
@@ -52,13 +55,13 @@ pub(super) fn mermaid(picture: &Picture) -> String {
     };
     let drawing = Drawing::new(picture);
     let mut out = String::from("flowchart RL\n");
-    for (index, (place, stack)) in drawing.places.iter().enumerate() {
+    for (index, (vertex, stack)) in drawing.vertices.iter().enumerate() {
         let class = match stack {
             None => ":::absent",
             Some(stack) if !stack.withdrawing.is_empty() => ":::withdrawing",
             Some(_) => "",
         };
-        let label = quoted(&format!("{} ({})", place.name, place.region));
+        let label = quoted(&format!("{} ({})", vertex.name, vertex.region));
         let _ = writeln!(out, "  n{index}[{label}]{class}");
     }
     for ((from, to, ..), line) in &drawing.lines {

@@ -1,18 +1,22 @@
-//! Merges the permissions that a plan widens by who gets them.
+//! Groups the permissions that a plan widens by the *grantee*, the role, principal or security group that gets them.
+//!
+//! One sentence per statement would be too long to review. So statements that differ only in their actions or resources are
+//! merged, as in `+ Api/Role may sqs:{SendMessage, GetQueueUrl} on Jobs.Arn, Retries.Arn`. In such a sentence, the *predicate* is
+//! all that follows the grantee, and the *objects* are the list at its end.
 
 use indexmap::{IndexMap, IndexSet};
 
 use super::permission::{self, ROUTINE, Sentence};
 use crate::stack_plan::permission_changes::{PermissionChange, WidenedPermission};
 
-/// A policy of a service role that this many roles get stands once, and not below each of them.
+/// If this many roles get the same service-role policy, the policy is listed once for all of them.
 const MANY_HOLDERS: usize = 3;
 
 /// A role, a principal or a security group, with all that it gains or is no longer denied.
 pub(super) struct Grantee {
     /// The sign and the name, such as `+ Api/Role`.
     subject: String,
-    /// The broadest comes first.
+    /// What the grantee may do, with the broadest permission first.
     predicates: Vec<String>,
     /// The [rank](permission::rank) of its broadest permission.
     pub rank: u8,
@@ -74,7 +78,8 @@ pub(super) fn grantees(permissions: &[WidenedPermission], style: Actions) -> Vec
     grantees
 }
 
-/// Takes out the policies that many roles get, such as that for the logs of each function. Returns one sentence for each.
+/// Removes the policies that many roles get from `permissions`, such as the logging policy of each function. Returns one entry
+/// for each such policy, with all its roles as the subject.
 fn take_common_policies(permissions: &mut Vec<&WidenedPermission>) -> Vec<Grantee> {
     let routine_policy = |permission: &WidenedPermission| {
         let is_routine =
@@ -106,9 +111,9 @@ fn take_common_policies(permissions: &mut Vec<&WidenedPermission>) -> Vec<Grante
 
 /// One permission of a grantee, or several that differ only in their actions.
 struct Grant {
-    /// It is empty unless the permission allows a list of actions.
+    /// The actions, if the permission allows a list of actions.
     actions: IndexSet<String>,
-    /// The words after these actions, or else all words.
+    /// The rest of the predicate after the actions. Without actions, this is the whole predicate.
     rest: String,
     objects: Vec<String>,
 }
@@ -125,6 +130,7 @@ impl Grant {
         }
     }
 
+    /// Adds this grant to a list, or merges its actions into a grant that is otherwise equal.
     fn add_to(self, grants: &mut Vec<Self>) {
         let is_alike = |other: &&mut Self| {
             !self.actions.is_empty() && !other.actions.is_empty() && other.rest == self.rest
@@ -174,7 +180,7 @@ fn by_service(actions: &IndexSet<String>) -> Vec<String> {
 enum Predicate {
     /// The words before a list of resources, sources or policies. The lists after equal words can be joined.
     BeforeList(String),
-    /// It ends with something that restricts the list, such as a condition.
+    /// A predicate that cannot be merged, because it does not end with its list. It may end with a condition, for example.
     Whole(String),
 }
 
@@ -194,7 +200,7 @@ impl Predicate {
     }
 }
 
-/// Joins a list. The service, region and account that all of its ARNs have in common stand once, before braces.
+/// Joins a list. If all items are ARNs with the same service, region and account, that prefix is written once, before braces.
 fn joined(objects: &IndexSet<String>) -> String {
     let objects: Vec<&str> = objects.iter().map(String::as_str).collect();
     if let [first, _, ..] = objects.as_slice()

@@ -1,4 +1,6 @@
-//! Finds the resources of a plan that have one and the same change, such as a new tag.
+//! Finds the resources of a plan that all have the same change, such as a new tag of the stack.
+//!
+//! The text and the page then show the change once, with the names of these resources, instead of repeating it for each.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +36,7 @@ impl<'p> Grouped<'p> {
     }
 }
 
-/// Returns the groups of updates whose properties change alike, and about which nothing else is to be said.
+/// Returns the groups of updates with equal property changes. An update that needs a warning or another remark is in no group.
 fn alike_updates(resources: &[ResourceView]) -> Vec<Vec<&ResourceView>> {
     let is_plain = |resource: &&ResourceView| {
         resource.is(Operation::Update)
@@ -46,6 +48,7 @@ fn alike_updates(resources: &[ResourceView]) -> Vec<Vec<&ResourceView>> {
             && !resource.repoints
             && !resource.has_hotfixes()
     };
+
     let mut groups = IndexMap::<String, Vec<&ResourceView>>::new();
     for resource in resources.iter().filter(is_plain) {
         let changes = resource.properties.iter();
@@ -58,7 +61,7 @@ fn alike_updates(resources: &[ResourceView]) -> Vec<Vec<&ResourceView>> {
 
 /// Returns the path of a difference. An added or removed item gets the path of its list, because its index differs between resources.
 pub(super) fn without_position(difference: &Difference) -> &str {
-    // A text under a number may also be the member of a map, whose key has to be shown.
+    // A path that ends in a number may also lead into a map, whose key has to be shown. So only objects are taken for list items.
     let is_whole_item = matches!(
         (&difference.before, &difference.after),
         (Some(Value::Object(_)), None) | (None, Some(Value::Object(_)))

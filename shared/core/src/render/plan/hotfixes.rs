@@ -1,4 +1,7 @@
-//! Puts into words what an update overwrites in AWS.
+//! Words the warnings about *hotfixes*: manual changes in AWS that the planned update would overwrite.
+//!
+//! An example is "Timeout is 60 in AWS; this deploy overwrites that". The text of a plan shows each warning below its property if
+//! it can. The summary and the page list them by resource.
 
 use super::words::other_properties;
 use crate::name::RecordKey;
@@ -27,22 +30,22 @@ pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
             warnings.push(sentence(overwrite));
         }
     }
-    for place in &resource.not_compared {
+    for path in &resource.not_compared {
         warnings.push(format!(
-            "{place} has a secret and is not compared; this deploy overwrites any manual change of it in AWS"
+            "{path} has a secret and is not compared; this deploy overwrites any manual change of it in AWS"
         ));
     }
     warnings
 }
 
-/// Returns all warnings about a resource, each with the place of its value.
+/// Returns all warnings about a resource, each with the path of its property.
 pub(super) fn sentences(resource: &ResourceView) -> Vec<String> {
     let deleted = resource.is_deleted_in_aws.then(|| DELETED.to_owned());
     deleted.into_iter().chain(resource.overwrites.iter().map(sentence)).collect()
 }
 
-/// Says how a stack gets its deleted resources back, if it has any.
-pub(super) fn way_back(plan: &StackView) -> Option<String> {
+/// Returns the hint on how to recreate the resources that were deleted by hand, if the stack has any.
+pub(super) fn hint_for_deleted(plan: &StackView) -> Option<String> {
     if !plan.resources.iter().any(|resource| resource.is_deleted_in_aws) {
         return None;
     }
@@ -54,6 +57,7 @@ fn sentence(overwrite: &Overwrite) -> String {
     format!("{} {}", overwrite.path, predicate(overwrite))
 }
 
+/// Returns the warning without the path of the property.
 fn predicate(overwrite: &Overwrite) -> String {
     let Some(live) = &overwrite.live else {
         return "has lost a value in AWS; this deploy sets it again".to_owned();

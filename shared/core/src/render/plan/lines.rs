@@ -1,11 +1,13 @@
-//! Collects the lines of a plan, and fits them into a terminal.
+//! A buffer for the text of a plan, which indents lines and wraps them to the width of a terminal.
+//!
+//! Without a width, as in a pipe or a log, no line is wrapped, so that the output can be searched.
 
 use crate::text::{WIDTH, between_words, clipped, one_line};
 
 /// The column at which the preview of a value is cut off when the output has no width, as in a pipe.
 const LONGEST_SAMPLE: usize = 160;
 
-/// A name that is cut down to fewer columns says nothing.
+/// A name is never shortened to fewer columns than this, because it could not be recognized.
 const SHORTEST_NAME: usize = 30;
 
 pub(super) struct Lines {
@@ -19,6 +21,7 @@ pub(super) fn columns(text: &str) -> usize {
     text.chars().count()
 }
 
+/// Shortens a text to `most` characters, by replacing its middle with `…`.
 fn without_middle(text: &str, most: usize) -> String {
     let length = columns(text);
     if length <= most {
@@ -39,7 +42,7 @@ impl Lines {
         Self { can_scroll: true, ..Self::new(Some(WIDTH)) }
     }
 
-    /// Whether lines are broken. Those of a log are not.
+    /// Whether lines are wrapped. They are not in a log.
     pub const fn has_width(&self) -> bool {
         self.width.is_some()
     }
@@ -73,7 +76,8 @@ impl Lines {
         self.text.push('\n');
     }
 
-    /// Adds a name and what follows it as one line. A name that is too long loses its middle, unless too little would be left.
+    /// Adds a name and `rest` as one line. If that is too long, the middle of the name is left out. If too little of the name
+    /// would remain, the line is wrapped instead.
     pub fn add_named(&mut self, indent: usize, name: &str, rest: &str) {
         let mut name = one_line(name).into_owned();
         let rest = one_line(rest);

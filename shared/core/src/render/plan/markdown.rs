@@ -1,5 +1,7 @@
-//! Writes plans as a comment for a pull request. All text of the app stands in code, so none of it is markup or mentions
-//! anybody.
+//! Writes the plans of a run as Markdown, for a comment on a pull request. The summary comes first, and the details of each stack
+//! are folded below it.
+//!
+//! Every text that comes from the app is put into a code span or block, so that it can neither inject markup nor mention a user.
 
 use std::fmt::Write as _;
 
@@ -26,9 +28,10 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     parts.extend(
         remarks.reasons(plans).map(|reason| format!("- **A deploy would be refused:** {}\n", code(reason))),
     );
+
     let rows = summary(plans);
     let plan_id = if remarks.refusals == 0 && !rows.is_empty() { remarks.plan_id } else { None };
-    // Whatever has to be left out, the short rows stay.
+    // The short rows come first, so that they stay if the comment has to be cut.
     let (warnings, facts): (Vec<_>, Vec<_>) =
         rows.iter().partition(|row| row.is_warning || row.lines.len() > 1);
     for row in facts {
@@ -39,11 +42,14 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
         parts.push(format!("- {}**{}:**\n", if row.is_warning { "⚠️ " } else { "" }, row.label));
         parts.extend(row.lines.iter().map(|line| format!("  - {}\n", code(line))));
     }
+
+    // If the summary cannot show all permissions, they get a section of their own.
     let sentences = permissions_in_words(plans);
     let is_cut = |sentence: &String| one_line(sentence).chars().count() > LONGEST_LINE;
     if sentences.len() > GRANTEES || sentences.iter().any(is_cut) {
         parts.push(folded("All wider permissions", &permissions(plans, Some(WIDTH))));
     }
+
     for plan in plans {
         let details = details(plan, remarks.verbose);
         if !details.is_empty() {
@@ -53,7 +59,8 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
             ));
         }
     }
-    // The refusals stand at the top.
+
+    // The refusals are already at the top.
     let warnings = remarks.run_warnings(plans).filter(|warning| !warning.starts_with(REFUSED));
     let notes: Vec<_> = remarks.notices.iter().chain(warnings).map(|remark| one_line(remark)).collect();
     if !notes.is_empty() {

@@ -1,4 +1,8 @@
-//! Renders the [views](crate::stack_plan::view) of plans as text, as Markdown and as a page. Equal views give equal bytes.
+//! Renders the [views](crate::stack_plan::view) of plans for people: as text for a terminal (`text`), as Markdown for a pull
+//! request (`markdown`), and as an HTML page (`page`).
+//!
+//! All three first simplify the views with `readable`, and share the `summary` and the phrases in `words`. Equal views give equal
+//! bytes.
 
 mod grantees;
 mod groups;

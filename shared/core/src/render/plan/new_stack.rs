@@ -1,4 +1,7 @@
-//! Writes the settings, outputs and exports of a new stack. All of them are added, so each kind takes one line.
+//! Writes the settings, outputs and exports of a new stack in the text of a plan.
+//!
+//! In a new stack, all of them are added, so a line for each would be noise. They are listed in one line per kind instead, as in
+//! `+ outputs: Url, QueueName`.
 
 use serde_json::Value;
 
@@ -37,7 +40,7 @@ pub(super) fn add_values(out: &mut Lines, plan: &StackView) {
     add_list(out, "exports", &Vec::from_iter(exports));
 }
 
-/// `purpose` is the sentence about an output that CDK has made, with its sign.
+/// Describes one output. If CDK has generated the output, `purpose` is the sentence that explains it, such as "+ Api uses …".
 fn describe(output: &OutputView, purpose: Option<String>) -> String {
     match purpose {
         Some(sentence) => sentence.trim_start_matches("+ ").to_owned(),
@@ -52,7 +55,7 @@ fn with_value(name: &str, value: Option<&Value>) -> String {
     }
 }
 
-/// How each output begins that CDK has made for a weak reference. A list has these words once.
+/// How the description of a generated output begins if no stack is known to use it. A list has these words only once.
 const FOR_OTHERS: &str = "other stacks can use ";
 
 fn add_list(out: &mut Lines, kind: &str, entries: &[String]) {

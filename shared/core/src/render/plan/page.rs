@@ -1,4 +1,6 @@
-//! Writes plans as a page for browsers. It is made from their views alone.
+//! Writes the plans of a run as an HTML page: the summary, the widened permissions, and a table of changes for each stack.
+//!
+//! The functions here fill the placeholders of `page.html`. They need only the views of the plans.
 
 use std::fmt::Write as _;
 
@@ -29,49 +31,57 @@ const LONG: usize = 160;
 /// Returns the page for the plans of a run, in their order.
 pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let plans = &readable(plans, remarks.verbose);
-    let (changing, same): (Vec<&StackView>, Vec<&StackView>) =
+    let (changing, unchanged): (Vec<&StackView>, Vec<&StackView>) =
         plans.iter().partition(|plan| plan.changes || !warnings(plan).is_empty());
     let mut stacks: String = changing.into_iter().map(|plan| stack(plan, plans, remarks.verbose)).collect();
-    if !same.is_empty() {
-        let titles: Vec<String> = same.into_iter().map(|plan| title(plan, plans)).collect();
+    if !unchanged.is_empty() {
+        let titles: Vec<String> = unchanged.into_iter().map(|plan| title(plan, plans)).collect();
         let _ = writeln!(stacks, "<h2>Nothing to change</h2>\n<p>{}</p>", escaped(&titles.join(", ")));
     }
+
     let notes = remarks.notices.iter().chain(remarks.run_warnings(plans));
     stacks.extend(notes.map(|note| ["<p>", &escaped(note), "</p>\n"].concat()));
+
     let parts = [
         ("{headline}", escaped(headline(plans).trim_end_matches('.'))),
-        ("{summary}", rows(plans, remarks)),
+        ("{summary}", summary_rows(plans, remarks)),
         ("{rights}", permissions(plans)),
         ("{stacks}", stacks),
     ];
     fill(include_str!("page.html"), &parts)
 }
 
-fn rows(plans: &[StackView], remarks: Remarks<'_>) -> String {
-    let row = |label: &str, lines: &[String], is_warning: bool| {
-        let class = if is_warning { "warning" } else { "fact" };
-        // Permissions are long, and hard to read in bold print.
-        let class = if label == PERMISSIONS { "warning long" } else { class };
-        let lines: String = lines.iter().map(|line| ["<div>", &escaped(line), "</div>"].concat()).collect();
-        if lines.is_empty() {
-            lines
-        } else {
-            format!("<div class=\"{class}\"><dt>{label}</dt><dd>{lines}</dd></div>\n")
-        }
-    };
-    let reasons: Vec<String> = remarks.reasons(plans).map(str::to_owned).collect();
-    let id = match remarks.plan_id {
-        Some(id) if remarks.refusals == 0 => vec![id.to_owned()],
-        _ => Vec::new(),
-    };
+fn summary_rows(plans: &[StackView], remarks: Remarks<'_>) -> String {
+    let refusals: Vec<String> = remarks.reasons(plans).map(str::to_owned).collect();
+    let mut out = summary_row("refused", &refusals, "warning");
+
     let rows = summary(plans);
-    let of_kind = |is_warning: bool| {
-        rows.iter()
-            .filter(|row| row.is_warning == is_warning)
-            .map(|entry| row(entry.label, &entry.lines, is_warning))
-            .collect::<String>()
-    };
-    [row("refused", &reasons, true), of_kind(false), row("plan", &id, false), of_kind(true)].concat()
+    for row in rows.iter().filter(|row| !row.is_warning) {
+        out.push_str(&summary_row(row.label, &row.lines, "fact"));
+    }
+
+    if let Some(id) = remarks.plan_id
+        && remarks.refusals == 0
+    {
+        out.push_str(&summary_row("plan", &[id.to_owned()], "fact"));
+    }
+
+    for row in rows.iter().filter(|row| row.is_warning) {
+        out.push_str(&summary_row(row.label, &row.lines, "warning"));
+    }
+    out
+}
+
+/// Returns one row of the summary with the CSS class `class`, or an empty text if it has no lines.
+fn summary_row(label: &str, lines: &[String], class: &str) -> String {
+    if lines.is_empty() {
+        return String::new();
+    }
+
+    // Permissions are long, and hard to read in bold print.
+    let class = if label == PERMISSIONS { "warning long" } else { class };
+    let lines: String = lines.iter().map(|line| ["<div>", &escaped(line), "</div>"].concat()).collect();
+    format!("<div class=\"{class}\"><dt>{label}</dt><dd>{lines}</dd></div>\n")
 }
 
 fn permissions(plans: &[StackView]) -> String {
@@ -90,16 +100,19 @@ fn permissions(plans: &[StackView]) -> String {
     }
 }
 
+/// Returns the section of one stack. `all` are the plans of the run.
 fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
     let totals = totals(std::slice::from_ref(plan));
     let mut out = format!("<h2>{}</h2>\n<p>{totals}</p>\n", escaped(&title(plan, all)));
     for warning in warnings(plan) {
         let _ = writeln!(out, "<p class=\"bad\">{}</p>", escaped(&warning));
     }
+
     out.push_str("<table>\n");
-    let mut row = |kind: &str, name: &str, details: &str| {
+    let mut add_row = |kind: &str, name: &str, details: &str| {
         let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
     };
+
     let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
     for group in groups {
         let Some(first) = group.first() else { continue };
@@ -110,26 +123,33 @@ fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
             .collect();
         let names: Vec<&str> = group.iter().map(|resource| resource.name()).collect();
         let details = format!("{changes}<small>in {}</small>", escaped(&names.join(", ")));
-        row("update", &format!("{} resources", group.len()), &details);
+        add_row("update", &format!("{} resources", group.len()), &details);
     }
+
     for resource in single {
         let name = format!("{}<small>{}</small>", escaped(resource.name()), escaped(&resource.type_name));
-        row(&escaped(resource.operation_name()), &name, &details(resource, verbose));
+        add_row(&escaped(resource.operation_name()), &name, &details(resource, verbose));
     }
+
     for setting in &plan.settings {
-        row("setting", &escaped(&setting.path), &change(setting.before.as_ref(), setting.after.as_ref()));
+        add_row("setting", &escaped(&setting.path), &change(setting.before.as_ref(), setting.after.as_ref()));
     }
-    let mut published = |kind: &str, output: &OutputView, words: Option<String>| match (&output.holds, words)
-    {
-        (Some(holds), Some(words)) => row(kind, &escaped(holds), &escaped(&words)),
-        _ => row(kind, &escaped(&output.name), &change(output.before.as_ref(), output.after.as_ref())),
-    };
+
+    // An output that CDK has generated is described in words, because its name tells nothing.
+    let mut add_output_row =
+        |kind: &str, output: &OutputView, words: Option<String>| match (&output.holds, words) {
+            (Some(holds), Some(words)) => add_row(kind, &escaped(holds), &escaped(&words)),
+            _ => {
+                add_row(kind, &escaped(&output.name), &change(output.before.as_ref(), output.after.as_ref()))
+            }
+        };
     for output in plan.outputs.iter().filter(|output| !repeats_export(output)) {
-        published("output", output, automatic_output_in_words(output));
+        add_output_row("output", output, automatic_output_in_words(output));
     }
     for export in &plan.exports {
-        published("export", &export.output, automatic_export_in_words(export));
+        add_output_row("export", &export.output, automatic_export_in_words(export));
     }
+
     out.push_str("</table>\n");
     for moved in moves_in_words(plan) {
         let _ = writeln!(out, "<p>{}</p>", escaped(&moved));
@@ -137,6 +157,7 @@ fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
     out
 }
 
+/// Returns the table cell with the warnings and the changes of a resource.
 fn details(resource: &ResourceView, verbose: bool) -> String {
     let mut out = String::new();
     if let Some(uncertainty) = uncertainty_in_words(resource) {
@@ -166,6 +187,7 @@ fn property(name: &str, difference: &Difference, verbose: bool) -> String {
     format!("<div>{sign}{}: {change}</div>", escaped(name))
 }
 
+/// Writes the changes of properties. All but the first `most` are folded.
 fn properties(all: &[&Difference], most: usize, verbose: bool) -> String {
     let line = |difference: &&Difference| property(&difference.path, difference, verbose);
     let (first, more) = all.split_at(all.len().min(most));

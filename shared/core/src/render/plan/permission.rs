@@ -1,4 +1,7 @@
-//! Says in words how a resource widens permissions.
+//! Turns a widened permission, or a changed policy statement, into a sentence for the plan.
+//!
+//! Examples are `+ Api/Role may s3:GetObject on Files.Arn` and `+ Db/Group lets in tcp 5432 from Api/Group`. [`rank`] orders the
+//! permissions by risk, so that a summary can show the broadest first.
 
 use serde_json::Value;
 
@@ -28,11 +31,11 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
     let content = permission.new_part();
     let name = permission.name();
     let who = || {
-        let given = named(&permission.who, &permission.who_paths);
+        let given = holder_names(&permission.who, &permission.who_paths);
         let who = if given.is_empty() { principals(&content["Principal"]) } else { given };
         if who.is_empty() { name.to_owned() } else { who.join(", ") }
     };
-    let what = || format!("{}{}", statement(content), holders(permission));
+    let what = || format!("{}{}", statement(content), policy_location_in_words(permission));
 
     let subject = match permission.change {
         PermissionChange::Allow => format!("+ {}", who()),
@@ -41,6 +44,7 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
         PermissionChange::Detach | PermissionChange::Unbind => format!("- {name}"),
         PermissionChange::LetIn | PermissionChange::LetOut => format!("+ {}", group(permission)),
     };
+
     let predicate = match permission.change {
         PermissionChange::Allow if content.is_string() => format!("gets the statement {}", text(content)),
         PermissionChange::Allow => format!("may {}", what()),
@@ -49,8 +53,8 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
         PermissionChange::Detach => format!("loses the restrictions of {}", text(content)),
         PermissionChange::Unbind => format!("loses the permissions boundary {}", text(content)),
         PermissionChange::UseRole => format!("uses the role {}", text(content)),
-        PermissionChange::LetIn => format!("lets in {} from {}", traffic(content), peer(content)),
-        PermissionChange::LetOut => format!("lets out {} to {}", traffic(content), peer(content)),
+        PermissionChange::LetIn => format!("lets in {} from {}", traffic(content), peer_of_rule(content)),
+        PermissionChange::LetOut => format!("lets out {} to {}", traffic(content), peer_of_rule(content)),
         PermissionChange::Grant => {
             let fields = content.as_object().into_iter().flatten();
             let fields: Vec<String> =
@@ -61,12 +65,13 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
     Sentence { subject, predicate }
 }
 
-/// Returns the last list in the sentence of a permission, if two permissions that differ only there can be told as one.
+/// Returns the list at the end of a permission's sentence, such as its resources. Two permissions that differ only in this list
+/// can be merged.
 pub(super) fn objects(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
     match permission.change {
         PermissionChange::Attach => vec![text(content)],
-        PermissionChange::LetIn | PermissionChange::LetOut => vec![peer(content)],
+        PermissionChange::LetIn | PermissionChange::LetOut => vec![peer_of_rule(content)],
         PermissionChange::Allow if content.is_object() && content.get("NotResource").is_none() => {
             let lists = [
                 texts(&content["SourceArn"]),
@@ -89,7 +94,7 @@ pub(super) fn allowed_actions(permission: &WidenedPermission) -> Vec<String> {
 }
 
 /// Names the holders of a policy by their construct paths, if any of these is known.
-fn named(names: &[Value], paths: &[Value]) -> Vec<String> {
+fn holder_names(names: &[Value], paths: &[Value]) -> Vec<String> {
     let holders = if paths.is_empty() { names } else { paths };
     holders.iter().map(text).collect()
 }
@@ -98,15 +103,15 @@ fn named(names: &[Value], paths: &[Value]) -> Vec<String> {
 fn resources_with_policy(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
     let resources = texts(&content["Resource"]).join(" ");
-    let mut holders = named(&permission.on, &permission.on_paths);
+    let mut holders = holder_names(&permission.on, &permission.on_paths);
     if holders.is_empty() && content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str()) {
         holders.push(permission.name().to_owned());
     }
     holders
 }
 
-/// Adds these resources to a sentence, unless its statement names them.
-fn holders(permission: &WidenedPermission) -> String {
+/// Returns the end of a sentence that says which resources have the policy. It is empty if the statement already names them.
+fn policy_location_in_words(permission: &WidenedPermission) -> String {
     let content = permission.new_part();
     let resources = texts(&content["Resource"]).join(" ");
     let holders = resources_with_policy(permission);
@@ -118,7 +123,8 @@ fn holders(permission: &WidenedPermission) -> String {
     }
 }
 
-/// Says how much a permission opens: 0 for the broadest ones.
+/// Ranks a permission by risk. 0 is for public access and full rights, and 1 for a whole service, a lifted restriction or another
+/// grant. 2 is for ordinary permissions, and [`ROUTINE`] for those that almost every app has.
 pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
     let content = permission.new_part();
     let actions = texts(&content["Action"]);
@@ -137,7 +143,7 @@ pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
         {
             0
         }
-        PermissionChange::LetIn if peer(content).ends_with("/0") => 0,
+        PermissionChange::LetIn if peer_of_rule(content).ends_with("/0") => 0,
 
         PermissionChange::Allow if actions.iter().any(|action| action.ends_with(":*")) => 1,
         PermissionChange::NoLongerDeny
@@ -151,16 +157,19 @@ pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
     }
 }
 
-/// Describes the statements that an update adds and removes. Two that differ only in their actions, or only in their resources, are
-/// one that changes.
+/// Describes the statements that an update adds and removes. If a removed and an added statement differ only in their actions, or
+/// only in their resources, they are shown as one edit.
 pub(crate) fn statements_in_words(changes: &[StatementChange]) -> Vec<String> {
     let mut rest: Vec<&StatementChange> = changes.iter().collect();
     let mut lines = Vec::new();
     while !rest.is_empty() {
         let change = rest.remove(0);
-        let edit = rest.iter().enumerate().find_map(|(at, other)| Some((at, edit_in_words(change, other)?)));
-        if let Some((at, words)) = edit {
-            rest.remove(at);
+        let edit = rest
+            .iter()
+            .enumerate()
+            .find_map(|(position, other)| Some((position, edit_in_words(change, other)?)));
+        if let Some((position, words)) = edit {
+            rest.remove(position);
             lines.push(words);
         } else {
             lines.push(statement_in_words(change));
@@ -198,6 +207,7 @@ fn differ_only_in(field: &str, before: &Value, after: &Value) -> bool {
     before[field] != after[field] && names.all(|name| name == field || before.get(name) == after.get(name))
 }
 
+/// Describes a removed and an added statement as one edit, or returns `None` if they are unrelated.
 fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<String> {
     let before = removed.before.as_ref()?;
     let after = added.after.as_ref()?;
@@ -215,9 +225,10 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
     if !old.iter().any(|item| new.contains(item)) {
         return None;
     }
+
     let mut parts = Vec::new();
-    for (verb, own, other) in [("adds", &new, &old), ("removes", &old, &new)] {
-        let items: Vec<&str> = own.iter().filter(|item| !other.contains(item)).map(String::as_str).collect();
+    for (verb, side, other) in [("adds", &new, &old), ("removes", &old, &new)] {
+        let items: Vec<&str> = side.iter().filter(|item| !other.contains(item)).map(String::as_str).collect();
         if !items.is_empty() {
             parts.push(format!("{verb} {}", items.join(", ")));
         }
@@ -226,6 +237,7 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
         let what = if has_unknown(after) { "gets the new id or ARN" } else { "only the order changes" };
         return Some(format!("~ {}: {what}", whole_statement(after)));
     }
+
     let mut common = after.clone();
     common[field] = "…".into();
     Some(format!("~ {}: {}", whole_statement(&common), parts.join("; ")))
@@ -269,11 +281,11 @@ fn statement(content: &Value) -> String {
 
 /// Returns the names of principals, such as `lambda.amazonaws.com`.
 fn principals(principal: &Value) -> Vec<String> {
-    let named = match principal {
+    let names = match principal {
         Value::Object(kinds) => kinds.values().flat_map(texts).collect(),
         other => texts(other),
     };
-    named.into_iter().map(|name| if name == "*" { EVERYBODY.to_owned() } else { name }).collect()
+    names.into_iter().map(|name| if name == "*" { EVERYBODY.to_owned() } else { name }).collect()
 }
 
 fn traffic(rule: &Value) -> String {
@@ -286,7 +298,8 @@ fn traffic(rule: &Value) -> String {
     if from == to { format!("{protocol} {from}") } else { format!("{protocol} {from}-{to}") }
 }
 
-fn peer(rule: &Value) -> String {
+/// Returns the source of an ingress rule, or the destination of an egress rule.
+fn peer_of_rule(rule: &Value) -> String {
     const PEERS: [&str; 7] = [
         "CidrIp",
         "CidrIpv6",
@@ -323,7 +336,7 @@ fn texts(value: &Value) -> Vec<String> {
     }
 }
 
-/// Returns a text without quotes, and anything else as JSON. A value that will be known after `Queue.Arn` is called so.
+/// Returns a string without quotes, and any other value as JSON. An unknown value is written as its source, such as `Queue.Arn`.
 fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),

@@ -1,4 +1,8 @@
-//! Rewrites the views of plans for people. Programs get the views as they are, with exact paths and values.
+//! Simplifies the views of plans before they are rendered for people. Programs get the original views, with exact paths and
+//! values.
+//!
+//! For example, an ARN becomes the construct path of its resource, a JSON string is compared field by field, and `Tags.2` becomes
+//! `Tags[team]`.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +27,7 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
         if verbose {
             continue;
         }
+
         show_constructs(plan);
         show_causes(plan);
         for permission in &mut plan.permissions {
@@ -36,6 +41,7 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
     plans
 }
 
+/// Shows the expiry of the stack as dates.
 fn show_dates(plan: &mut StackView) {
     let Some(expiry) = &plan.expiry else { return };
     if let Some(setting) = plan.settings.iter_mut().find(|setting| setting.path == expiry.path) {
@@ -43,6 +49,7 @@ fn show_dates(plan: &mut StackView) {
     }
 }
 
+/// Replaces ids and ARNs with construct paths.
 fn show_constructs(plan: &mut StackView) {
     let identifiers = Identifiers::listed_in(plan);
     let mut in_sentences: Vec<&mut Value> = Vec::new();
@@ -62,7 +69,8 @@ fn show_constructs(plan: &mut StackView) {
     }
 }
 
-/// Names the resources because of which others are replaced, such as the function of a version, by their constructs.
+/// If a resource is replaced because another one changes, as a version is because of its function, names the other one by its
+/// construct path.
 fn show_causes(plan: &mut StackView) {
     let paths: BTreeMap<_, _> = plan
         .resources
@@ -82,7 +90,8 @@ fn show_causes(plan: &mut StackView) {
     }
 }
 
-/// Writes the resource for which a service may act as a permission of Lambda has it, if that is the only condition of a statement.
+/// Shortens a statement for a service whose only condition is `aws:SourceArn`. The condition becomes the field `SourceArn`, as in
+/// an `AWS::Lambda::Permission`, which reads as "for …".
 fn show_source(statement: &mut Value) {
     fn only_entry(object: &Value) -> Option<(&String, &Value)> {
         object.as_object().filter(|entries| entries.len() == 1)?.iter().next()
@@ -106,14 +115,17 @@ fn show_source(statement: &mut Value) {
 
 /// Compares two texts that are objects in JSON, such as definitions of a state machine, leaf by leaf.
 fn within_documents(difference: &Difference) -> Vec<Difference> {
-    let document = |side: &Option<Value>| {
+    let parse = |side: &Option<Value>| {
         let parsed: Value = side.as_ref()?.as_str()?.parse().ok()?;
         parsed.is_object().then(|| json!({ &difference.path: parsed }))
     };
-    let documents = document(&difference.before).zip(document(&difference.after));
-    let found = documents.map(|(before, after)| differences_as(ValueType::OPEN, &before, &after));
+    let (Some(before), Some(after)) = (parse(&difference.before), parse(&difference.after)) else {
+        return vec![difference.clone()];
+    };
+
+    let leaves = differences_as(ValueType::OPEN, &before, &after);
     // Texts that differ only in their layout are still a change.
-    found.filter(|found| !found.is_empty()).unwrap_or_else(|| vec![difference.clone()])
+    if leaves.is_empty() { vec![difference.clone()] } else { leaves }
 }
 
 /// Names an added or removed tag or variable by its key. So a new tag reads the same whether or not its
@@ -122,11 +134,12 @@ fn by_items(difference: &Difference) -> Vec<Difference> {
     let ((Some(value), None) | (None, Some(value))) = (&difference.before, &difference.after) else {
         return vec![difference.clone()];
     };
-    let with = |path: String, value: &Value| Difference {
+    let difference_at = |path: String, value: &Value| Difference {
         path,
         before: difference.before.is_some().then(|| value.clone()),
         after: difference.after.is_some().then(|| value.clone()),
     };
+
     let list = without_position(difference);
     let is_item = list != difference.path;
     let items = match value {
@@ -134,8 +147,11 @@ fn by_items(difference: &Difference) -> Vec<Difference> {
         Value::Array(items) if !items.is_empty() => items.as_slice(),
         _ => return vec![difference.clone()],
     };
+
     match items.iter().map(key_and_value).collect::<Option<Vec<_>>>() {
-        Some(pairs) => pairs.into_iter().map(|(key, value)| with(format!("{list}[{key}]"), value)).collect(),
+        Some(pairs) => {
+            pairs.into_iter().map(|(key, value)| difference_at(format!("{list}[{key}]"), value)).collect()
+        }
         // The position of any other item may matter, as in a command or among cache behaviors.
         None => vec![difference.clone()],
     }

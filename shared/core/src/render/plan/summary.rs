@@ -1,4 +1,5 @@
-//! Sums up the plans of a run: what somebody has to know who approves them. Text, Markdown and the page take their rows from here.
+//! Builds the summary of a run's plans: the few rows that a person has to read before approving them, such as lost data and wider
+//! permissions. The text, the Markdown and the HTML page all show these rows.
 
 use indexmap::IndexSet;
 use serde_json::Value;
@@ -21,11 +22,11 @@ pub(super) const STACKS: &str = "stacks";
 /// The label of the row that counts the changes.
 pub(super) const TOTAL: &str = "total";
 
-/// How many grantees the summary has, the broadest first.
+/// How many grantees (roles or other receivers of permissions) the summary lists, the broadest first.
 pub(super) const GRANTEES: usize = 5;
-/// How many changes by hand it has.
+/// How many overwritten manual changes the summary lists.
 const HOTFIXES: usize = 10;
-/// How many moves it has.
+/// How many moves the summary lists.
 const MOVES: usize = 10;
 
 /// The words with which each operation is counted.
@@ -47,6 +48,16 @@ pub(super) struct Row {
     pub is_warning: bool,
 }
 
+impl Row {
+    fn fact(label: &'static str, lines: Vec<String>) -> Self {
+        Self { label, lines, is_warning: false }
+    }
+
+    fn warning(label: &'static str, lines: Vec<String>) -> Self {
+        Self { label, lines, is_warning: true }
+    }
+}
+
 /// Returns the summary. It is empty if nothing changes.
 pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     let changing = plans.iter().filter(|plan| plan.changes);
@@ -54,37 +65,36 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     if stacks.is_empty() {
         return Vec::new();
     }
+
     let checked = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
     let accounts: IndexSet<&str> = plans.iter().filter_map(|plan| plan.account.as_deref()).collect();
-    let joined = |names: IndexSet<&str>| {
-        Vec::from_iter(Some(Vec::from_iter(names).join(", ")).filter(|text| !text.is_empty()))
-    };
-    let rows = [
-        (ACCOUNT, false, joined(accounts)),
-        (STACKS, false, joined(stacks)),
-        ("may change", false, joined(checked.map(|plan| plan.stack.as_str()).collect())),
-        ("data loss", true, plans.iter().flat_map(losses).collect()),
-        (
-            "empty",
-            true,
-            plans.iter().flat_map(|plan| comebacks(plan, |comeback| comeback.returns.is_none())).collect(),
-        ),
-        (
-            "returns",
-            false,
-            plans.iter().flat_map(|plan| comebacks(plan, |comeback| comeback.returns.is_some())).collect(),
-        ),
-        ("hotfixes", true, first(overwritten_hotfixes(plans).into_iter(), HOTFIXES)),
-        ("owner", true, plans.iter().filter_map(change_of_owner).collect()),
-        ("readers", true, plans.iter().flat_map(readers_in_words).collect()),
-        ("dependents", true, plans.iter().flat_map(dependents_in_words).collect()),
-        ("protection", true, plans.iter().flat_map(lost_protections).collect()),
-        (PERMISSIONS, true, first(permissions_in_words(plans).into_iter(), GRANTEES)),
-        ("moves", false, first(moves(plans).into_iter(), MOVES)),
-        (TOTAL, false, vec![totals(plans)]),
+    let created_empty = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_none()));
+    let returning = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_some()));
+
+    let mut rows = vec![
+        Row::fact(ACCOUNT, in_one_line(accounts)),
+        Row::fact(STACKS, in_one_line(stacks)),
+        Row::fact("may change", in_one_line(checked.map(|plan| plan.stack.as_str()).collect())),
+        Row::warning("data loss", plans.iter().flat_map(losses).collect()),
+        Row::warning("empty", created_empty.collect()),
+        Row::fact("returns", returning.collect()),
+        Row::warning("hotfixes", at_most(overwritten_hotfixes(plans).into_iter(), HOTFIXES)),
+        Row::warning("owner", plans.iter().filter_map(change_of_owner).collect()),
+        Row::warning("readers", plans.iter().flat_map(readers_in_words).collect()),
+        Row::warning("dependents", plans.iter().flat_map(dependents_in_words).collect()),
+        Row::warning("protection", plans.iter().flat_map(lost_protections).collect()),
+        Row::warning(PERMISSIONS, at_most(permissions_in_words(plans).into_iter(), GRANTEES)),
+        Row::fact("moves", at_most(moves(plans).into_iter(), MOVES)),
+        Row::fact(TOTAL, vec![totals(plans)]),
     ];
-    let rows = rows.into_iter().filter(|(_, _, lines)| !lines.is_empty());
-    rows.map(|(label, is_warning, lines)| Row { label, lines, is_warning }).collect()
+    rows.retain(|row| !row.lines.is_empty());
+    rows
+}
+
+/// Joins names into one line. Without names, there is no line.
+fn in_one_line(names: IndexSet<&str>) -> Vec<String> {
+    let line = Vec::from_iter(names).join(", ");
+    if line.is_empty() { Vec::new() } else { vec![line] }
 }
 
 /// Returns a sentence for each grantee of the run, the broadest first.
@@ -98,15 +108,17 @@ pub(super) fn permissions_in_words(plans: &[StackView]) -> Vec<String> {
 /// Counts what the plans do, in words.
 pub(super) fn totals(plans: &[StackView]) -> String {
     let resources = || plans.iter().flat_map(|plan| &plan.resources);
-    let with = |operation: Operation| resources().filter(|resource| resource.is(operation)).count();
-    let counts = COUNTED.iter().map(|(operation, words)| (with(*operation), *words));
+    let count_with = |operation: Operation| resources().filter(|resource| resource.is(operation)).count();
+    let counts = COUNTED.iter().map(|(operation, words)| (count_with(*operation), *words));
     let counts = counts.chain([(moves(plans).len(), "to move")]).filter(|(count, _)| *count > 0);
     let mut phrases: Vec<String> = counts.map(|(count, words)| format!("{count} {words}")).collect();
+
     match plans.iter().flat_map(|plan| &plan.settings).count() {
         0 => {}
         1 => phrases.push("1 setting to change".to_owned()),
         count => phrases.push(format!("{count} settings to change")),
     }
+
     if phrases.is_empty() {
         let has_outputs = |plan: &StackView| !plan.outputs.is_empty() || !plan.exports.is_empty();
         let words = if !plans.iter().any(|plan| plan.changes) {
@@ -118,6 +130,7 @@ pub(super) fn totals(plans: &[StackView]) -> String {
         };
         return words.to_owned();
     }
+
     let unchanged: usize = plans.iter().map(|plan| plan.unchanged).sum();
     phrases.extend((unchanged > 0).then(|| format!("{unchanged} unchanged")));
     phrases.join(", ")
@@ -147,12 +160,12 @@ fn losses(plan: &StackView) -> impl Iterator<Item = String> {
     })
 }
 
-/// Says of some resources whether they are earlier ones or empty.
-fn comebacks(plan: &StackView, counts: fn(&ResourceView) -> bool) -> Vec<String> {
+/// For each selected resource, says whether an earlier resource is reused or an empty one is created, if either applies.
+fn comebacks(plan: &StackView, is_selected: fn(&ResourceView) -> bool) -> Vec<String> {
     let line = |resource: &ResourceView| {
         Some(format!("{} ({}): {}", full_name(plan, resource), resource.type_name, comeback(resource)?))
     };
-    plan.resources.iter().filter(|resource| counts(resource)).filter_map(line).collect()
+    plan.resources.iter().filter(|resource| is_selected(resource)).filter_map(line).collect()
 }
 
 fn overwritten_hotfixes(plans: &[StackView]) -> Vec<String> {
@@ -163,7 +176,7 @@ fn overwritten_hotfixes(plans: &[StackView]) -> Vec<String> {
                 lines.push(format!("{}: {sentence}", full_name(plan, resource)));
             }
         }
-        lines.extend(hotfixes::way_back(plan));
+        lines.extend(hotfixes::hint_for_deleted(plan));
     }
     lines
 }
@@ -196,7 +209,8 @@ fn lost_protections(plan: &StackView) -> impl Iterator<Item = String> {
     stack.into_iter().chain(resources)
 }
 
-fn first(lines: impl ExactSizeIterator<Item = String>, most: usize) -> Vec<String> {
+/// Returns the first `most` lines, followed by the number of the omitted ones.
+fn at_most(lines: impl ExactSizeIterator<Item = String>, most: usize) -> Vec<String> {
     let more = lines.len().saturating_sub(most);
     lines.take(most).chain((more > 0).then(|| format!("and {more} more"))).collect()
 }

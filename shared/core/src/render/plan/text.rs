@@ -1,5 +1,7 @@
-//! Writes a plan as text that is readable at a glance, without colour. The summary comes last, so that it
-//! stands beside the question whether to deploy.
+//! Writes the plans of a run as text for a terminal or a log, without colour. [`report_in`] is the main entry point.
+//!
+//! Each stack gets a line for each resource, such as `~ Api/Handler  AWS::Lambda::Function`, with the changed properties below
+//! it. The summary comes last, so that it is right above the question whether to deploy.
 
 use serde_json::Value;
 
@@ -75,7 +77,7 @@ impl<'v> ValueLine<'v> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Remarks<'a> {
     pub notices: &'a [String],
-    /// Those that the plan of a stack has are not repeated.
+    /// The warnings of the run. A warning that is also in the plan of a stack is shown only there.
     pub warnings: &'a [String],
     /// The number of reasons for which a deploy would be refused. The warnings name them.
     pub refusals: usize,
@@ -152,6 +154,7 @@ pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>
         add_details(&mut out, plan, remarks.verbose);
         out.text.push('\n');
     }
+
     for notice in remarks.notices {
         out.add(0, &format!("Note: {notice}"));
     }
@@ -163,7 +166,7 @@ pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>
         out.text.push_str(&permissions(plans, width));
     }
 
-    // The permissions stand just above, and a command begins with its account.
+    // The summary leaves out the permissions, which are just above it, and the account, which `cdkdctl` has already printed.
     let mut rows = summary(plans);
     rows.retain(|row| ![ACCOUNT, PERMISSIONS].contains(&row.label));
     if !rows.is_empty() {
@@ -234,8 +237,9 @@ fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
                 out.add(2, &format!("in nested stack {}", name_of(plan, nested)));
             }
         }
-        one(out, resource, plan, if nested.is_empty() { 2 } else { 4 }, verbose);
+        add_resource(out, resource, plan, if nested.is_empty() { 2 } else { 4 }, verbose);
     }
+
     for moved in moves_in_words(plan) {
         out.add(2, &moved);
     }
@@ -244,6 +248,7 @@ fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
     } else {
         add_values(out, plan, verbose);
     }
+
     let assets = new_assets(plan);
     if assets > 0 {
         out.add(2, &format!("{} to publish, unless already published", several(assets, "asset")));
@@ -266,7 +271,7 @@ fn add_values(out: &mut Lines, plan: &StackView, verbose: bool) {
     });
     section(out, "exports", plan.exports.iter(), |out, entry| match automatic_export_in_words(entry) {
         Some(words) if !verbose => out.add(4, &words),
-        _ => export(out, entry, plan),
+        _ => add_export(out, entry, plan),
     });
 }
 
@@ -316,7 +321,7 @@ fn name_of<'p>(plan: &'p StackView, id: &'p str) -> &'p str {
     plan.resources.iter().find(|resource| resource.id == id).map_or(id, ResourceView::name)
 }
 
-fn export(out: &mut Lines, export: &ExportView, plan: &StackView) {
+fn add_export(out: &mut Lines, export: &ExportView, plan: &StackView) {
     let sign = match export.change {
         ExportChange::Add => '+',
         ExportChange::Change => '~',
@@ -331,19 +336,30 @@ fn export(out: &mut Lines, export: &ExportView, plan: &StackView) {
     }
 }
 
-pub(super) fn one(out: &mut Lines, resource: &ResourceView, plan: &StackView, indent: usize, verbose: bool) {
+/// Writes the line of a resource, and below it the warnings and the changes.
+pub(super) fn add_resource(
+    out: &mut Lines,
+    resource: &ResourceView,
+    plan: &StackView,
+    indent: usize,
+    verbose: bool,
+) {
     let operation = resource.operation.get().copied();
     let id = &resource.id;
     let name = resource.path.clone().unwrap_or_else(|| ResourceAddress::borrowed(id).logical_id().into());
     let mut head = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
-    head.extend((verbose && resource.path.is_some()).then(|| id.to_owned()));
-    head.extend(
-        operation_in_words(resource)
-            .into_iter()
-            .chain(comeback(resource))
-            .reduce(|what, how| format!("{what}; {how}")),
-    );
-    head.extend(resource.repoints.then(|| "only its assets moved".to_owned()));
+    if verbose && resource.path.is_some() {
+        head.push(id.to_owned());
+    }
+
+    let remarks: Vec<String> = operation_in_words(resource).into_iter().chain(comeback(resource)).collect();
+    if !remarks.is_empty() {
+        head.push(remarks.join("; "));
+    }
+    if resource.repoints {
+        head.push("only its assets moved".to_owned());
+    }
+
     let is_brief = resource.is(Operation::Create) && !verbose;
     match head.as_slice() {
         [name, type_name] if is_brief => out.add_named(indent, name, &format!("  {type_name}")),
@@ -370,6 +386,7 @@ pub(super) fn one(out: &mut Lines, resource: &ResourceView, plan: &StackView, in
             out.add(indent, &statement);
         }
     }
+
     for property in resource.policies.iter().chain(other_properties(resource)) {
         if !verbose && is_new_code(property) {
             out.add(indent, "~ new code");
@@ -405,6 +422,7 @@ fn value(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
     }
 }
 
+/// Writes a title and its entries, or nothing if there are no entries.
 fn section<T>(out: &mut Lines, title: &str, entries: impl Iterator<Item = T>, show: impl Fn(&mut Lines, T)) {
     for (number, entry) in entries.enumerate() {
         if number == 0 {

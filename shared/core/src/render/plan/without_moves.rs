@@ -1,8 +1,11 @@
-//! Says what a deploy risks without the moves that it offers, so that one question can be about both of its plans.
+//! Writes what a deploy would do in addition if the user declines the suggested moves.
+//!
+//! When a construct is renamed, cdkd offers to move its resource instead of deleting and recreating it. `cdkdctl` shows the plan
+//! with the moves, and below it this text, so that one question can cover both plans.
 
 use super::lines::Lines;
 use super::readable::readable;
-use super::text::{add_grantees, one, warnings};
+use super::text::{add_grantees, add_resource, warnings};
 use crate::stack_plan::view::stack_view::{ResourceView, StackView};
 
 /// Writes what the plans `without` the moves remove, overwrite or allow beyond those `with` them.
@@ -11,22 +14,22 @@ pub fn without_moves(with: &[StackView], without: &[StackView], width: Option<us
     let mut out = Lines::new(width);
     out.add(0, "Without the moves, the resources would be created anew, with these further changes:");
 
-    let nothing = StackView::default();
+    let empty_plan = StackView::default();
     for plan in readable(without, false) {
         let is_same_stack = |other: &&StackView| {
             other.stack == plan.stack && other.region == plan.region && other.account == plan.account
         };
-        let shown = with.iter().find(is_same_stack).unwrap_or(&nothing);
+        let shown = with.iter().find(is_same_stack).unwrap_or(&empty_plan);
 
         for resource in &plan.resources {
             let is_at_risk = resource.removes() || resource.loses_data || resource.has_hotfixes();
             if is_at_risk && !shown.resources.iter().any(|other| has_same_fate(resource, other)) {
-                one(&mut out, resource, &plan, 2, false);
+                add_resource(&mut out, resource, &plan, 2, false);
             }
         }
 
-        let known = warnings(shown);
-        for warning in warnings(&plan).iter().filter(|warning| !known.contains(warning)) {
+        let shown_warnings = warnings(shown);
+        for warning in warnings(&plan).iter().filter(|warning| !shown_warnings.contains(warning)) {
             out.add(2, &format!("! {warning}"));
         }
 

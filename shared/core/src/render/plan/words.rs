@@ -1,4 +1,7 @@
-//! The phrases that text, Markdown and the page have in common.
+//! The phrases about resources, moves and exports that the text, the Markdown and the HTML page of a plan have in common.
+//!
+//! Each function takes a part of a plan's view, and returns the words for it, such as "replaced because of `BucketName`". An
+//! *automatic* output or export is one that CDK has generated for a reference between stacks.
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -99,7 +102,8 @@ pub(super) fn operation_in_words(resource: &ResourceView) -> Option<String> {
     })
 }
 
-/// Says which values of other resources may change a resource during the deploy, or else which of its own may replace it.
+/// Says why the outcome for a resource is uncertain: which values of other resources may change it during the deploy, or else
+/// which of its own properties may replace it.
 pub(super) fn uncertainty_in_words(resource: &ResourceView) -> Option<String> {
     let Some(inputs) = &resource.uncertain_inputs else { return replacing_properties_in_words(resource) };
     let also = if resource.is(Operation::Check) { "" } else { "also " };
@@ -123,7 +127,8 @@ fn replacing_properties_in_words(resource: &ResourceView) -> Option<String> {
         .then(|| format!("only AWS can tell whether the new {} needs a new resource", listed(&names)))
 }
 
-/// Returns the warning that stands below those words. A resource without a change of its own has its risk only in that case.
+/// Returns the warning below the line of [`uncertainty_in_words`]. It begins with "then" if the risk exists only when those
+/// values change.
 pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
     let risk = risk(resource)?;
     let is_conditional =
@@ -133,9 +138,9 @@ pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
 
 /// Describes the moves of a plan: those that a deploy makes, and those that it does not.
 pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
-    let places = |all: &[MoveEnd]| all.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ");
+    let names_of = |all: &[MoveEnd]| all.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ");
 
-    // The plan of the other stack lists each resource that it gets.
+    // If many resources move to one stack, they are only counted here. The plan of that stack lists them.
     let mut departures = IndexMap::<&str, usize>::new();
     for moved in plan.moves.iter().filter(|moved| moved.to.stack != plan.stack) {
         *departures.entry(moved.to.stack.as_str()).or_default() += 1;
@@ -143,9 +148,11 @@ pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
     departures.retain(|_, count| *count > LISTED_DEPARTURES);
 
     let single = plan.moves.iter().filter(|moved| !departures.contains_key(moved.to.stack.as_str()));
+
     let made = single
         .map(|made| format!("> {} moves to {}  {}", made.from.name(), made.to.name(), made.type_name))
         .chain(departures.iter().map(|(stack, count)| format!("> {count} resources move to {stack}")));
+
     let offered = plan.offered_moves.iter().map(|offer| {
         format!(
             "! ! {} is equal to {}: `--moves auto` keeps the resource",
@@ -153,11 +160,12 @@ pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
             offer.to.name()
         )
     });
+
     let ambiguous = plan.ambiguous_moves.iter().map(|equal| {
         format!(
             "! which of {} becomes which of {} is ambiguous: specify it with `--moves FILE`",
-            places(&equal.from),
-            places(&equal.to)
+            names_of(&equal.from),
+            names_of(&equal.to)
         )
     });
     made.chain(offered).chain(ambiguous).collect()

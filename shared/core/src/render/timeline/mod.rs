@@ -1,7 +1,7 @@
-//! The page `timeline.html` shows people where the time of a run went: a bar for each step, and the critical
-//! path.
+//! Builds `timeline.html`, a Gantt chart that shows where the time of a run went. Each step is a bar.
 //!
-//! It has names, types, times and operations, and nothing else of a resource.
+//! This file finds the *critical path*, the chain of steps that decided how long the run took, and `page.rs` draws the chart. The
+//! page has only the names, types, times and operations of resources, and none of their values.
 
 mod page;
 
@@ -25,6 +25,7 @@ struct Timeline<'r> {
     bars: Vec<Bar<'r>>,
     /// The positions of the bars on the critical path, from the first to the last.
     critical_path: Vec<usize>,
+    /// The pairs of stacks of which one may have waited for the other.
     related: Pairs,
 }
 
@@ -67,53 +68,63 @@ impl<'r> Timeline<'r> {
 /// Pairs of positions of stacks in the result.
 type Pairs = BTreeSet<(usize, usize)>;
 
-/// Returns the stacks of which one needs the other, directly or through others. Only those wait for each other.
+/// Returns each pair of stacks in which one depends on the other, directly or indirectly. Both orders of a pair are included.
 fn related(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
     let ids: Vec<String> = result.stacks.iter().map(|stack| id_in_run(&stack.summary.key())).collect();
-    let needs = |stack: &StackResult| {
-        let is_it = |level: &&StackOfLevel| {
+    let positions_of_needs = |stack: &StackResult| {
+        let is_this_stack = |level: &&StackOfLevel| {
             stack.summary.stack == level.stack && stack.summary.region == level.region
         };
-        let needs = levels.iter().flatten().filter(is_it).flat_map(|stack| &stack.needs);
+        let needs = levels.iter().flatten().filter(is_this_stack).flat_map(|stack| &stack.needs);
         needs.filter_map(|need| ids.iter().position(|id| id == need)).collect()
     };
-    let direct: Vec<Vec<usize>> = result.stacks.iter().map(needs).collect();
-    let of = |stack: usize| {
-        let others = reachable([stack], |index: &usize| direct.get(*index).cloned().unwrap_or_default());
-        others.into_iter().flat_map(move |other| [(stack, other), (other, stack)])
-    };
-    (0..ids.len()).flat_map(of).collect()
+    let direct_needs: Vec<Vec<usize>> = result.stacks.iter().map(positions_of_needs).collect();
+
+    let mut pairs = Pairs::new();
+    for stack in 0..ids.len() {
+        let needed =
+            reachable([stack], |index: &usize| direct_needs.get(*index).cloned().unwrap_or_default());
+        for other in needed {
+            pairs.insert((stack, other));
+            pairs.insert((other, stack));
+        }
+    }
+    pairs
 }
 
-/// Returns the steps that decided how long the run took: the one that ended last, the one because of which it
-/// did not start earlier, and so on, the first one first.
+/// Returns the critical path in the order of time. It is found backwards: the step that ended last, the step that it waited for,
+/// and so on.
 fn critical_path(bars: &[Bar<'_>], related: &Pairs) -> Vec<usize> {
     let last = (0..bars.len()).max_by_key(|position| bars.get(*position).map(Bar::end));
     let mut path: Vec<usize> =
-        std::iter::successors(last, |position| reason(bars, related, *position)).collect();
+        std::iter::successors(last, |position| blocking_step(bars, related, *position)).collect();
     path.reverse();
     path
 }
 
-/// Returns the step because of which another one did not start earlier. It comes before that one in `bars`.
-fn reason(bars: &[Bar<'_>], related: &Pairs, position: usize) -> Option<usize> {
+/// Returns the position of the step that kept the step at `position` from starting earlier.
+fn blocking_step(bars: &[Bar<'_>], related: &Pairs, position: usize) -> Option<usize> {
     let (earlier, later) = bars.split_at_checked(position)?;
     let bar = later.first()?;
+
     let waited_for = bar.step.waited_for.as_ref();
-    let needed = |other: &Bar<'_>| other.stack == bar.stack && Some(&other.step.logical_id) == waited_for;
-    let needed = earlier.iter().enumerate().rfind(|(_, other)| needed(other));
-    // Without such a step, it waited for its turn, for the deletes or the rollback to begin, or for a related stack. It also waited for
-    // that stack if what it needs was created early. All of this ends when another step does.
-    let gave_way = |other: &Bar<'_>| {
-        let counts = if other.stack == bar.stack {
-            needed.is_none()
+    let is_dependency =
+        |other: &Bar<'_>| other.stack == bar.stack && Some(&other.step.logical_id) == waited_for;
+    let dependency = earlier.iter().enumerate().rfind(|(_, other)| is_dependency(other));
+
+    // A step without a dependency has waited for its turn, or for the deletes or the rollback to begin. Any step may also have
+    // waited for a related stack, even if its dependency was created early. Each of these waits ends when another step ends.
+    let may_have_blocked = |other: &Bar<'_>| {
+        let is_candidate = if other.stack == bar.stack {
+            dependency.is_none()
         } else {
             related.contains(&(other.stack, bar.stack))
         };
-        counts && other.end() <= bar.step.started
+        is_candidate && other.end() <= bar.step.started
     };
-    let before = earlier.iter().enumerate().filter(|(_, other)| gave_way(other));
-    before.chain(needed).max_by_key(|(_, other)| other.end()).map(|(position, _)| position)
+
+    let candidates = earlier.iter().enumerate().filter(|(_, other)| may_have_blocked(other));
+    candidates.chain(dependency).max_by_key(|(_, other)| other.end()).map(|(position, _)| position)
 }
 
 #[cfg(test)]

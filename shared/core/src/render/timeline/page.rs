@@ -1,9 +1,11 @@
-//! Writes the page. It fetches nothing and needs no script.
+//! Writes the HTML of a run's timeline: a table with a row for each step, whose bar shows when the step ran.
+//!
+//! The functions here fill the placeholders of `page.html`. The page loads no other files, and needs no script.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::{Bar, Timeline, reason};
+use super::{Bar, Timeline, blocking_step};
 use crate::html::{escaped, fill};
 use crate::run::documents::done::Work;
 use crate::run::documents::result::{RunResult, StackResult};
@@ -44,7 +46,7 @@ struct Scale {
 
 impl Scale {
     /// Returns a duration as a share of the whole, in percent.
-    #[expect(clippy::cast_precision_loss, reason = "no run takes 2^53 milliseconds")]
+    #[expect(clippy::cast_precision_loss, blocking_step = "no run takes 2^53 milliseconds")]
     fn share(&self, milliseconds: i64) -> f64 {
         milliseconds as f64 * 100.0 / self.length as f64
     }
@@ -161,9 +163,9 @@ fn legend(timeline: &Timeline<'_>) -> String {
 }
 
 /// Returns the rows of a stack, in the order in which its steps started.
-fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
-    let own = timeline.bars.iter().enumerate().filter(|(_, bar)| bar.stack == at);
-    let positions: Vec<usize> = own.map(|(position, _)| position).collect();
+fn rows(stack_position: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
+    let of_stack = timeline.bars.iter().enumerate().filter(|(_, bar)| bar.stack == stack_position);
+    let positions: Vec<usize> = of_stack.map(|(position, _)| position).collect();
     let bars = || positions.iter().filter_map(|position| timeline.bars.get(*position));
     let (Some(start), Some(end)) = (bars().map(|bar| bar.step.started).min(), bars().map(Bar::end).max())
     else {
@@ -178,17 +180,23 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
         resources(bars()),
         span(scale, start, end),
     );
+
     for (row, position) in positions.iter().enumerate() {
         let Some(bar) = timeline.bars.get(*position) else { continue };
-        let before = reason(&timeline.bars, &timeline.related, *position);
+        let blocker = blocking_step(&timeline.bars, &timeline.related, *position);
         let is_critical = timeline.critical_path.binary_search(position).is_ok();
-        let row_before =
-            if is_critical { before.and_then(|before| positions.binary_search(&before).ok()) } else { None };
-        let before = before.and_then(|before| timeline.bars.get(before));
-        let link = match (row_before, before) {
-            (Some(above), Some(before)) => link(scale, bar, before, row - above),
+        let row_of_blocker = if is_critical {
+            blocker.and_then(|blocker| positions.binary_search(&blocker).ok())
+        } else {
+            None
+        };
+        let blocker = blocker.and_then(|blocker| timeline.bars.get(blocker));
+
+        let link = match (row_of_blocker, blocker) {
+            (Some(above), Some(blocker)) => link(scale, bar, blocker, row - above),
             _ => String::new(),
         };
+
         let type_name = escaped(bar.step.type_name.as_deref().unwrap_or_default());
         let name = escaped(&bar.step.logical_id);
         let position = percent(scale.position(bar.step.started));
@@ -199,7 +207,7 @@ fn rows(at: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) 
             bar_class(bar),
             if is_critical { " path" } else { "" },
             span(scale, bar.step.started, bar.end()),
-            explanation(bar, before, scale, is_critical),
+            explanation(bar, blocker, scale, is_critical),
         );
     }
     out.push_str("</tbody>\n");
@@ -218,8 +226,8 @@ fn span(scale: &Scale, start: i64, end: i64) -> String {
 }
 
 /// Returns a line from the end of a step down to the start of the next one on the critical path.
-fn link(scale: &Scale, bar: &Bar<'_>, before: &Bar<'_>, rows: usize) -> String {
-    let from = before.end().min(bar.step.started);
+fn link(scale: &Scale, bar: &Bar<'_>, blocker: &Bar<'_>, rows: usize) -> String {
+    let from = blocker.end().min(bar.step.started);
     format!(
         "<i class=\"link\" style=\"left:{}%;width:{}%;height:{}px\"></i>",
         percent(scale.position(from)),
@@ -229,7 +237,7 @@ fn link(scale: &Scale, bar: &Bar<'_>, before: &Bar<'_>, rows: usize) -> String {
 }
 
 /// Says what a step did, and why it did not start earlier.
-fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critical: bool) -> String {
+fn explanation(bar: &Bar<'_>, blocker: Option<&Bar<'_>>, scale: &Scale, is_critical: bool) -> String {
     let action = match bar.step.operation {
         Work::Create => "Create",
         Work::Adopt => "Adopted from CloudFormation",
@@ -241,22 +249,24 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
         Work::Restore => "Restored by the rollback",
         Work::Recover => "Finish a change that an interrupted deploy began",
     };
+
     let began = duration(bar.step.started - scale.start);
     let mut out = format!(
         "{action}{}. It took {}, and began {began} after the start.",
         if bar.failed { " failed" } else { "" },
         duration(bar.step.milliseconds)
     );
+
     if let Some(needed) = &bar.step.waited_for {
         let _ = write!(out, "<br>It waited for {}", escaped(needed));
-        let before = before.filter(|before| before.step.logical_id == *needed);
-        let turn = before.map_or(0, |before| bar.step.started - before.end());
+        let blocker = blocker.filter(|blocker| blocker.step.logical_id == *needed);
+        let turn = blocker.map_or(0, |blocker| bar.step.started - blocker.end());
         if turn >= WAITED {
             let _ = write!(out, ", and then {} for its turn", duration(turn));
         }
         out.push('.');
-    } else if is_critical && let Some(before) = before {
-        let _ = write!(out, "<br>It started after {} had ended.", escaped(&before.step.logical_id));
+    } else if is_critical && let Some(blocker) = blocker {
+        let _ = write!(out, "<br>It started after {} had ended.", escaped(&blocker.step.logical_id));
     }
     if is_critical {
         out.push_str("<br>It is on the critical path.");
@@ -268,7 +278,7 @@ fn explanation(bar: &Bar<'_>, before: Option<&Bar<'_>>, scale: &Scale, is_critic
 fn idle(result: &RunResult) -> String {
     let is_idle = |stack: &&StackResult| stack.steps.iter().flatten().chain(&stack.failed).next().is_none();
     let name = |stack: &StackResult| {
-        // A stack that has left without any step has lost no resource.
+        // `true` words a destroy as one that has retained everything, because a stack without steps has deleted no resource.
         format!(
             "{} ({}, {})",
             stack.summary.stack,
