@@ -1,8 +1,11 @@
-//! The history of a stack has an entry for each run that has begun to change it. `docs/concepts/history.md` describes it.
+//! The history of a stack has an entry in S3 for each run that has begun to change it. Rollbacks use it to find the *revision*
+//! (the saved templates and settings) to return to. `docs/concepts/history.md` describes it.
 //!
-//! A run writes its entry before its first change. It writes it again in the turn of the stack if resources have moved before that, and
-//! once more if it rolls the stack back. The key stays the same, and names the revision that the run has found. So a listing tells
-//! which revision a stack had at any time, whether the runs have succeeded, failed or died.
+//! The key of an entry, `{time}~{kind}~{revision}~{run}.json`, names the revision that the stack had *before* the run. So a listing
+//! shows which revision a stack had at any time, whether the runs have succeeded, failed or died.
+//!
+//! A run writes its entry before its first change. It rewrites the entry under the same key when it starts to deploy the stack, if
+//! resources were moved before that, and once more if it rolls the stack back.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,7 +37,7 @@ pub enum RunKind {
     Deploy,
     Adopt,
     Redeploy,
-    /// The stack imports from another one of the run.
+    /// The stack was redeployed only because it imports from another stack of the run.
     Follow,
     Rollback,
 }
@@ -66,7 +69,7 @@ impl fmt::Display for Before {
     }
 }
 
-/// What the key of an entry says.
+/// The fields that are encoded in the object key of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryKey {
     /// When the run has locked its stacks, in milliseconds since 1970. See also [`Self::time`].
@@ -107,7 +110,7 @@ pub fn folder(stack: &RecordKey, prefix: &str) -> String {
     format!("{}history/", stack.templates(prefix))
 }
 
-/// Returns the key of the object that has to exist before an entry is deleted.
+/// Returns the key of the object that marks a history as trimmed. It must be written before an entry is deleted.
 pub fn trimmed_marker(stack: &RecordKey, prefix: &str) -> String {
     format!("{}{TRIMMED}", folder(stack, prefix))
 }
@@ -135,7 +138,7 @@ pub struct History {
 /// The histories of stacks.
 pub(crate) type Histories = std::collections::BTreeMap<RecordKey, History>;
 
-/// Reads the histories from the keys of objects. Other objects are passed over.
+/// Reads the histories from the keys of objects. Other objects are ignored.
 pub fn from_object_keys<'p>(object_keys: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
     let mut all = Histories::new();
     // Sorting the keys puts the entries of a stack in the order of their times.
@@ -151,7 +154,7 @@ pub fn from_object_keys<'p>(object_keys: impl IntoIterator<Item = &'p str>, pref
 }
 
 impl History {
-    /// Whether a run has found the stack deployed. A rollback of that run has to bring it back, or to say why it cannot.
+    /// Whether the stack was already deployed before one of these runs. A rollback of that run must restore it, or say why it cannot.
     pub fn was_deployed(&self) -> bool {
         self.entries.iter().any(|entry| entry.before != Before::New)
     }

@@ -1,5 +1,8 @@
-//! The log has a [summary](crate::run::documents::deploy_summary) for each run that has set out to change a stack. Unlike the
-//! [histories](super::history) of the stacks, it outlives them.
+//! The deploy log lists all runs that have begun to change a stack. Rollbacks use it to find the run to go back to.
+//!
+//! Each run writes a [summary](crate::run::documents::deploy_summary) to the log in S3, and an entry to the
+//! [history](super::history) of each stack that it changes. Summaries outlive the stacks. This module reads only the object keys,
+//! and decides which objects can be deleted.
 //!
 //! One listing returns the log and the histories. A run of an earlier version of cdkd is only in the histories.
 
@@ -29,7 +32,7 @@ pub struct RollbackPoint {
 }
 
 impl RollbackPoint {
-    /// Returns the value of `rollbackTo` that names this rollback point whatever is deployed later.
+    /// Returns the value of `rollbackTo` for this point. It keeps its meaning after later deploys.
     pub fn name(&self) -> String {
         format!("{}{}", self.run, if self.is_before { BEFORE } else { "" })
     }
@@ -39,12 +42,13 @@ impl RollbackPoint {
     }
 }
 
-/// Returns the text that stands for an app in a key. The runs of apps without a name belong to whoever has started them.
+/// Returns the *owner* of a run, a digest that identifies its app in object keys. An app without a name is identified by whoever
+/// started the run.
 pub fn owner_of(app: Option<&str>, started_by: &str) -> String {
     digest(&app.map_or_else(|| format!("by {started_by}"), |name| format!("app {name}")).into())
 }
 
-/// What the key of a summary says.
+/// The fields that are encoded in the object key of a summary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogKey {
     /// When the run has locked its stacks.
@@ -75,7 +79,7 @@ impl LogKey {
     }
 }
 
-/// Returns the key of the object which says that all stacks of a run have published. `now` tells it from an earlier run of that name.
+/// Returns the key of the object that marks a run as successful in all of its stacks. `now` distinguishes runs with the same name.
 pub fn completion_marker(prefix: &str, run: &str, now: Timestamp) -> String {
     format!("{}complete/{:013}~{run}.json", folder(prefix), now.as_millis())
 }
@@ -87,13 +91,13 @@ fn parse_completion_marker<'p>(object_key: &'p str, prefix: &str) -> Option<(Tim
     Some((Timestamp::from_millis(at.parse().ok()?), run))
 }
 
-/// Returns the key of the summary of a deploy that has found all of its stacks as its app wants them.
+/// Returns the key for the summary of a deploy that had nothing to change.
 pub fn confirmation_key(prefix: &str, run: &str, stacks: &BTreeSet<RecordKey>, now: Timestamp) -> String {
     let stacks = digest(&stacks.iter().map(RecordKey::to_string).collect());
     format!("{}unchanged/{:013}~{stacks}~{run}.json", folder(prefix), now.as_millis())
 }
 
-/// A deploy that has changed nothing. It confirms that what earlier runs have left is an app that somebody wants.
+/// A deploy that had nothing to change. It confirms that the stacks match an app, even if the runs before it did not complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Confirmation {
     run: LoggedRun,
@@ -120,7 +124,7 @@ impl Confirmation {
     }
 }
 
-/// No stack can have a name that begins with `_`.
+/// Returns the folder of the log. It cannot collide with a stack, because no stack name begins with `_`.
 fn folder(prefix: &str) -> String {
     format!("{}_log/", listed_folder(prefix))
 }
@@ -140,12 +144,12 @@ pub struct LoggedRun {
     pub owner: Option<String>,
     /// The key of its summary, or else that of one of its entries.
     pub object_key: String,
-    /// The stacks in whose histories it is, without those that have only followed.
+    /// The stacks that the run has changed, except for those that were only redeployed to get new imported values.
     pub changed: BTreeSet<RecordKey>,
 }
 
 impl LoggedRun {
-    /// Whether somebody may want to roll back the run. Rollbacks do not count, so one that is repeated changes nothing.
+    /// Whether the run can be the subject of a rollback. Rollbacks are excluded, so that repeating a rollback changes nothing.
     pub const fn is_deploy(&self) -> bool {
         self.kind.is_deploy()
     }
@@ -155,6 +159,7 @@ impl LoggedRun {
     }
 }
 
+/// The runs and the histories of all stacks, as one listing of the bucket shows them.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     /// The last run comes first.
@@ -170,6 +175,7 @@ impl Log {
     /// Reads the keys of the objects in the [`listed_folder`].
     pub fn from_object_keys<'p>(object_keys: impl Iterator<Item = &'p str> + Clone, prefix: &str) -> Self {
         let histories = history::from_object_keys(object_keys.clone(), prefix);
+
         let mut runs = BTreeMap::new();
         let mut completions = BTreeMap::new();
         let mut confirmations = Vec::new();
@@ -191,6 +197,8 @@ impl Log {
             };
             runs.insert((at, run), logged);
         }
+
+        // The histories say which stacks each run has changed, and add the runs that have no summary.
         for (stack, history) in &histories {
             for entry in history.entries.iter().filter(|entry| entry.occasion != RunKind::Follow) {
                 let of_entry = || LoggedRun {
@@ -212,20 +220,20 @@ impl Log {
         Self { runs: runs.into_values().rev().collect(), histories, completions, confirmations }
     }
 
-    /// Returns the deploys between two runs that have changed nothing. Of those with the same stacks, it returns only the first.
+    /// Returns the [confirmations](Confirmation) between two runs. For each set of stacks, only the first is returned.
     pub(crate) fn confirmations_between(&self, earlier: &LoggedRun, later: &LoggedRun) -> Vec<&LoggedRun> {
         let mut seen = BTreeSet::new();
 
-        let mut found = Vec::new();
+        let mut runs = Vec::new();
         for Confirmation { run, digest_of_stacks } in &self.confirmations {
             if (earlier.at..later.at).contains(&run.at) && seen.insert(digest_of_stacks) {
-                found.push(run);
+                runs.push(run);
             }
         }
-        found
+        runs
     }
 
-    /// Returns the keys of the confirmations that tell nothing new, because each run since the last one of the same stacks is complete.
+    /// Returns the keys of redundant confirmations: all runs since the previous confirmation of the same stacks have completed.
     fn needless_confirmations(&self) -> Vec<&str> {
         let unmarked: BTreeSet<Timestamp> =
             self.runs.iter().filter(|run| !self.is_marked_complete(run)).map(|run| run.at).collect();
@@ -241,7 +249,7 @@ impl Log {
         needless
     }
 
-    /// Whether a run has noted that all of its stacks have published.
+    /// Whether a run has written its [`completion_marker`].
     pub(crate) fn is_marked_complete(&self, run: &LoggedRun) -> bool {
         self.completions
             .range((run.name.clone(), run.at)..(run.name.clone(), Timestamp::MAX))
@@ -249,7 +257,7 @@ impl Log {
             .is_some()
     }
 
-    /// Returns the run that has written an entry, unless that has only made other stacks follow.
+    /// Returns the run that has written a history entry. A run without a summary that only redeployed consumers is not in the log.
     pub fn run_of(&self, entry: &EntryKey) -> Option<&LoggedRun> {
         let position = self.runs.binary_search_by(|run| (entry.time(), &entry.run).cmp(&(run.at, &run.name)));
         self.runs.get(position.ok()?)
@@ -273,19 +281,24 @@ impl Log {
         Horizons(horizons)
     }
 
-    /// Returns what no rollback can need any more. `is_deployed` says whether a stack has a record.
+    /// Returns the objects that no rollback can need any more. `is_deployed` says whether a stack has a state record.
     pub fn obsolete(&self, is_deployed: impl Fn(&RecordKey) -> bool, now: Timestamp) -> Obsolete<'_> {
-        // For each owner, the time of its first run to which one of its stacks can still go back.
-        let mut reaches = BTreeMap::new();
+        // For each owner, the time of its oldest run that has changed a stack which still exists.
+        let mut oldest_targets = BTreeMap::new();
         for run in self.runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
             // The newest run comes first, so the oldest one is inserted last and stays.
-            reaches.insert(&run.owner, run.at);
+            oldest_targets.insert(&run.owner, run.at);
         }
-        let is_reached = |run: &LoggedRun| reaches.get(&run.owner).is_some_and(|first| *first <= run.at);
+
+        let is_rollback_target =
+            |run: &LoggedRun| oldest_targets.get(&run.owner).is_some_and(|first| *first <= run.at);
         // Runs from before the log have no owner, so they may belong to any app.
-        let has_earlier_runs = |run: &LoggedRun| reaches.get(&None).is_some_and(|first| *first <= run.at);
-        let is_kept =
-            |run: &LoggedRun| is_reached(run) || now.since(run.at) < SHORTEST_STAY && has_earlier_runs(run);
+        let has_earlier_runs =
+            |run: &LoggedRun| oldest_targets.get(&None).is_some_and(|first| *first <= run.at);
+        let is_kept = |run: &LoggedRun| {
+            is_rollback_target(run) || now.since(run.at) < SHORTEST_STAY && has_earlier_runs(run)
+        };
+
         let mut obsolete = Obsolete::default();
         for (stack, history) in self.histories.iter().filter(|(stack, _)| !is_deployed(stack)) {
             // A first deploy writes its entry before its record.
@@ -298,7 +311,7 @@ impl Log {
 
         let horizons = self.horizons(&is_deployed);
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
-            if now.since(run.at) >= SHORTEST_STAY && (!is_reached(run) || horizons.are_past(run)) {
+            if now.since(run.at) >= SHORTEST_STAY && (!is_rollback_target(run) || horizons.are_past(run)) {
                 obsolete.summaries.push(&run.object_key);
             }
         }
@@ -316,12 +329,12 @@ impl Log {
     }
 }
 
-/// For each [owner](owner_of), the time of the first entry in the shortest of its histories that have been trimmed.
+/// For each [owner](owner_of), the time before which its histories are incomplete, because old entries were deleted.
 pub(crate) struct Horizons<'l>(BTreeMap<&'l Option<String>, Timestamp>);
 
 impl Horizons<'_> {
-    /// Whether a run is in no history, and its app has had so many deploys since that it can no longer go back there as a whole. A
-    /// quiet stack of the app does not change that.
+    /// Whether a run is too old for a rollback of its whole app: it is in no history, and it is older than the app's horizon. This
+    /// holds even if some rarely changed stack of the app could still go back that far.
     pub(crate) fn are_past(&self, run: &LoggedRun) -> bool {
         run.changed.is_empty() && self.0.get(&run.owner).is_some_and(|horizon| run.at < *horizon)
     }
@@ -329,7 +342,7 @@ impl Horizons<'_> {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Obsolete<'l> {
-    /// The stacks that are gone, and whose histories and revisions may go too.
+    /// The destroyed stacks whose histories and saved templates can be deleted.
     pub histories: Vec<&'l RecordKey>,
     /// The keys of summaries, of completion markers and of confirmations.
     pub summaries: Vec<&'l str>,

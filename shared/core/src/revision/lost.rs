@@ -1,7 +1,10 @@
-//! Tells whether the record of a stack is the one that cdkd has written last. `docs/reference/storage.md` describes the rules.
+//! Detects that the state record of a stack is *lost*: somebody has deleted it, damaged it, or replaced it with an old or foreign
+//! copy. A plan from such a record would create duplicates or delete the wrong resources. `docs/reference/storage.md` has the rules.
 //!
-//! The check has two stages, so that a deploy pays only one listing. [`is_doubtful`] and [`Traces::contradict`] look at what a
-//! run reads anyway. Only if one of them objects, [`examine`] decides from the versions of the record.
+//! The check has two stages, so that a normal deploy costs only one listing. [`is_doubtful`] and [`Traces::contradict`] look at what
+//! a run reads anyway. Only if one of them is suspicious does [`examine`] decide, from the S3 versions of the record.
+//!
+//! "The tool" is the separate npm tool `cdkd`, which may write and delete the same records legitimately.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +20,7 @@ use crate::state::Record;
 use crate::text::parse_time;
 use crate::timestamp::Timestamp;
 
-/// How long after its own timestamp S3 has stored a record that cdkd has written, at most.
+/// The longest expected delay between the timestamp in a record and the time at which S3 stores it.
 const WRITE_TIME: Duration = Duration::from_secs(1);
 /// How far the clocks of two writers may differ.
 const CLOCK_SKEW: Duration = Duration::from_mins(1);
@@ -44,7 +47,7 @@ impl Loss {
         format!("the state record of {key} {problem}")
     }
 
-    /// Returns the commands with which a person goes on, if the bucket still has a version to restore.
+    /// Returns the hint for the case that the bucket still has a version to restore.
     pub(crate) fn hint_to_restore(self, key: &RecordKey) -> String {
         let restore =
             format!("{} restores the last version that cdkd wrote", NextCommand::restore_state(key));
@@ -59,7 +62,7 @@ impl Loss {
         }
     }
 
-    /// Returns the command with which a person goes on if no version is left to restore.
+    /// Returns the hint for the case that no version is left to restore.
     pub(crate) fn hint_to_accept(self, key: &RecordKey) -> String {
         let accept = NextCommand::accept_state(key);
         let without_copy = match self {
@@ -97,7 +100,7 @@ pub fn missing_bucket_hint(bucket: &str) -> String {
     without_state_bucket()
 }
 
-/// A record that no plan may be made from.
+/// A record that must not be used for planning.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LostRecord {
     pub key: RecordKey,
@@ -109,7 +112,7 @@ pub struct LostRecord {
 }
 
 impl LostRecord {
-    /// Returns the refusal of a run.
+    /// Returns the error with which a run is refused.
     pub fn to_error(&self) -> Error {
         let code = if self.loss == Loss::Damaged { Code::InvalidState } else { Code::StateRecordLost };
         Error::new(code, self.loss.describe(&self.key))
@@ -118,7 +121,7 @@ impl LostRecord {
             .detail("region", self.key.region.as_str())
     }
 
-    /// Says how to go on, which depends on whether the bucket still has a version to restore.
+    /// Returns the hint, which depends on whether the bucket still has a version to restore.
     pub fn hint(&self) -> String {
         if self.last_written.is_some() {
             self.loss.hint_to_restore(&self.key)
@@ -165,29 +168,29 @@ impl StoredVersion {
     }
 }
 
-/// What the bucket has in the folder of a record.
+/// The S3 versions of a record.
 #[derive(Clone, Debug, Default)]
 pub struct Versions {
     pub current: Option<StoredVersion>,
-    /// The latest of the earlier versions, the newest first.
+    /// The most recent noncurrent versions, the newest first.
     pub earlier: Vec<StoredVersion>,
     /// Whether any earlier version has the `ETag` of the current one.
     pub is_repeated: bool,
-    /// When the command line tool has last destroyed the stack, by its [locks](is_lock_for_removal) or its [log](destroyed_at).
+    /// When the tool last destroyed the stack, according to its [locks](is_lock_for_removal) or its [log](destroyed_at).
     pub removed_by_tool_at: Option<Timestamp>,
 }
 
-/// Whether a version of a lock is that of a destroy by the command line tool. cdkd removes all versions of its own locks.
+/// Whether a version of a lock belongs to a destroy by the tool. cdkd removes all versions of its own locks.
 pub fn is_lock_for_removal(body: &[u8]) -> bool {
     serde_json::from_slice::<serde_json::Value>(body)
         .is_ok_and(|lock| lock["execution"].is_null() && lock["operation"] == "destroy")
 }
 
-/// The index of the runs of the command line tool, in the folder of a record.
+/// The index of the tool's runs, in the folder of a record.
 pub const LOG_OF_TOOL: &str = "deployments/index.json";
 
-/// Returns when the command line tool has destroyed the stack, if that is the last run in its [log](LOG_OF_TOOL). Newer versions of
-/// the tool purge their locks (go-to-k/cdkd pull request 2450), so that only this is left of a destroy.
+/// Returns when the tool destroyed the stack, if that is the last run in its [log](LOG_OF_TOOL). Newer versions of
+/// the tool purge their locks (go-to-k/cdkd pull request 2450), so the log is the only evidence of a destroy.
 pub fn destroyed_at(log: &[u8]) -> Option<Timestamp> {
     let log: serde_json::Value = serde_json::from_slice(log).ok()?;
     let last_run = &log["runs"][0];
@@ -198,7 +201,7 @@ pub fn destroyed_at(log: &[u8]) -> Option<Timestamp> {
 }
 
 impl Versions {
-    /// Whether the command line tool has deleted the record, after the last write of cdkd.
+    /// Whether the tool has deleted the record after cdkd last wrote it.
     pub fn is_removed_by_tool(&self) -> bool {
         let records = self.earlier.iter().filter_map(StoredVersion::record);
         let last_write = records.filter(|record| record.is_intact()).filter_map(Record::written_at).max();
@@ -216,8 +219,8 @@ impl Versions {
     }
 }
 
-/// What runs have left in the [folder](RecordKey::templates) of a stack. A destroy or a release empties that before it deletes the
-/// record.
+/// The history entries, saved templates and markers that runs have left in the [folder](RecordKey::templates) of a stack. They show
+/// that a record should exist, because a destroy or a release empties the folder before it deletes the record.
 #[derive(Clone, Debug)]
 pub struct Traces {
     key: RecordKey,
@@ -240,7 +243,8 @@ impl Traces {
         self.objects.iter().any(|(object_key, _)| *object_key == marker)
     }
 
-    /// Whether a run has been here that the record of the root, or its absence, does not show. That run may also have changed nothing.
+    /// Whether the traces show a run that the record of the top-level stack (or its absence) does not reflect. This is only a
+    /// suspicion, because that run may have changed nothing.
     pub fn contradict(&self, root: Option<&Record>) -> bool {
         match root {
             None => !self.objects.is_empty(),
@@ -259,7 +263,8 @@ impl Traces {
         self.history.entries.last().filter(|entry| entry.time() > written_at)
     }
 
-    /// Returns the last entry if its run has written a revision that the record does not name. It may have died just then.
+    /// Returns the last entry if its run has saved a revision (its templates) that the record does not name. The run may also have died
+    /// right after it saved the revision.
     fn unknown_deploy(&self, root: Option<&Record>) -> Option<&EntryKey> {
         let Self { key, prefix, .. } = self;
         let last = match root {
@@ -267,14 +272,15 @@ impl Traces {
             None => self.history.entries.last()?,
         };
 
-        let mut known: BTreeSet<String> =
+        let mut known_revisions: BTreeSet<String> =
             self.history.entries.iter().map(|entry| key.revision(prefix, &entry.before)).collect();
-        known.extend(root.and_then(|record| Some(key.revision(prefix, &record.deploy()?.revision?))));
+        known_revisions
+            .extend(root.and_then(|record| Some(key.revision(prefix, &record.deploy()?.revision?))));
 
         let folder = format!("{}revisions/", key.templates(prefix));
         let is_unknown = |(object_key, written): &(String, Timestamp)| {
             object_key.starts_with(&folder)
-                && !known.contains(object_key)
+                && !known_revisions.contains(object_key)
                 && written.as_secs() >= last.time().as_secs()
         };
         self.objects.iter().any(is_unknown).then_some(last)
@@ -290,24 +296,25 @@ impl Traces {
         }
 
         let Some(record) = root else { return self.has_failure() };
-        let own = record.deploy().and_then(|deploy| deploy.revision);
-        self.later_entry(record).is_some_and(
-            |entry| matches!(&entry.before, Before::Revision(found) if Some(found) != own.as_ref()),
-        )
+        let recorded_revision = record.deploy().and_then(|deploy| deploy.revision);
+        let Some(entry) = self.later_entry(record) else { return false };
+
+        // A later run started from another revision than the one that the record names.
+        matches!(&entry.before, Before::Revision(revision) if Some(revision) != recorded_revision.as_ref())
     }
 }
 
-/// Whether somebody else may have put a record where it is. `stored_at` is the time of S3, and `has_nonce` says whether the object
-/// has the metadata that cdkd writes.
+/// Whether somebody other than cdkd may have uploaded a record. `stored_at` is S3's `LastModified`, and `has_nonce` says whether
+/// the object has the metadata that cdkd writes.
 pub fn is_doubtful(key: &RecordKey, record: &Record, stored_at: Timestamp, has_nonce: bool) -> bool {
     let is_late = record.written_at().is_some_and(|written_at| stored_at > written_at + WRITE_TIME);
     !record.belongs_to(key) || (is_late || !has_nonce) && record.deploy().is_some()
 }
 
-/// What says that a stack should have a record.
+/// The evidence that a stack should have a record.
 #[derive(Clone, Copy, Debug)]
 pub enum Evidence<'e> {
-    /// The stack is a root. The log is there if the traces [need it](Traces::need_log).
+    /// The stack is not nested. `log` is set if the traces [need it](Traces::need_log).
     OfRoot { traces: &'e Traces, log: Option<&'e Log> },
     /// The record of the parent names the stack.
     OfParent { is_deployed_by_cdkd: bool },
@@ -330,8 +337,9 @@ pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> O
     };
 
     let current_time = versions.current.as_ref().and_then(StoredVersion::record).map(Record::written_at);
-    let is_of_use = |record: &&Record| loss != Loss::Older || Some(record.written_at()) > current_time;
-    let last_written = last_written.filter(is_of_use).cloned();
+    let is_worth_restoring =
+        |record: &&Record| loss != Loss::Older || Some(record.written_at()) > current_time;
+    let last_written = last_written.filter(is_worth_restoring).cloned();
     Some(LostRecord { key: key.clone(), loss, current: versions.current, last_written })
 }
 
@@ -343,13 +351,14 @@ fn is_emptied(record: &Record, last_written: Option<&Record>) -> bool {
     is_edit_of_last && record.is_empty() && !last.is_empty()
 }
 
+/// Whether a record that does not exist should exist.
 fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evidence<'_>) -> bool {
     let is_of_tool = |version: &StoredVersion| version.content == Content::OfNewerTool;
     if versions.is_removed_by_tool() || versions.earlier.first().is_some_and(is_of_tool) {
         return false;
     }
 
-    // cdkd deletes only a record that is empty, or whose stack has never been deployed or has given its resources to others.
+    // cdkd deletes a record only if it is empty, if the stack was never deployed, or if its resources have moved to other stacks.
     match (evidence, last_written) {
         (Evidence::None, _) => false,
         (Evidence::OfParent { is_deployed_by_cdkd }, last) => {
@@ -365,13 +374,14 @@ fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evid
     }
 }
 
+/// Whether the current record is an outdated copy. `last` is the version that was written last.
 fn is_older(record: &Record, versions: &Versions, last: Option<&Record>, evidence: Evidence<'_>) -> bool {
     let Some(written_at) = record.written_at() else { return false };
 
     if let Some(last) = last
         && let Some(last_at) = last.written_at().filter(|last_at| *last_at > written_at)
     {
-        // Another writer may have a slow clock. But then its record has a timestamp of its own, and no valid checksum.
+        // Another writer may just have a slow clock. But then its record has a new timestamp, and no valid checksum.
         let mut earlier = versions.earlier.iter().filter_map(StoredVersion::record);
         let was_replaced =
             versions.is_repeated || earlier.any(|earlier| earlier.written_at() == Some(written_at));

@@ -1,4 +1,5 @@
-//! A revision is all that a stack and its nested stacks were deployed from, in one document that never changes.
+//! A *revision* is an immutable document with the templates and settings from which a stack and its nested stacks were deployed.
+//! With it, cdkd can redeploy or roll back a stack without the app.
 //!
 //! Its key is made of its digest, and the record names that digest in the same write as the outputs. So a deploy that is rolled
 //! back or stopped before that write leaves the old revision in force. [`RevisionSource`] reads the revision of a record.
@@ -33,15 +34,15 @@ use crate::state::tree::NESTED;
 use crate::state::{AppMembership, ProxySettings};
 use crate::template::parse_document;
 
-/// All that a stack was deployed from. Secrets are references, as in the record.
+/// The templates and settings of a deploy. Secrets are stored as references, as in the state record.
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Revision {
-    /// The templates by their paths, not evaluated. They name each asset by its place and its hash.
+    /// The unevaluated templates, by the path of their nested stack. They refer to each asset by its location and its hash.
     #[serde_with(skip_apply)]
     pub templates: BTreeMap<StackPath, Value>,
-    /// The values of the parameters of the root, in stored form.
+    /// The parameter values of the top-level stack.
     pub parameters: Map<String, Value>,
     /// The storage to which the assets were redirected.
     #[serde_with(skip_apply)]
@@ -102,17 +103,17 @@ impl Revision {
     pub fn construct_paths(&self) -> BTreeMap<ResourceAddress, String> {
         let mut paths = BTreeMap::new();
         for (nested, template) in &self.templates {
-            for (own, resource) in template["Resources"].as_object().into_iter().flatten() {
-                paths.extend(
-                    path_in(&resource["Metadata"]).map(|path| (nested.join(own), shortened(path).to_owned())),
-                );
+            for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
+                if let Some(path) = path_in(&resource["Metadata"]) {
+                    paths.insert(nested.join(logical_id), shortened(path).to_owned());
+                }
             }
         }
         paths
     }
 
-    /// Returns the stack in the form from which a cloud assembly is made. Its parameters get the values on record, as in every deploy
-    /// that gives none.
+    /// Returns the description from which a cloud assembly for this stack is made. It has no parameters, so a deploy uses the
+    /// recorded values.
     pub fn description(&self) -> StackDescription {
         StackDescription {
             tags: self.tags.clone(),
@@ -125,8 +126,11 @@ impl Revision {
 
     fn templates_below(&self, path: &StackPath) -> StackDescription {
         let template = self.templates.get(path).cloned().unwrap_or_default();
-        let nested = nested_stacks(&template).filter(|own| self.templates.contains_key(&path.child(own)));
-        let nested = nested.map(|own| (own.to_owned(), self.templates_below(&path.child(own)))).collect();
+        let nested = nested_stacks(&template)
+            .filter(|logical_id| self.templates.contains_key(&path.child(logical_id)));
+        let nested = nested
+            .map(|logical_id| (logical_id.to_owned(), self.templates_below(&path.child(logical_id))))
+            .collect();
         StackDescription { template, nested, ..StackDescription::default() }
     }
 }
@@ -135,8 +139,10 @@ impl Revision {
 pub(crate) fn required_resources(template: &Value) -> impl Iterator<Item = &str> {
     let is_required = |resource: &Value| {
         resource["Type"].as_str().is_some_and(|type_name| {
-            let is_passed_over =
-                facts(type_name).plan.is_passed_over.is_some_and(|is| is(&resource["Properties"]));
+            let is_passed_over = facts(type_name)
+                .plan
+                .is_passed_over
+                .is_some_and(|applies_to| applies_to(&resource["Properties"]));
             resource.get("Condition").is_none() && !is_passed_over
         })
     };

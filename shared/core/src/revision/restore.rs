@@ -1,4 +1,7 @@
-//! Decides what the action `restore` writes in the place of a [lost record](super::lost).
+//! Decides what replaces a [lost state record](super::lost), and what the action `restore` reports about it.
+//!
+//! The user chooses between two repairs: bring back the last version that cdkd wrote, or accept what the bucket has now (`--accept`).
+//! Both leave out resources that another stack manages by now, because a later deploy could otherwise delete them.
 
 use serde::{Deserialize, Serialize};
 
@@ -48,25 +51,25 @@ impl LossReport {
 pub struct RestoreReport {
     #[serde(flatten)]
     pub loss: LossReport,
-    /// When cdkd has written the version that comes back.
+    /// When cdkd wrote the restored version.
     pub written_at: Option<Timestamp>,
-    /// The resources that come back on record.
+    /// The resources that are in the record again.
     pub restored: Vec<ResourceAddress>,
-    /// The resources that are no longer on record afterwards. They stay in AWS.
+    /// The resources that are no longer in the record afterwards. They stay in AWS.
     pub forgotten: Vec<ResourceAddress>,
 }
 
-/// The record that takes the place of a lost one.
+/// The record that replaces a lost one.
 #[derive(Clone, Debug)]
 pub struct RestoredRecord {
     pub record: Record,
-    /// Whether the record is deleted again. It is then empty, and only tells later runs that its absence is meant.
+    /// Whether the record is deleted right after it is written. The empty version tells later runs that the absence is intended.
     pub is_deleted: bool,
     pub report: RestoreReport,
 }
 
 impl RestoredRecord {
-    /// Brings back the version that cdkd has written last, without the resources that other stacks have taken in since.
+    /// Restores the version that cdkd wrote last, without the resources that other stacks have taken over since.
     ///
     /// # Errors
     /// Returns `StateRecordLost` if the bucket no longer has it.
@@ -83,10 +86,10 @@ impl RestoredRecord {
             )));
         };
 
-        // Both ends of an unfinished move have its resource.
+        // During an unfinished move, it is correct that two stacks have the same resource.
         let mut forgotten = only_in(lost.current_record(), Some(&record));
         if !record.has_unfinished_moves() {
-            forgotten.extend(give_up(&mut record, is_in_other_stack));
+            forgotten.extend(remove_foreign_resources(&mut record, is_in_other_stack));
         }
 
         let report = RestoreReport {
@@ -98,7 +101,7 @@ impl RestoredRecord {
         Ok(Self { record, is_deleted: false, report })
     }
 
-    /// Declares that the present record, or its absence, is meant. It gives up the resources that other stacks have, because its
+    /// Accepts the current record, or its absence. Resources that other stacks manage are removed from it, because the
     /// next deploy could delete them.
     ///
     /// # Errors
@@ -112,17 +115,17 @@ impl RestoredRecord {
         }
 
         let mut record = lost.current_record().cloned().unwrap_or_else(|| Record::new(&lost.key));
-        let of_others = give_up(&mut record, is_in_other_stack);
+        let foreign = remove_foreign_resources(&mut record, is_in_other_stack);
 
-        // A copy of the record of a living stack has nothing of its own, not even its exports.
-        let is_copy = lost.loss == Loss::OfAnotherStack && !of_others.is_empty();
+        // If the record is a copy of another existing stack's record, nothing in it belongs to this stack, not even the exports.
+        let is_copy = lost.loss == Loss::OfAnotherStack && !foreign.is_empty();
         if is_copy {
             record = Record::new(&lost.key);
         }
         record.assign_to(&lost.key);
 
         let mut forgotten = only_in(lost.last_written.as_ref(), Some(&record));
-        forgotten.extend(of_others);
+        forgotten.extend(foreign);
         forgotten.sort();
         forgotten.dedup();
 
@@ -131,31 +134,34 @@ impl RestoredRecord {
     }
 }
 
-/// Takes the resources off a record that another stack has, and returns their addresses.
-fn give_up(record: &mut Record, is_in_other_stack: impl Fn(&ResourceState) -> bool) -> Vec<ResourceAddress> {
-    let of_others: Vec<ResourceAddress> = record
+/// Removes the resources that another stack manages from a record, and returns their addresses.
+fn remove_foreign_resources(
+    record: &mut Record,
+    is_in_other_stack: impl Fn(&ResourceState) -> bool,
+) -> Vec<ResourceAddress> {
+    let foreign: Vec<ResourceAddress> = record
         .resource_states()
         .filter(|(_, state)| is_in_other_stack(state))
         .map(|(address, _)| address.clone())
         .collect();
-    for address in &of_others {
+    for address in &foreign {
         record.remove_resource(address);
     }
     for pending in record.pending_deletes().iter().filter(|pending| is_in_other_stack(&pending.state)) {
         record.remove_pending_delete(pending);
     }
-    of_others
+    foreign
 }
 
 /// Returns the resources that one record has and the other lacks.
 fn only_in(one: Option<&Record>, other: Option<&Record>) -> Vec<ResourceAddress> {
-    let mut found = Vec::new();
+    let mut addresses = Vec::new();
     for (address, state) in one.into_iter().flat_map(Record::resource_states) {
         if !other.and_then(|other| other.view(address)).is_some_and(|other| other.has_same_id(state)) {
-            found.push(address.clone());
+            addresses.push(address.clone());
         }
     }
-    found
+    addresses
 }
 
 #[cfg(test)]

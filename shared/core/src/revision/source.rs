@@ -1,4 +1,7 @@
-//! Finds and reads the revision that belongs to the records of a stack, and says which stored objects nothing needs any more.
+//! Finds and reads the *revision* of a stack: the saved templates and settings from which it was last deployed.
+//!
+//! Runs that have no app, such as a redeploy or a rollback, get their templates here. The core makes no requests, so
+//! [`RevisionSource`] names the S3 objects and the caller fetches them. [`is_obsolete`] says which saved objects can be deleted.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +38,7 @@ enum Kind {
         /// Whether the record names a revision that no longer belongs to it.
         is_changed: bool,
     },
-    /// There is none, for this reason.
+    /// The stack has no revision. The text is the reason for the error message.
     Nowhere(&'static str),
 }
 
@@ -55,7 +58,7 @@ impl RevisionSource {
         }
     }
 
-    /// Whether the revision is a document of its own, and is not put together from what an earlier version of cdkd has kept.
+    /// Whether the revision is a single document, and need not be assembled from the templates that an earlier version of cdkd kept.
     pub const fn is_stored(&self) -> bool {
         matches!(self.kind, Kind::Stored(_))
     }
@@ -69,7 +72,7 @@ impl RevisionSource {
         }
     }
 
-    /// Returns the revision. `objects` are those of the places that exist, by their keys.
+    /// Returns the revision. `objects` has the content for each of the [`object_keys`](Self::object_keys) that exists.
     ///
     /// # Errors
     /// Returns `StackNotFound` if the stack has no revision, and `RevisionMismatch` if the records and the revision do not belong
@@ -94,8 +97,8 @@ impl RevisionSource {
                 // Parents come first. A nested stack that only waits for its delete needs no template.
                 for path in paths {
                     let (parent, logical_id) = path.address().parts();
-                    let has_it = |parent| nested_stacks(parent).any(|own| own == logical_id);
-                    if !path.is_root() && !revision.templates.get(&parent).is_some_and(has_it) {
+                    let declares_stack = |parent| nested_stacks(parent).any(|nested| nested == logical_id);
+                    if !path.is_root() && !revision.templates.get(&parent).is_some_and(declares_stack) {
                         continue;
                     }
                     let kept = objects.get(&self.kept_template(path));
@@ -106,13 +109,13 @@ impl RevisionSource {
                                 self.mismatch("another tool has changed the state of the stack since")
                             );
                         }
-                        None => return Err(self.none(OF_ANOTHER_TOOL)),
+                        None => return Err(self.not_found(OF_ANOTHER_TOOL)),
                     };
                     revision.templates.insert(path.clone(), template);
                 }
                 Ok(revision)
             }
-            Kind::Nowhere(why) => Err(self.none(why)),
+            Kind::Nowhere(why) => Err(self.not_found(why)),
         }
     }
 
@@ -120,7 +123,7 @@ impl RevisionSource {
         path.record_key(&self.key).kept_template(&self.prefix)
     }
 
-    fn none(&self, why: &str) -> Error {
+    fn not_found(&self, why: &str) -> Error {
         let error = Error::new(Code::StackNotFound, format!("cdkd has no template of {}: {why}", self.key));
         error.hint(format!(
             "deploy its app with cdkd first; if you meant another stack, {} lists all stacks with their regions",
@@ -151,7 +154,7 @@ impl Kind {
                 Self::Stored(digest)
             }
             None if !deploy.deployed => Self::Nowhere("no deploy of it has succeeded"),
-            // A deploy that publishes a revision deletes the kept templates. So those that exist are newer than it.
+            // A deploy that publishes a revision deletes the kept templates. So any that exist are newer than the revision.
             named => Self::KeptTemplates {
                 settings: Box::new(Revision {
                     parameters: deploy.parameters,
@@ -168,8 +171,8 @@ impl Kind {
     }
 }
 
-/// Whether an error of [`RevisionSource::read`] says that the stack has no revision which could be used. A deploy or a
-/// destroy does without.
+/// Whether an error of [`RevisionSource::read`] means that the stack has no usable revision. A deploy or a destroy can continue
+/// without one.
 pub fn is_lacking(error: &Error) -> bool {
     matches!(error.code(), Code::StackNotFound | Code::RevisionMismatch)
 }
@@ -177,7 +180,8 @@ pub fn is_lacking(error: &Error) -> bool {
 /// Whether an object in the [folder](RecordKey::templates) of a stack, or of one nested in it, can be deleted once these records
 /// are stored.
 ///
-/// While no revision belongs to the records, everything stays: it may be all that tells the search for secrets what to look for.
+/// Nothing is obsolete while the records have no valid revision. The search for leaked secrets may need the old templates to learn
+/// which secrets to look for.
 pub fn is_obsolete(records: &StackRecords, prefix: &str, object_key: &str) -> bool {
     let Some(digest) = records.revision() else { return false };
     if !records.is_intact() {

@@ -1,4 +1,7 @@
-//! The changes of a record that a journal stores.
+//! The edits that provisioning makes to the state record of a stack.
+//!
+//! A run does not rewrite the record after every call to AWS. It appends each edit to the stack's journal, a write-ahead log in S3.
+//! If the function dies, the next invocation replays these edits onto the stored record.
 
 use crate::address::ResourceAddress;
 use serde::{Deserialize, Serialize};
@@ -10,9 +13,9 @@ use super::{PendingDelete, Record, ResourceState};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Change {
-    /// Notes a physical resource that has to be deleted later.
+    /// Adds a pending delete: a physical resource that has to be deleted later.
     Later(PendingDelete),
-    /// Removes that note, because the resource is deleted or in use again.
+    /// Removes a pending delete, because the resource is deleted or in use again.
     Forget(PendingDelete),
     /// Adds or replaces a resource state.
     #[serde(untagged)]
@@ -28,20 +31,20 @@ pub enum Change {
         #[serde(rename = "remove")]
         address: ResourceAddress,
     },
-    /// Notes that an update has failed, after which the resource was to have this resource state. It may have
-    /// changed some properties.
+    /// Notes that an update has failed, and may have changed some properties. `state` is what the update should have produced.
     #[serde(untagged)]
     FailedUpdate {
         #[serde(rename = "failedUpdate")]
         address: ResourceAddress,
         #[serde(rename = "row")]
         state: ResourceState,
+        /// The client token of the failed call.
         call: String,
-        /// Whether cdkd has stopped waiting for the handler.
+        /// Whether cdkd has stopped waiting for the handler of a custom resource.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         unanswered: bool,
     },
-    /// Notes that cdkd has stopped waiting for the handler of a create.
+    /// Notes that cdkd has stopped waiting for the handler of a custom resource to answer a create.
     #[serde(untagged)]
     UnansweredCreate {
         #[serde(rename = "unansweredCreate")]
@@ -50,7 +53,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Returns the resource state that the change puts on record, with its logical id.
+    /// Returns the resource state that the change writes to the record, with its address.
     pub fn resource(&self) -> Option<(&ResourceAddress, &ResourceState)> {
         match self {
             Change::Put { address, state } | Change::FailedUpdate { address, state, .. } => {
@@ -61,7 +64,7 @@ impl Change {
         }
     }
 
-    /// Applies the change to a record. A second time it changes nothing.
+    /// Applies the change to a record. Applying it twice has the same effect as applying it once.
     pub fn apply(&self, record: &mut Record) {
         match self {
             Change::Put { address, state } => record.put_resource(address, state.clone()),
@@ -69,14 +72,14 @@ impl Change {
                 record.remove_resource(address);
             }
             Change::FailedUpdate { address, state, call, unanswered } => {
-                if let Some(mut known) =
-                    record.resource(address).filter(|known| known.is_same_resource(state))
+                if let Some(mut recorded) =
+                    record.resource(address).filter(|recorded| recorded.is_same_resource(state))
                 {
-                    known.note_failed_update(state, call);
+                    recorded.note_failed_update(state, call);
                     if *unanswered {
-                        known.note_unanswered_update();
+                        recorded.note_unanswered_update();
                     }
-                    record.put_resource(address, known);
+                    record.put_resource(address, recorded);
                 }
             }
             Change::UnansweredCreate { address } => record.note_unanswered_create(address),

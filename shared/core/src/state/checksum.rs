@@ -1,5 +1,7 @@
-//! The checksum ties a record to its [revision](crate::revision). cdkd renews it with every write. Other tools and earlier versions of cdkd drop
-//! it or keep it as it is, so it shows whether one of them has deployed the stack since.
+//! Computes the checksum of a state record, which shows whether another tool has deployed the stack since cdkd did.
+//!
+//! cdkd renews the checksum with every write. Other tools and earlier versions of cdkd drop it or leave it unchanged. If it does not
+//! match, the [revision](crate::revision) that the record names (the saved templates and settings) may no longer describe the stack.
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -8,7 +10,7 @@ use super::Record;
 use crate::digest::Digest;
 
 impl Record {
-    /// Whether the record has a checksum that fits its content.
+    /// Whether the record has a checksum that matches its content.
     pub fn is_intact(&self) -> bool {
         self.checksum.get().is_some_and(|checksum| *checksum == self.expected_checksum())
     }
@@ -17,8 +19,8 @@ impl Record {
         self.checksum.set(Some(self.expected_checksum()));
     }
 
-    /// Returns the digest of what a deploy decides: the resources, the outputs and the settings. Stored records depend on exactly
-    /// this choice and this form.
+    /// Returns the digest of the resources, the outputs and the settings. Do not change the choice of fields or their encoding: the
+    /// checksums of existing records would no longer match.
     pub fn expected_checksum(&self) -> Digest {
         let mut hash = Sha256::new();
         let deploy = self.deploy().unwrap_or_default();

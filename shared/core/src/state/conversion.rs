@@ -1,4 +1,7 @@
-//! Converts the records that the cdkd command line tool has written in a newer version, so that cdkd can manage the stack.
+//! Converts a state record of the separate npm tool `cdkd` ("the tool") to the older version that cdkd writes.
+//!
+//! An adoption calls this to take over a stack that the tool has deployed. Fields that can be dropped safely are removed. If a field
+//! has information that cdkd cannot act on, the adoption is refused.
 //!
 //! Source: the versions 10 to 16 in `src/types/state.ts` of <https://github.com/go-to-k/cdkd>.
 
@@ -44,8 +47,8 @@ const INVALID_STACK_ID: Problem = Problem {
      stack again",
 };
 
-/// The fields of a resource that cdkd cannot act on, each with what to do about it.
-const OF_RESOURCES: [(&str, Problem); 6] = [
+/// The fields of a resource that prevent an adoption.
+const BLOCKING_RESOURCE_FIELDS: [(&str, Problem); 6] = [
     ("noEchoLeaves", MASKED),
     ("noEchoAttributeNames", MASKED),
     ("maskedPropertyFingerprints", MASKED),
@@ -53,11 +56,11 @@ const OF_RESOURCES: [(&str, Problem); 6] = [
     ("unsettledItems", UNFINISHED),
     ("observedBaselineRefused", UNVERIFIED),
 ];
-/// The same for the fields of a stack.
-const OF_STACKS: [(&str, Problem); 2] =
+/// The fields of a stack that prevent an adoption.
+const BLOCKING_STACK_FIELDS: [(&str, Problem); 2] =
     [("supersededResources", UNFINISHED), ("pendingMovesOut", UNFINISHED)];
 
-/// The fields that only the tool keeps true, and those of cdkd that the tool does not.
+/// The fields that are dropped, because only one of the two tools keeps them up to date.
 const STALE_IN_RESOURCES: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
 const STALE_IN_STACKS: [&str; 8] = [
     "holds",
@@ -85,6 +88,7 @@ pub fn is_needed(record: &Record) -> bool {
 pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Record> {
     let mut document = record.content();
     Error::all(obstacles(key, &document))?;
+
     let deploy = Deploy {
         stack_id: stack_id(account, key, &document)?,
         deployed: true,
@@ -92,11 +96,13 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
         termination_protection: document["terminationProtection"] == true,
         ..Deploy::default()
     };
+
     document["version"] = json!(if record.says_exports() { CURRENT_VERSION } else { WITHOUT_EXPORT_NAMES });
     remove(&mut document, &STALE_IN_STACKS);
     for state in document["resources"].as_object_mut().into_iter().flat_map(|states| states.values_mut()) {
         remove(state, &STALE_IN_RESOURCES);
     }
+
     let mut converted = Record::parse(document.to_string().as_bytes(), key)?;
     if key.stack.parent().is_none() {
         converted.set_deploy(&deploy);
@@ -123,30 +129,38 @@ fn obstacle(location: &str, field: &str, Problem { reason, hint }: Problem) -> E
     .detail("field", field)
 }
 
-fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
-    let mut found = Vec::new();
-    let mut inspect = |location: &str, object: &Value, table: &[(&str, Problem)]| {
-        let is_set =
-            |field: &str| ![json!(null), json!(false), json!([]), json!({})].contains(&object[field]);
-        let set = table.iter().filter(|(field, _)| is_set(field));
-        found.extend(set.map(|(field, problem)| obstacle(location, field, *problem)));
-    };
-    inspect(&key.to_string(), document, &OF_STACKS);
-    for (logical_id, state) in fields(&document["resources"]) {
-        inspect(&format!("`{logical_id}` of {key}"), state, &OF_RESOURCES);
+/// Returns an error for each field in `table` that is set in `object`.
+fn blocking_fields(location: &str, object: &Value, table: &[(&str, Problem)]) -> Vec<Error> {
+    let unset = [json!(null), json!(false), json!([]), json!({})];
+
+    let mut errors = Vec::new();
+    for &(field, problem) in table {
+        if !unset.contains(&object[field]) {
+            errors.push(obstacle(location, field, problem));
+        }
     }
-    // Consumers would look for such a secret in the region of this stack.
+    errors
+}
+
+/// Returns all reasons why the record cannot be converted.
+fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
+    let mut errors = blocking_fields(&key.to_string(), document, &BLOCKING_STACK_FIELDS);
+    for (logical_id, state) in fields(&document["resources"]) {
+        errors.extend(blocking_fields(&format!("`{logical_id}` of {key}"), state, &BLOCKING_RESOURCE_FIELDS));
+    }
+
+    // Consumers would look for a secret without an ARN in the region of this stack, even if it is in another region.
     let is_from_elsewhere = |(reference, origin): (&String, &Value)| {
         !reference.contains(":arn:")
-            && origin["region"].as_str().is_some_and(|own| own != key.region.as_str())
+            && origin["region"].as_str().is_some_and(|region| region != key.region.as_str())
     };
     for (output, references) in fields(&document["outputReferenceProvenance"]) {
         if fields(references).any(is_from_elsewhere) {
             let location = format!("the output `{output}` of {key}");
-            found.push(obstacle(&location, "outputReferenceProvenance", SECRET_OF_OTHER_REGION));
+            errors.push(obstacle(&location, "outputReferenceProvenance", SECRET_OF_OTHER_REGION));
         }
     }
-    found
+    errors
 }
 
 /// Returns the `AWS::StackId` that the tool has given to templates. Apps make names of resources from it.
@@ -219,8 +233,8 @@ mod tests {
         ];
         let of_stacks =
             of_stacks.map(|(field, value)| (field, converted(&json!({ field: value }), &json!({}))));
-        let of_resources =
-            OF_RESOURCES.map(|(field, _)| (field, converted(&json!({}), &json!({ field: ["Name"] }))));
+        let of_resources = BLOCKING_RESOURCE_FIELDS
+            .map(|(field, _)| (field, converted(&json!({}), &json!({ field: ["Name"] }))));
         for (field, result) in of_stacks.into_iter().chain(of_resources) {
             let error = result.unwrap_err();
             assert_eq!((error.code(), &error.details()["field"]), (Code::CannotAdopt, &json!(field)));

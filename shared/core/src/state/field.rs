@@ -1,5 +1,7 @@
-//! The building blocks of the structs of a record. Other tools and later versions of cdkd write records too, so these types give back
-//! all that was read: `null`, values of an unexpected form, unknown fields and the digits of numbers.
+//! Field types for the structs of a state record that lose nothing between reading and writing.
+//!
+//! Other tools and later versions of cdkd write records too. So these types preserve `null`, values of an unexpected form, unknown
+//! fields and the digits of numbers. For example, a `Field<u64>` that reads `"abc"` has no value, but writes `"abc"` back.
 //!
 //! Read them from JSON text ([`convert`]). Deserializing from a [`Value`] reformats some numbers, and fails on very long ones.
 
@@ -13,7 +15,7 @@ use serde_json::{Map, Value, json};
 #[serde(untagged)]
 pub enum Field<T> {
     Known(T),
-    /// `null`, or a value that is no `T`. It stays until the field is set.
+    /// `null`, or a value that is not a `T`. It is kept until the field is set.
     Other(Box<Value>),
     #[default]
     #[serde(skip_deserializing)]
@@ -148,12 +150,12 @@ pub fn convert<T: DeserializeOwned>(value: &Value) -> Option<T> {
     serde_json::from_str(&value.to_string()).ok()
 }
 
-/// Deserializes a field that may be any JSON, so that `null` is not taken for a missing field.
+/// Deserializes a field that may be any JSON, so that `null` is not mistaken for a missing field.
 pub fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
     Value::deserialize(deserializer).map(Some)
 }
 
-/// Deserializes a field in which `null` and a value of an unexpected form count as the default.
+/// Deserializes a field, and uses the default for `null` and for a value of an unexpected form.
 pub fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     deserializer: D,
 ) -> Result<T, D::Error> {

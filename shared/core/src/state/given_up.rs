@@ -1,4 +1,8 @@
-//! What a record says about a request to Cloud Control that has no true outcome, because it was cancelled or given up.
+//! Remembers a Cloud Control request that cdkd has *given up*: it was cancelled, or cdkd stopped waiting for it.
+//!
+//! The service may still be changing the resource. With this note in the record, the next call for the resource waits or retries
+//! instead of failing with a conflict.
+//! The note is in the resource's field `metadata.cdkd`, which `own` reads and `change_own` writes.
 
 use std::time::Duration;
 
@@ -7,7 +11,7 @@ use crate::resource_types::facts;
 use crate::timestamp::Timestamp;
 
 impl ResourceState {
-    /// Notes that the service may still work on a request that was made at this time. The token is for one that may not have ended.
+    /// Notes a request that was sent at the time `at` and then given up. Pass its token if the request may still be in progress.
     pub(crate) fn note_given_up_request(&mut self, at: Timestamp, request_token: Option<&str>) {
         self.change_own(|own| {
             own.given_up_at.set(Some(at));
@@ -23,7 +27,7 @@ impl ResourceState {
         self.own().given_up_request.as_str()
     }
 
-    /// Returns until when the service may work on that request.
+    /// Returns the latest time until which the service may work on the request that was given up.
     pub(crate) fn busy_until(&self) -> Option<Timestamp> {
         Some(self.given_up_at()? + Duration::from_mins(facts(self.type_name()).timing.update_minutes))
     }

@@ -1,7 +1,7 @@
-//! This module reads and writes `lock.json`, which says who works on a stack. It has the form that the cdkd
-//! command line tool uses, and also `execution` and `nonce`.
+//! Reads and writes `lock.json`, the object in S3 that keeps two runs from changing the same stack. The format is that of the
+//! npm tool `cdkd`, which may share the bucket, with the additional fields `execution` and `nonce`.
 //!
-//! [`decide`] says what a `begin` does about a lock. The caller carries this out with requests that are
+//! [`decide`] says what a run does about an existing lock. The caller carries this out with requests that are
 //! conditional on the `ETag`. It never deletes a lock in order to create a new one (requirement L3).
 
 use std::time::Duration;
@@ -17,10 +17,10 @@ use crate::next_command::NextCommand;
 use crate::text::format_time;
 use crate::timestamp::Timestamp;
 
-/// How long a lock holds without renewal. The command line tool has the same value.
+/// How long a lock is valid without renewal. The npm tool uses the same value.
 pub(crate) const HOLDS_FOR: Duration = Duration::from_mins(30);
 
-/// How long a foreign lock still holds after its expiry, in milliseconds, because clocks differ (requirement L9).
+/// How long the lock of another owner is still respected after its expiry, because clocks differ (requirement L9).
 pub(crate) const SKEW: Duration = Duration::from_mins(1);
 
 /// Whether an execution of Step Functions is still running.
@@ -52,18 +52,18 @@ impl Format for Lock {
     const VERSION: u64 = 1;
 }
 
-/// Who asks for a lock.
+/// The run that asks for a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockOwner {
     /// The ARN of the execution.
     pub execution: String,
     /// `deploy` or `destroy`.
     pub operation: String,
-    /// A new value for each lock that is created.
+    /// A random value that is new for each lock.
     pub nonce: String,
 }
 
-/// What a `begin` does about the lock that it found.
+/// What a run that wants to lock a stack does next.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Decision {
     /// There is no lock. Create one with `If-None-Match: *`.
@@ -201,25 +201,24 @@ impl Lock {
     }
 }
 
-/// Whether a lock may be broken without proof that its owner has ended: nobody can tell whether it has, and
-/// the lock has expired.
+/// Whether a lock may be broken without proof that its owner has ended: the owner's status is unknown, and the lock has expired.
 pub(crate) fn is_given_up(lock: &Lock, liveness: Liveness, now: Timestamp) -> bool {
     liveness == Liveness::Unknown && lock.has_expired(now)
 }
 
-/// Decides what to do about a lock. `asked` is an execution that Step Functions was asked about, with the
-/// response. That says nothing about another execution that may have taken over the lock meanwhile.
+/// Decides what to do about a lock. `asked` is the execution that Step Functions was last asked about, with the
+/// response. It is ignored if another execution has taken over the lock in the meantime.
 ///
-/// The time at which a lock expires counts only if nobody can tell whether its owner still works. A run may
+/// The expiry of a lock matters only if the status of its owner is unknown. A run may
 /// wait for hours, for other stacks or for a slow resource (requirements L12, L15).
 pub fn decide(
-    found: Option<&Lock>,
+    current: Option<&Lock>,
     owner: &LockOwner,
     key: &RecordKey,
     now: Timestamp,
     asked: Option<(&str, Liveness)>,
 ) -> Decision {
-    let Some(lock) = found else { return Decision::Create };
+    let Some(lock) = current else { return Decision::Create };
     if lock.execution() == Some(owner.execution.as_str()) {
         return match lock.nonce() {
             Some(nonce) => Decision::Ours { nonce: nonce.to_owned() },

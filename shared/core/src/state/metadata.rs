@@ -1,4 +1,8 @@
-//! What cdkd notes in the state of a resource: the field `metadata.cdkd` (`docs/contributing/state-record.md`).
+//! Declares `metadata.cdkd`, the field in which cdkd keeps its own bookkeeping for each resource in a state record.
+//!
+//! Other tools share the record, so everything that only cdkd needs goes here. The methods of `ResourceState` read and write these
+//! fields, and `docs/contributing/state-record.md` describes them. A *nonce* is the random id of a run's lock, and identifies the
+//! run. A *pending delete* is an entry for a physical resource that has yet to be deleted.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -148,11 +152,11 @@ pub(crate) struct Attempted {
     pub unknown: Object,
 }
 
-/// What a failed create or a rollback has left.
+/// Whether cdkd knows that it has created a resource which a failed create or a rollback has left behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Taint {
     Proven,
-    /// Only its mark can prove that the create has made it.
+    /// The resource may belong to someone else. Only its tag `cdkd:token` can prove that cdkd has created it.
     Unproven,
 }

@@ -1,7 +1,7 @@
-//! The stored documents of a stack: its record, with the migration of older versions, and its lock.
+//! The two documents that cdkd keeps in S3 for each stack: the *record*, which lists what is deployed, and the lock.
 //!
 //! `record`, `resource_state` and `metadata` declare the fields; `docs/contributing/formats.md` says how to add one. `stack_records`
-//! orders the writes of nested stacks, `conversion` takes over records of the cdkd command line tool, and `lock` decides when the lock
+//! orders the writes of nested stacks, `conversion` takes over records of the npm tool `cdkd`, and `lock` decides when the lock
 //! of another run may be taken over.
 
 mod change;

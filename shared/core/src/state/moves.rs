@@ -1,5 +1,11 @@
-//! What resource states say about the moves of their resources. `docs/reference/errors/CannotMove.md` describes the steps of a
-//! move.
+//! Tracks the moves of resources in state records. A move gives a deployed resource another logical id or another stack, without
+//! changing the resource in AWS.
+//!
+//! A run can die halfway, so both ends keep a note until a deploy succeeds. If `Old.Bucket` moves to `New.Bucket`, the record of
+//! `New` gets the resource with an *arrival*. The record of `Old` keeps a *departure*: an entry in its list of pending deletes that
+//! retains the resource. `docs/reference/errors/CannotMove.md` describes the steps of a move.
+//!
+//! Both notes are in the resource's field `metadata.cdkd`, which `own` reads and `change_own` writes.
 
 use std::fmt;
 
@@ -58,7 +64,7 @@ pub(crate) struct Departure {
 }
 
 impl ResourceState {
-    /// Returns the place for which the resource of a pending delete has left.
+    /// Returns the destination of the move, if this is the pending delete of a resource that has left the stack.
     pub fn destination(&self) -> Option<ResourceLocation> {
         Some(self.own().departure.get()?.to.clone())
     }
@@ -71,7 +77,7 @@ impl ResourceState {
         self.own().former_stack.get().cloned()
     }
 
-    /// Returns the outputs of other stacks that have named the resource while it was theirs, each with the digests of its values.
+    /// Returns the outputs of the resource's former stacks that referred to it, each with the digests of its values.
     pub fn former_outputs(&self) -> ReadValues {
         self.own().former_outputs.cloned().unwrap_or_default()
     }
@@ -100,7 +106,7 @@ impl ResourceState {
         self
     }
 
-    /// Returns the resource state as its new place has it.
+    /// Returns the resource state for the record of the destination.
     #[must_use]
     pub fn arrived(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
         // After several renames without a deploy, the deployed template still has the first name.
@@ -114,7 +120,7 @@ impl ResourceState {
         self
     }
 
-    /// Gives a resource state that has departed its own policy again.
+    /// Restores the deletion policy that [`Self::departed`] has replaced with `Retain`.
     fn restore_policy(&mut self) {
         if let Some(Departure { deletion_policy: policy, .. }) = self.own().departure.cloned() {
             // `null` says that the resource state had none.
@@ -131,8 +137,8 @@ impl ResourceState {
 impl Record {
     /// Returns the resources that have left for other stacks, each with its destination.
     pub fn departures(&self) -> Vec<(PendingDelete, ResourceLocation)> {
-        let with_place = |pending: PendingDelete| pending.state.destination().map(|to| (pending, to));
-        self.pending_deletes().into_iter().filter_map(with_place).collect()
+        let with_destination = |pending: PendingDelete| pending.state.destination().map(|to| (pending, to));
+        self.pending_deletes().into_iter().filter_map(with_destination).collect()
     }
 
     /// Returns the resources that were moved here by a deploy that has not succeeded yet.
@@ -140,7 +146,7 @@ impl Record {
         self.resource_states().filter(|(_, state)| !state.own().arrival.is_absent()).map(|(id, _)| id)
     }
 
-    /// Returns the other stacks in the moves of this one that are not finished.
+    /// Returns the stacks at the other end of this stack's unfinished moves.
     pub fn move_partners(&self) -> Vec<StackName> {
         let arrivals = self.arrived_resources().filter_map(|id| Some(self.view(id)?.arrival()?.from.stack));
         self.departures().into_iter().map(|(_, to)| to.stack).chain(arrivals).collect()
@@ -150,16 +156,18 @@ impl Record {
         self.arrived_resources().next().is_some() || !self.departures().is_empty()
     }
 
-    /// Whether the resource of a resource state has left this stack, and the stack has not let go of it yet.
+    /// Whether the resource has left this stack, and the record still has its departure.
     pub fn has_departure_of(&self, state: &ResourceState) -> bool {
         self.departures().iter().any(|(left, _)| left.state.has_same_id(state))
     }
 
-    /// Whether the resource of a resource state belongs to this stack, also if it is about to be deleted.
+    /// Whether the resource belongs to this stack. A pending delete belongs to it too, unless the resource has moved away.
     pub fn owns(&self, state: &ResourceState) -> bool {
-        let staying =
-            self.pending_resources().map(|(_, own)| own).filter(|own| own.own().departure.is_absent());
-        self.resource_states().map(|(_, own)| own).chain(staying).any(|own| own.has_same_id(state))
+        let current = self.resource_states().map(|(_, recorded)| recorded);
+        let pending = self.pending_resources().map(|(_, recorded)| recorded);
+        let staying = pending.filter(|recorded| recorded.own().departure.is_absent());
+
+        current.chain(staying).any(|recorded| recorded.has_same_id(state))
     }
 
     /// Notes that the stack has published its outputs after its moves.
@@ -167,7 +175,7 @@ impl Record {
         self.change_arrivals(|arrival| Some(Arrival { published: true, ..arrival }));
     }
 
-    /// Notes that the revision has the new ids.
+    /// Removes the arrivals, because the deployed templates now have the new logical ids.
     pub fn finish_arrivals(&mut self) {
         self.change_arrivals(|_| None);
     }

@@ -1,15 +1,18 @@
-//! How a resource has come into its stack. A rollback deletes only what cdkd has created.
+//! Records whether cdkd has created a resource or has imported an existing one.
+//!
+//! A rollback needs to know this, because it may delete only what cdkd has created.
 
 use serde::{Deserialize, Serialize};
 
 use super::ResourceState;
 
+/// How a resource came into its stack. `run` is the name of the run that added it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", tag = "by")]
 pub enum Origin {
     Create {
         run: String,
-        /// What tells the resource from all others, if an update may change its physical id.
+        /// A value that identifies the resource even if an update changes its physical id.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         mark: Option<String>,
     },
@@ -18,7 +21,7 @@ pub enum Origin {
 }
 
 impl ResourceState {
-    /// Returns `None` for a resource that an earlier version of cdkd or another tool has put on record.
+    /// Returns `None` for a resource that an earlier version of cdkd or another tool has recorded.
     pub fn origin(&self) -> Option<&Origin> {
         self.own().origin.get().map(|origin| &**origin)
     }

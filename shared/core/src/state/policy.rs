@@ -1,4 +1,4 @@
-//! The policies of a resource, as templates and records name them.
+//! The values of `DeletionPolicy` and `UpdateReplacePolicy`. The state record keeps them, because a removed resource has no template.
 
 /// What happens to a resource that is removed from its stack or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, strum::IntoStaticStr)]

@@ -1,4 +1,8 @@
-//! What a record says about the resources behind the values that its stack exports and imports (requirement E48).
+//! Records which physical resources are behind the values that a stack exports and imports (requirement E48).
+//!
+//! If `Data` exports the name of a table, and `Api` imports it and exports it again to `Web`, then `Web` depends on the table
+//! without importing from `Data`. The *provenance* of each value lets cdkd refuse to delete that table. A resource is identified by
+//! its *fingerprint*, a digest of its identity.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,13 +43,13 @@ impl Provenance {
 }
 
 impl Record {
-    /// Returns where the values of the exports come from. An entry counts only for the value with its digest, because other tools
-    /// change values and keep this field.
+    /// Returns where the values of the exports come from. An entry applies only to the value with its digest, because other tools
+    /// change values without updating this field.
     pub fn origins(&self) -> &Provenances {
         self.origins.get().map_or(const { &Provenances::new() }, |origins| origins)
     }
 
-    /// Marks the exported values that come from a resource which AWS could not finish.
+    /// Marks the exported values that come from a resource which has failed to stabilize.
     pub(crate) fn mark_failed_origins(&mut self, fingerprint: &str) {
         let mut origins = self.origins().clone();
         for origin in origins.values_mut().flatten() {
@@ -58,7 +62,7 @@ impl Record {
         replace(&mut self.origins, origins);
     }
 
-    /// Returns the imported values that resources of the stack may have, as they are stored.
+    /// Returns the provenance of the imported values that resources of the stack may be using.
     pub(crate) fn holds(&self) -> Provenances {
         self.holds.cloned().unwrap_or_default()
     }
@@ -67,12 +71,13 @@ impl Record {
         replace(&mut self.holds, holds);
     }
 
-    /// Returns the fingerprints of the tree's resources that an export has ever named. Only the record of a root has them.
+    /// Returns the fingerprints of the resources that an export has ever referred to. The record of a top-level stack has them for
+    /// its nested stacks too.
     pub fn exposed(&self) -> BTreeSet<String> {
         self.exposed.items().cloned().collect()
     }
 
-    /// Notes that other stacks may hold these resources from now on.
+    /// Notes that other stacks may use these resources from now on.
     pub fn expose(&mut self, fingerprints: &BTreeSet<String>) {
         self.set_exposed(&self.exposed() | fingerprints);
     }
@@ -82,9 +87,9 @@ impl Record {
     }
 }
 
-/// Sets a field. One that says the same already keeps what later versions of cdkd have added to it.
+/// Sets a field, unless it has these values already. That preserves whatever later versions of cdkd have added to it.
 fn replace(field: &mut Field<Verbatim<Provenances>>, values: Provenances) {
-    if field.get().is_none_or(|known| **known != values) {
+    if field.get().is_none_or(|current| **current != values) {
         field.set((!values.is_empty()).then(|| values.into()));
     }
 }

@@ -1,5 +1,8 @@
-//! This module reads and writes the record of a stack, `state.json`, which says what is deployed. It has the
-//! form that the cdkd command line tool uses (`docs/contributing/state-documents.md`).
+//! Reads and writes the *record* of a stack: the object `state.json` in S3, which lists what is deployed. Every plan compares a
+//! template with this record. The format is shared with the separate npm tool `cdkd` (`docs/contributing/state-documents.md`).
+//!
+//! A *root* is a stack that is not nested. A *revision* is the saved templates and settings of a deploy, and a deploy *publishes*
+//! when it makes its revision and outputs visible. A value in *stored form* has references instead of its secrets.
 //!
 //! A [`Record`] keeps the fields that it does not know, so that other tools can work on the same stacks. It is written back with
 //! the content that was read; only the order of fields may differ ([`super::field`]).
@@ -26,7 +29,7 @@ use crate::value::strictly_equal;
 /// The version of the records that cdkd writes.
 pub(crate) const CURRENT_VERSION: u64 = 9;
 
-/// The newest version of the command line tool in which resource states, outputs, exports and imports are
+/// The newest record version of the npm tool in which resource states, outputs, exports and imports are
 /// known to mean what they mean in [`CURRENT_VERSION`]. `docs/reference/cdkd-cli.md` lists what each version adds.
 const NEWEST_KNOWN_VERSION: u64 = 16;
 
@@ -197,7 +200,7 @@ impl Deploy {
 
     /// Whether the deploy of the revision has yet to delete a resource. See [`Self::left_over`].
     pub fn has_left_over(&self, address: &ResourceAddress) -> bool {
-        self.left_over.iter().any(|known| known == address.as_str())
+        self.left_over.iter().any(|left_over| left_over == address.as_str())
     }
 }
 
@@ -288,10 +291,10 @@ impl Record {
     }
 
     /// Reads the record of a stack that the run does not work on, to learn what it owns, exports and imports. The
-    /// result must never be stored, because cdkd does not keep the fields of the newer versions true.
+    /// result must never be stored, because cdkd does not maintain the fields of the newer versions.
     ///
     /// # Errors
-    /// Fails as [`Self::parse`] does, but accepts the known versions of the command line tool.
+    /// Fails as [`Self::parse`] does, but accepts the known versions of the npm tool.
     pub fn parse_other(body: &[u8], key: &RecordKey) -> Result<Self> {
         Self::parse_up_to(NEWEST_KNOWN_VERSION, body, key)
     }
@@ -376,8 +379,8 @@ impl Record {
         convert(&Value::Object(document)).ok_or_else(|| invalid("has a field of the wrong type".into()))
     }
 
-    /// Returns a record with only the resource states of one that a newer tool has written, if they still
-    /// have the known form. It tells what that stack owns, and must never be stored.
+    /// Extracts only the resource states from a record that a newer tool has written, if they still have the known form. The result
+    /// shows what that stack owns, and must never be stored.
     pub fn resources_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
         let newer: Value = serde_json::from_slice(body).ok()?;
         let states = json!({ "version": CURRENT_VERSION, "resources": newer["resources"].as_object()? });
@@ -398,13 +401,13 @@ impl Record {
         self.region.as_str()?.parse().ok()
     }
 
-    /// Whether the record names no other stack or region than this key.
+    /// Whether the stack and region in the record, as far as it has them, match this key.
     pub fn belongs_to(&self, key: &RecordKey) -> bool {
         self.stack_name.as_str().is_none_or(|name| name == key.stack.as_str())
             && self.region().is_none_or(|region| region == key.region)
     }
 
-    /// Makes this the record of a stack.
+    /// Sets the stack name and the region.
     pub fn assign_to(&mut self, key: &RecordKey) {
         self.stack_name.set(Some(key.stack.to_string()));
         self.region.set(Some(key.region.to_string()));
@@ -458,7 +461,7 @@ impl Record {
         self.resources.get()?.get(logical_id)
     }
 
-    /// Replaces the resource state in its place, or adds it at the end.
+    /// Replaces the resource state without changing the order, or adds it at the end.
     pub fn put_resource(&mut self, address: &ResourceAddress, state: ResourceState) {
         self.resources.change(|states| drop(states.insert(address.to_owned(), state)));
     }
@@ -472,18 +475,29 @@ impl Record {
         self.outputs.to_map()
     }
 
-    /// Returns the outputs in stored form under the names that the template gives them. A record does not say which of its
-    /// keys these are. An export is left out if its name cannot be that of an output, or if an output has the same value.
+    /// Returns the outputs in stored form, without their duplicates under export names.
+    ///
+    /// A record does not say which keys are output names. So an export is left out if its name is not a valid output name, or if an
+    /// output has the same value.
     pub fn outputs_of_template(&self) -> Map<String, Value> {
         let all = self.outputs();
         let exports = self.exported_names();
         let is_export = |name: &str| exports.iter().any(|export| export == name);
-        let is_output = |name: &str, value: &Value| {
-            !is_export(name)
-                || name.chars().all(|letter| letter.is_ascii_alphanumeric())
-                    && !all.iter().any(|(other, twin)| !is_export(other) && strictly_equal(twin, value))
-        };
-        all.clone().into_iter().filter(|(name, value)| is_output(name, value)).collect()
+
+        let mut outputs = Map::new();
+        for (name, value) in &all {
+            if is_export(name) {
+                let is_output_name = name.chars().all(|letter| letter.is_ascii_alphanumeric());
+                let is_duplicate = all
+                    .iter()
+                    .any(|(other, other_value)| !is_export(other) && strictly_equal(other_value, value));
+                if !is_output_name || is_duplicate {
+                    continue;
+                }
+            }
+            outputs.insert(name.clone(), value.clone());
+        }
+        outputs
     }
 
     pub fn pending_deletes(&self) -> Vec<PendingDelete> {
@@ -497,7 +511,7 @@ impl Record {
 
     /// Adds a physical resource that is to be deleted later, unless it is listed already.
     pub fn add_pending_delete(&mut self, pending: &PendingDelete) {
-        if !self.pending_deletes.items().any(|known| known.is(pending)) {
+        if !self.pending_deletes.items().any(|stored| stored.is(pending)) {
             self.pending_deletes.change(|list| list.push(Field::Known(pending.into())));
         }
     }
@@ -505,7 +519,7 @@ impl Record {
     /// Removes a pending delete, because it is done or the resource is in use again.
     pub fn remove_pending_delete(&mut self, done: &PendingDelete) {
         let Some(list) = self.pending_deletes.get_mut() else { return };
-        list.retain(|known| known.get().is_some_and(|known| !known.is(done)));
+        list.retain(|stored| stored.get().is_some_and(|stored| !stored.is(done)));
         if list.is_empty() {
             self.pending_deletes.set(None);
         }
@@ -560,16 +574,19 @@ impl Record {
 
     /// Whether both records have the same content, apart from the order of keys and the last write (requirement E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
-        // Most records are equal or differ in a resource, which shows without serializing them.
+        // Most records are equal or differ in a resource. Both cases are detected without serializing the whole record.
         let has_resource = |(id, state): (&ResourceAddress, &ResourceState)| {
             other
                 .view(id)
                 .is_some_and(|other| other == state || strictly_equal(&other.to_value(), &state.to_value()))
         };
-        self == other
-            || self.len() == other.len()
-                && self.resource_states().all(has_resource)
-                && strictly_equal(&self.content(), &other.content())
+
+        if self == other {
+            return true;
+        }
+        self.len() == other.len()
+            && self.resource_states().all(has_resource)
+            && strictly_equal(&self.content(), &other.content())
     }
 
     /// Returns the document without the time of the last write.
@@ -607,9 +624,10 @@ impl PendingDelete {
         self.logical_id == other.logical_id && self.state.is_same_resource(&other.state)
     }
 
-    /// Whether a resource state has the same physical resource. Handlers may give several custom resources
-    /// the same physical id, and delete each of them. An attachment still has to be handed over to that
-    /// resource state.
+    /// Whether `state` still uses the physical resource of this pending delete, so that no delete is needed.
+    ///
+    /// There are two exceptions. A handler may give several custom resources the same physical id, and expects a delete for each.
+    /// And an attachment, such as a bucket policy, still has to be handed over to `state`.
     pub fn is_held_by(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let type_name = state.type_name();
         crate::state::is_same(&self.state, state)

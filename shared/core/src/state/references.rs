@@ -1,5 +1,8 @@
-//! Gives typed access to the fields in which a record refers to other stacks: `imports`, `outputReads`,
-//! `cfnImports`, `exportNames`, `withdrawing`, `superseded` and `claims` (`docs/contributing/state-documents.md`).
+//! The fields of a state record that connect its stack to other stacks: what the stack imports or reads, and what it exports.
+//! cdkd has no central service that tracks exports, so these fields are what keeps a run from deleting something that is in use.
+//!
+//! The *producer* is the stack that exports a value, and a *consumer* is a stack that imports it. A *root* is a stack that is not
+//! nested. `docs/contributing/state-documents.md` describes the fields.
 //!
 //! Only [`crate::references::imports`] writes the lists of reads, and only
 //! [`crate::references::export_state`] writes what is exported. A test searches the sources for other
@@ -19,13 +22,13 @@ use crate::name::ExportName;
 use crate::secrets::{dynamic_reference, placeholders};
 use crate::value::MASK;
 
-/// The first version whose records say what they import.
-const SAYS_IMPORTS: u64 = 4;
+/// The first version of the record format that lists imports.
+const FIRST_VERSION_WITH_IMPORTS: u64 = 4;
 
-/// The first version whose records say which outputs are exports.
-const SAYS_EXPORTS: u64 = 9;
+/// The first version of the record format that lists which outputs are exports.
+const FIRST_VERSION_WITH_EXPORTS: u64 = 9;
 
-/// An entry in one of the lists of what a stack reads from others.
+/// An entry in one of the *lists of reads*, in which a record names what its stack uses from other stacks.
 pub trait Entry: Clone + Ord + Serialize + DeserializeOwned {
     /// The field of the record that has the list.
     const FIELD: &'static str;
@@ -77,7 +80,7 @@ impl OutputRead {
     }
 }
 
-/// An output that was read from a stack of CloudFormation. The read counts as any other once cdkd has adopted that stack.
+/// An output that was read from a CloudFormation stack. It becomes an ordinary [`OutputRead`] once cdkd has adopted that stack.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct CfnOutputRead(pub OutputRead);
@@ -108,7 +111,7 @@ impl CfnImport {
     }
 }
 
-/// The retired exports, each with the resources that it names.
+/// The exports that have left the template but stay for their consumers, each with the resources that it refers to.
 pub type RetiredExports = BTreeMap<ExportName, BTreeSet<ResourceAddress>>;
 
 /// What the proxy stack of a stack is for. If it is for nothing, there is none.
@@ -239,7 +242,7 @@ impl Record {
         E::list_mut(self).set((!list.is_empty()).then(|| list.into_iter().map(entry).collect()));
     }
 
-    /// Returns the values that the stack has read from outputs, as they are stored.
+    /// Returns the digests of the values that the stack has read from outputs.
     pub(crate) fn read_values(&self) -> ReadValues {
         self.read_values.cloned().unwrap_or_default()
     }
@@ -249,16 +252,17 @@ impl Record {
         self.read_values.set((!values.is_empty()).then(|| values.into()));
     }
 
-    /// Whether the record can say what its stack imports. Records below version 4 cannot (requirement E35).
+    /// Whether the record lists the imports of its stack. Records below version 4 do not (requirement E35).
     pub fn says_imports(&self) -> bool {
-        self.version() >= SAYS_IMPORTS || self.imports.get().is_some()
+        self.version() >= FIRST_VERSION_WITH_IMPORTS || self.imports.get().is_some()
     }
 
-    /// Whether the record says which of its outputs are exports. In the later versions of the command line tool, a missing
-    /// list means that they are not known.
+    /// Whether the record lists which of its outputs are exports. In versions above 9, which only the npm tool `cdkd` writes, a
+    /// missing list means that the exports are unknown.
     pub fn says_exports(&self) -> bool {
         let has_list = || self.export_names.get().is_some();
-        self.version() == SAYS_EXPORTS || self.version() > SAYS_EXPORTS && has_list()
+        self.version() == FIRST_VERSION_WITH_EXPORTS
+            || self.version() > FIRST_VERSION_WITH_EXPORTS && has_list()
     }
 
     /// Returns the keys of `outputs` that are exports.
@@ -276,7 +280,7 @@ impl Record {
         self.outputs.set(Some(Object(outputs)));
     }
 
-    /// Returns the exports that a run has begun to take away, with their values. They cannot be imported.
+    /// Returns the exports that a run has begun to remove, with their values. They cannot be imported.
     pub fn withdrawing(&self) -> Map<String, Value> {
         self.withdrawing.to_map()
     }
@@ -286,7 +290,7 @@ impl Record {
         self.withdrawing.set_map(exports);
     }
 
-    /// Returns, by key, the notes about outputs with secrets that their text alone does not show
+    /// Returns, by output, the notes that mark secrets which cannot be recognized from the stored text alone
     /// ([`crate::secrets::placeholders`]).
     pub fn output_texts(&self) -> Map<String, Value> {
         self.output_texts.to_map()
@@ -297,8 +301,8 @@ impl Record {
         self.output_texts.set_map(texts);
     }
 
-    /// Returns the earlier values of exports, each as a list, oldest first. Consumers may still hold them, so
-    /// what they name is not deleted before a scan. They cannot be imported.
+    /// Returns the earlier values of each export, oldest first. They cannot be imported, but consumers may still use them. So cdkd
+    /// scans for consumers before it deletes a resource that such a value refers to.
     pub fn superseded(&self) -> Map<String, Value> {
         self.superseded.to_map()
     }
@@ -308,7 +312,7 @@ impl Record {
         self.superseded.set_map(values);
     }
 
-    /// Returns the names that a run of this stack is about to export.
+    /// Returns the export names that a run of this stack has reserved, because it is about to export them.
     pub fn claimed_names(&self) -> Vec<ExportName> {
         self.claims.items().cloned().collect()
     }
@@ -318,7 +322,7 @@ impl Record {
         self.claims.set_items(names.iter().cloned());
     }
 
-    /// Returns the exports that stay only for the stacks which import them already. A root also has those of nested stacks.
+    /// Returns the exports that stay only for their existing consumers. The record of a root includes those of its nested stacks.
     pub fn retired_exports(&self) -> RetiredExports {
         self.retired.cloned().unwrap_or_default()
     }
@@ -327,7 +331,7 @@ impl Record {
         self.retired.set((!exports.is_empty()).then(|| exports.clone().into()));
     }
 
-    /// Returns what a proxy stack may hold for this stack. Only the record of a root says so.
+    /// Returns the purposes for which this stack may have a proxy stack. Only the record of a root has them.
     pub fn proxy(&self) -> ProxySettings {
         self.proxy_stack.cloned().unwrap_or_default()
     }
@@ -339,7 +343,7 @@ impl Record {
         }
     }
 
-    /// Returns the outputs that stacks of CloudFormation may read. They stay in the proxy stack as long as it has the exports.
+    /// Returns the outputs that CloudFormation stacks may read. The proxy stack keeps them for as long as it has the exports.
     pub fn proxy_outputs(&self) -> BTreeSet<String> {
         self.proxy_outputs.items().cloned().collect()
     }
@@ -348,7 +352,7 @@ impl Record {
         self.proxy_outputs.set_items(names);
     }
 
-    /// Whether a proxy stack stays only so that the stack keeps its `AWS::StackId`. Deploys have nothing to do there.
+    /// Whether a proxy stack exists only to preserve the stack's `AWS::StackId`. Deploys do not update such a proxy stack.
     pub fn proxy_keeps_id(&self) -> bool {
         self.proxy_keeps_id.get() == Some(&true)
     }
@@ -357,18 +361,21 @@ impl Record {
         self.proxy_keeps_id.set(Some(true));
     }
 
-    /// Whether the value of an output contains a secret, or a mask in the place of one.
+    /// Whether the value of an output contains a secret, or the mask `***` instead of one.
     pub fn is_secret_output(&self, name: &str) -> bool {
         let Some(value) = self.outputs.get().and_then(|outputs| outputs.get(name)) else { return false };
         let notes = self.output_texts.get().and_then(|texts| texts.get(name)).map(|note| json!({ "": note }));
         let text = value.as_str().unwrap_or_default();
-        !placeholders::lift(value, notes.as_ref()).secrets().is_empty()
-            || notes.is_none() && (text.contains(MASK) || !dynamic_reference::find_all(text).is_empty())
+
+        if !placeholders::lift(value, notes.as_ref()).secrets().is_empty() {
+            return true;
+        }
+        notes.is_none() && (text.contains(MASK) || !dynamic_reference::find_all(text).is_empty())
     }
 
     /// Returns what other stacks can import from this one, with the stored values. These are the outputs in
-    /// `exportNames`. A record below version 9 does not have this list, so all of its outputs count. What is
-    /// being withdrawn never counts.
+    /// `exportNames`. A record below version 9 does not have this list, so all of its outputs can be imported.
+    /// Exports that a run is removing are always left out.
     pub fn importable(&self) -> Map<String, Value> {
         let mut outputs = self.outputs();
         if self.says_exports() {
@@ -385,8 +392,8 @@ impl Record {
         self.importable().shift_remove(name)
     }
 
-    /// Returns the names that no other stack in the region may export: the exports, those being withdrawn,
-    /// because a refused run republishes them, and the claims. A record below version 9 owns only its claims.
+    /// Returns the names that no other stack in the region may export: the exports, the claimed names, and the exports that a run is
+    /// removing (a refused run publishes them again). A record below version 9 reserves only its claimed names.
     pub fn reserved_names(&self) -> Vec<ExportName> {
         if !self.says_exports() {
             return self.claimed_names();

@@ -1,4 +1,9 @@
-//! Converts between the stored properties of a resource state and values that know their secrets.
+//! Tracks where the properties and attributes of a recorded resource contain secrets.
+//!
+//! A state record never has a secret in plain text. It has the *stored form*, such as `{{resolve:secretsmanager:db}}` or `***`, and
+//! *notes* that mark secrets which cannot be recognized from that text alone. Planning and provisioning use these methods to convert
+//! between the stored form and a [`Node`], in which secrets are values of their own kind.
+//! The notes are in the resource's field `metadata.cdkd`, which `own` reads and `change_own` writes.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +18,8 @@ use crate::secrets::placeholders::{self, SecretNotes, SecretPlaceholders};
 use crate::value::{GeneratedSecret, MASK, Node};
 
 impl super::Record {
-    /// Returns the attribute stores of all resources, also of those that wait for their deletes.
+    /// Returns the names of the attribute stores of all resources, including pending deletes. An attribute store is a secret in
+    /// Secrets Manager that has the secret attributes of one resource.
     pub fn attribute_stores(&self) -> BTreeSet<String> {
         let states = self.resource_states().chain(self.pending_resources());
         states.filter_map(|(_, state)| state.attribute_store()).map(str::to_owned).collect()
@@ -21,7 +27,7 @@ impl super::Record {
 }
 
 impl ResourceState {
-    /// Returns the properties with their references to secrets.
+    /// Returns the properties as a tree in which the references to secrets are parsed.
     pub fn lifted(&self) -> Node {
         placeholders::lift(self.properties(), self.own().texts.as_ref())
     }
@@ -31,7 +37,7 @@ impl ResourceState {
         self.own().attribute_store.as_str()
     }
 
-    /// Sets the attributes, and notes the store to which they refer as that of this resource.
+    /// Sets the attributes. If they refer to an attribute store, records it as the store of this resource.
     pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
         if let Some(store) = attributes.values().flat_map(json::strings).find_map(attribute_store::named_in) {
             self.change_own(|own| own.attribute_store.set(Some(store.to_owned())));
@@ -39,7 +45,7 @@ impl ResourceState {
         self.set_attributes(attributes);
     }
 
-    /// Returns the secrets of other resources that the properties have.
+    /// Returns the secrets in the properties that other resources have generated.
     pub fn generated_secrets(&self) -> Vec<GeneratedSecret> {
         if self.own().texts.is_none() {
             return Vec::new();
@@ -47,13 +53,13 @@ impl ResourceState {
         self.lifted().secrets().iter().filter_map(|secret| secret.minted.clone()).collect()
     }
 
-    /// Returns the [responses](Self::response) of handlers from which the properties have secrets.
+    /// Returns the [responses](Self::response) of custom resource handlers whose secrets the properties use.
     pub fn used_responses(&self) -> BTreeSet<String> {
         let of_handlers = self.generated_secrets().into_iter().filter(|secret| is_custom(&secret.type_name));
         of_handlers.map(|secret| secret.identifier).collect()
     }
 
-    /// Lets the properties have their secrets from another response of the same handler.
+    /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response.
     pub fn use_response(&mut self, earlier: &str, present: &str) {
         let [earlier, present] = [earlier, present].map(|call| Value::from(call).to_string());
         let notes = self.own().texts.as_ref().map(|notes| notes.to_string().replace(&earlier, &present));
@@ -62,7 +68,7 @@ impl ResourceState {
         }
     }
 
-    /// Does the same for the attributes that are kept one by one.
+    /// Redirects references to an attribute store from the attributes of `earlier` to the same attributes of `present`.
     pub(crate) fn follow_hidden_attributes(&mut self, earlier: &Self, present: &Self) {
         let present = present.attributes();
         let mut properties = self.properties().clone();
@@ -77,8 +83,8 @@ impl ResourceState {
         self.set_properties(properties);
     }
 
-    /// Returns the properties of the last update, whether or not it has failed. The handler of a custom resource is told them as the
-    /// old ones.
+    /// Returns the properties that the last update has sent, even if it failed. The handler of a custom resource gets them as
+    /// `OldResourceProperties`.
     pub fn last_sent(&self) -> Node {
         let mut node = self.lifted();
         if let Node::Map(properties) = &mut node {
@@ -100,7 +106,9 @@ impl ResourceState {
         self.set_notes(placeholders.notes(marked));
     }
 
-    /// Takes the stored forms at some JSON pointers from other properties, which have the same values there. `nonce` is that of the run.
+    /// *Respells* properties: gives them another stored form for the same value, such as a dynamic reference instead of plain text.
+    ///
+    /// The new forms are copied from `source` at the JSON `pointers`. `nonce` identifies the run, so that it can roll this back.
     pub(crate) fn respell(&mut self, source: &Node, pointers: &[String], nonce: &str) {
         let mut properties = self.lifted();
         for pointer in pointers {
@@ -120,7 +128,7 @@ impl ResourceState {
 
     /// Rolls back what the run with this nonce has [respelled](Self::respell). `earlier` is the state from before that run.
     ///
-    /// Returns `None` if the run has respelled nothing, or if the resource is not as before in some other way.
+    /// Returns `None` if the run has respelled nothing, or if the resource differs from `earlier` in some other way.
     pub(crate) fn with_forms_of(&self, earlier: &Self, nonce: &str) -> Option<Self> {
         let pointers = self.respelled_by(nonce);
         if pointers.is_empty() || !self.is_same_resource(earlier) {
@@ -138,7 +146,7 @@ impl ResourceState {
 
     /// Rolls back what the run with this nonce has [respelled](Self::respell), wherever `earlier` has the plain text.
     ///
-    /// Returns `None` if there is no such place.
+    /// Returns `None` if none of the respelled properties was plain text.
     pub(crate) fn with_plain_texts_from(&self, earlier: &Self, nonce: &str) -> Option<Self> {
         let was_plain = |pointer: &String| {
             let text = earlier.properties().pointer(pointer).and_then(json::scalar);

@@ -1,4 +1,8 @@
-//! The state of one resource in a record, as it was deployed.
+//! The entry for one resource in a state record: its physical id, the properties that were last sent, and its attributes.
+//!
+//! Plans compare a template with these entries, and provisioning updates them. Most methods are accessors for cdkd's own bookkeeping
+//! in `metadata.cdkd` (see `metadata.rs`). A *nonce* identifies a run. An *expanded* resource is one that cdkd deploys as several
+//! Cloud Control resources, its *parts*: an `AWS::IAM::Policy` becomes one inline policy for each role.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -18,7 +22,7 @@ use crate::schema::{changed, does_harm_again};
 use crate::secrets::pattern::Pattern;
 use crate::value::MASK;
 
-/// See [`ResourceState::former_names`]. No type has this name, so nothing takes the value for a generated name.
+/// The key for a name from the template in [`ResourceState::former_names`]. The other keys are types, so it cannot collide.
 pub const GIVEN_NAME: &str = "given";
 
 /// The entry of a record for one resource.
@@ -46,7 +50,7 @@ pub struct ResourceState {
     unknown: Object,
 }
 
-/// How a resource was created. This says in which form its physical id is on record.
+/// The API through which a resource was created. This determines the form of its physical id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProvisionedBy {
     #[serde(rename = "cc-api")]
@@ -57,7 +61,7 @@ pub enum ProvisionedBy {
     Other(String),
 }
 
-/// Reads a policy. One that only another tool knows counts as `Retain`, so that nothing is lost through it.
+/// Reads a policy. A policy that only another tool knows is treated as `Retain`, so that nothing is deleted by mistake.
 fn policy(field: &Field<DeletionPolicy>) -> Option<DeletionPolicy> {
     field.get().copied().or(field.is_unreadable().then_some(DeletionPolicy::Retain))
 }
@@ -87,11 +91,14 @@ impl ResourceState {
         json!(self)
     }
 
-    /// Returns the ARN of the resource, if it is on record.
+    /// Returns the ARN of the resource, if its attributes or its physical id contain it.
     pub fn arn(&self) -> Option<&str> {
-        let own_name = format!("{}Arn", self.type_name().rsplit("::").next().unwrap_or_default());
-        let named = ["Arn", "ARN", &own_name].map(|name| self.stored_attributes()?.get(name)?.as_str());
-        named.into_iter().flatten().chain(self.id().split('|').next()).find(|part| part.starts_with("arn:"))
+        let type_arn = format!("{}Arn", self.type_name().rsplit("::").next().unwrap_or_default());
+        let in_attributes =
+            ["Arn", "ARN", &type_arn].map(|name| self.stored_attributes()?.get(name)?.as_str());
+        let in_id = self.id().split('|').next();
+
+        in_attributes.into_iter().flatten().chain(in_id).find(|candidate| candidate.starts_with("arn:"))
     }
 
     /// Returns the physical id.
@@ -107,7 +114,7 @@ impl ResourceState {
         &self.resource_type
     }
 
-    /// Returns the properties that were last sent, in stored form.
+    /// Returns the properties that were last sent, with references instead of secrets.
     pub fn properties(&self) -> &Value {
         static NONE: LazyLock<Value> = LazyLock::new(|| json!({}));
         self.properties.as_ref().unwrap_or(&NONE)
@@ -132,7 +139,7 @@ impl ResourceState {
         self.attributes = (!attributes.is_empty()).then_some(Value::Object(attributes));
     }
 
-    /// Returns the resources that this one was built on.
+    /// Returns the resources that this one depends on.
     pub fn depends_on(&self) -> impl Iterator<Item = &ResourceAddress> {
         self.dependencies.items()
     }
@@ -184,8 +191,7 @@ impl ResourceState {
         self.metadata.get().and_then(|metadata| metadata.cdkd.get()).unwrap_or(&NONE)
     }
 
-    /// Changes `metadata.cdkd`. A resource state does not get this field only to say nothing in it, because
-    /// that would be a change.
+    /// Changes `metadata.cdkd`. An absent field is not added if it would be empty, because the record would then look changed.
     pub(crate) fn change_own(&mut self, change: impl FnOnce(&mut OwnMetadata)) {
         if let Some(own) = self.metadata.get_mut().and_then(|metadata| metadata.cdkd.get_mut()) {
             return change(own);
@@ -197,7 +203,8 @@ impl ResourceState {
         }
     }
 
-    /// Returns the name of the single-resource stack that has the resource, or its [address](crate::references::unadopted::Address).
+    /// If CloudFormation manages the resource, returns the name of the stack that cdkd has made for this one resource, or the
+    /// resource's [address](crate::references::unadopted::Address) in an adopted stack.
     pub fn stack(&self) -> Option<&str> {
         self.own().stack.as_str()
     }
@@ -210,7 +217,7 @@ impl ResourceState {
         self.change_own(|own| own.stack.set(None));
     }
 
-    /// Whether the policy of an adopted stack has kept the resource from being replaced or deleted.
+    /// Whether the stack policy of an adopted stack protected the resource from being replaced or deleted.
     pub fn is_protected(&self) -> bool {
         !self.own().protected.is_absent()
     }
@@ -219,7 +226,7 @@ impl ResourceState {
         self.change_own(|own| own.protected.set(is_protected.then_some(true)));
     }
 
-    /// Returns the mark of the create, which is the tag `cdkd:token` of the resource.
+    /// Returns the value of the resource's tag `cdkd:token`, which proves which create has made it.
     pub fn token(&self) -> Option<&str> {
         self.own().token.as_str()
     }
@@ -234,8 +241,8 @@ impl ResourceState {
         self.own().changed_by_hand.items().map(String::as_str)
     }
 
-    /// Returns the properties that a failed update may have changed, with the values that it should have set, in stored form. Those
-    /// that it should have removed are `null`. The next deploy sets these properties, whether or not its template has changed.
+    /// Returns the properties that a failed update may have changed, with the values that it tried to set. A property that it tried
+    /// to remove is `null`. The next deploy sets these properties, whether or not the template has changed.
     pub fn attempted(&self) -> impl Iterator<Item = (&str, &Value)> {
         let properties = self.own().attempted.get().and_then(|failed| failed.properties.get());
         properties.into_iter().flat_map(|fields| fields.iter()).map(|(name, value)| (name.as_str(), value))
@@ -256,8 +263,8 @@ impl ResourceState {
         self.own().failed_delete.as_str()
     }
 
-    /// Whether this is a custom resource whose handler has refused to delete it. As in CloudFormation, nothing is kept for it: neither
-    /// what it depends on, nor what it has imported.
+    /// Whether this is a custom resource whose handler has refused to delete it. As in CloudFormation, such a resource no longer
+    /// protects its dependencies or its imports.
     pub fn is_custom_leftover(&self) -> bool {
         self.failed_delete().is_some() && schema::is_custom(self.type_name())
     }
@@ -275,17 +282,17 @@ impl ResourceState {
         self.change_own(|own| own.found_values.set_map(found));
     }
 
-    /// Whether AWS may have other properties than those on record.
+    /// Whether the properties in AWS may differ from the recorded ones.
     pub fn may_deviate(&self) -> bool {
         self.changed_by_hand().next().is_some() || self.attempted().next().is_some() || self.is_incomplete()
     }
 
-    /// Whether an attachment, or some parts of an expanded resource, may not have the properties on record yet.
+    /// Whether an attachment (such as a bucket policy) or an expanded resource may be only partly written.
     pub fn is_incomplete(&self) -> bool {
         !self.own().incomplete.is_absent()
     }
 
-    /// Whether the resource may be gone, because its delete has failed or that of its parent may have taken it along.
+    /// Whether the resource may be gone, because its delete has failed or because it may have been deleted with its parent.
     pub fn is_doubtful(&self) -> bool {
         !self.own().doubtful.is_absent()
     }
@@ -318,8 +325,8 @@ impl ResourceState {
         model
     }
 
-    /// Whether the resource is on record although its create has not ended (requirement P30), or whether the nested
-    /// stack is, although not all of its resources exist.
+    /// Whether the resource was recorded before its create ended (requirement P30). For a nested stack, this means that not all of its
+    /// resources exist yet.
     pub fn is_unfinished(&self) -> bool {
         !self.own().unfinished.is_absent()
     }
@@ -328,8 +335,8 @@ impl ResourceState {
         self.change_own(|own| own.unfinished.set(Some(true)));
     }
 
-    /// Returns the token of the request with which Cloud Control still works on the resource, although the run
-    /// that has created it does not wait for that (requirement P31).
+    /// Returns the token of the Cloud Control request that is still creating the resource, if the run did not wait for it
+    /// (requirement P31).
     pub fn stabilizing(&self) -> Option<&str> {
         self.own().settling.as_str()
     }
@@ -350,6 +357,7 @@ impl ResourceState {
         let before = self.properties();
         let desired = attempted.properties();
         let schema = schema::lookup(self.type_name()).unwrap_or_default();
+
         let mut all: Map<String, Value> =
             self.attempted().map(|(name, value)| (name.to_owned(), value.clone())).collect();
         let changed = changed(self.type_name(), before, desired);
@@ -357,6 +365,7 @@ impl ResourceState {
             // The call was only to roll back the earlier one.
             return;
         }
+
         all.extend(changed.into_iter().filter(|name| !does_harm_again(&schema, name)).map(|name| {
             let value = desired.get(&name).cloned().unwrap_or_default();
             (name, value)
@@ -379,19 +388,20 @@ impl ResourceState {
         });
     }
 
-    /// Takes over from the state before a rollback what an unanswered update may still set. The next deploy then sends the rollback again.
+    /// Keeps the properties of a timed-out update across a rollback, because the handler may still apply them. The next deploy then
+    /// sends the rolled-back values again.
     pub(crate) fn keep_unanswered_update(&mut self, before_rollback: &ResourceState) {
         let Some(attempted) = before_rollback.own().attempted.get() else { return };
         if attempted.unanswered.is_absent() {
             return;
         }
 
-        // Without a call, the update no longer counts as one that has to be rolled back in this run.
+        // Dropping the client token keeps this run from rolling back the update again.
         let kept = Attempted { properties: attempted.properties.clone(), ..Attempted::default() };
         self.change_own(|own| own.attempted.set(Some(kept)));
     }
 
-    /// Returns the state without what [`Self::keep_unanswered_update`] has kept, if there is any of that.
+    /// Returns the state without the properties that [`Self::keep_unanswered_update`] has kept, or `None` if there are none.
     pub(crate) fn without_unanswered_update(&self) -> Option<Self> {
         if self.attempted().next().is_none() || self.failed_call().is_some() {
             return None;
@@ -411,7 +421,7 @@ impl ResourceState {
         });
     }
 
-    /// Notes that the resource has the properties on record again.
+    /// Notes that the resource matches its recorded properties again.
     pub fn clear_deviations(&mut self) {
         self.change_own(|own| {
             own.changed_by_hand.set(None);
@@ -432,7 +442,7 @@ impl ResourceState {
         self.change_own(|own| own.doubtful.set(is_doubtful.then_some(true)));
     }
 
-    /// Of several resource states of one physical resource, that with the highest rank has written it last.
+    /// If several resource states share a physical resource, the one with the highest rank has written it last.
     pub fn rank(&self) -> u64 {
         self.own().rank.get().copied().unwrap_or(0)
     }
@@ -448,8 +458,8 @@ impl ResourceState {
         if is_given { None } else { self.stored_attributes()?.get(&property).and_then(json::scalar) }
     }
 
-    /// Returns what a stack notes of a resource that somebody has deleted: its generated name by its type, or the name that its
-    /// template gives under [`GIVEN_NAME`].
+    /// Returns the name to remember if somebody has deleted the resource by hand: `{type: name}` for a generated name, or the name
+    /// from the template under the key [`GIVEN_NAME`].
     pub fn former_names(&self) -> Option<Value> {
         if let Some(name) = self.generated_name() {
             return Some(json!({ self.type_name(): name }));
@@ -519,7 +529,7 @@ impl ResourceState {
         self.set_parts(other.parts());
     }
 
-    /// Notes that a part may not have the properties on record, until it is [set](Self::set_part) again.
+    /// Notes that a part may differ from the recorded properties, until it is [set](Self::set_part) again.
     pub fn set_stale(&mut self, identifier: &PhysicalId) {
         let mut parts = self.parts();
         for part in parts.iter_mut().filter(|part| part.identifier == identifier) {
@@ -530,7 +540,7 @@ impl ResourceState {
         }
     }
 
-    /// Whether the resource, or its part with this identifier, may not have the properties on record.
+    /// Whether the resource, or its part with this identifier, may differ from the recorded properties.
     pub fn is_stale(&self, identifier: &PhysicalId) -> bool {
         if !self.lists_parts() {
             return self.may_deviate();
@@ -539,15 +549,15 @@ impl ResourceState {
         self.changed_by_hand().next().is_some() || self.own().parts.items().any(is_stale)
     }
 
-    /// Whether two resource states of one logical id are versions of the same resource. An expanded one stays
-    /// the same under another name.
+    /// Whether two resource states of one logical id are versions of the same resource. An expanded resource stays
+    /// the same when its name changes.
     pub fn is_same_resource(&self, other: &ResourceState) -> bool {
         (self.type_name(), self.generation()) == (other.type_name(), other.generation())
             && (schema::is_expanded(self.type_name()) || self.has_same_id(other))
     }
 
-    /// Whether a later resource state of the same logical id has another resource, also within the same
-    /// single-resource stack.
+    /// Whether a later state of the same logical id has another physical resource. This includes a replacement that CloudFormation
+    /// has made within the resource's own stack.
     pub fn is_replaced_by(&self, later: &ResourceState) -> bool {
         !self.is_same_resource(later) || later.stack().is_some() && self.id() != later.id()
     }

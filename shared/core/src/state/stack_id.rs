@@ -1,4 +1,7 @@
-//! Creates the values of `AWS::StackId`.
+//! Creates the values of the pseudo parameter `AWS::StackId`.
+//!
+//! A stack of cdkd does not exist in CloudFormation, but templates expect an ARN that ends with a UUID. So cdkd makes one up in the
+//! first deploy, and keeps it in the stack's record.
 
 use crate::name::{Account, RecordKey};
 

@@ -1,10 +1,10 @@
-//! Keeps the records of a stack and its nested stacks in memory: as they are stored, and as they are to be.
+//! Keeps the state records of a stack and its nested stacks in memory while a run changes them, and says which ones to write to S3.
 //!
-//! Each nested stack has a record of its own, `Parent~LogicalId`. A run works on all of them under the one
-//! lock, fence and journal of the root. In memory their states are together (see [`super::tree`]), but each
-//! document is written separately. The record of a nested stack is written before that of its parent and
-//! deleted after it, so no record names one that does not exist. If a run dies in between, the journal still
-//! has the changes, because they stay there until all documents are written.
+//! Each nested stack has a record of its own, `Parent~LogicalId`. A run works on all of them under the lock and the journal of the
+//! *root*, the top-level stack. In memory their resources are merged (see [`super::tree`]), but each record is written separately.
+//!
+//! The record of a nested stack is written before its parent's and deleted after it, so no record refers to a missing one. If a
+//! run dies in between, the journal still has the changes, because they stay there until all records are written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ pub struct StackRecords {
     nested: BTreeMap<StackPath, Record>,
     /// All records as they are stored in S3, by path.
     stored: BTreeMap<StackPath, Record>,
-    /// Whether the records belong to the revision that the root names. Only then their checksums are renewed.
+    /// Whether the records match the revision (the saved templates) that the root names. Only then are their checksums renewed.
     is_intact: bool,
 }
 
@@ -38,7 +38,7 @@ pub struct Write {
 }
 
 impl StackRecords {
-    /// Combines the stored records, which `stored` has by path.
+    /// Combines the records that were read from S3.
     pub fn new(root: &RecordKey, stored: BTreeMap<StackPath, Record>) -> Self {
         let mut nested = stored.clone();
         let record = nested.remove("").unwrap_or_else(|| Record::new(root));
@@ -57,37 +57,21 @@ impl StackRecords {
         self.stored(&StackPath::ROOT)?.deploy()?.revision
     }
 
-    /// Ties the records to a revision, with their next write.
+    /// Makes the records name this revision from their next write on.
     pub fn switch_to(&mut self, revision: Digest) {
         let deploy = self.record.deploy().unwrap_or_default();
         self.record.set_deploy(&Deploy { revision: Some(revision), ..deploy });
         self.is_intact = true;
     }
 
-    /// Whether the stored records differ from these earlier ones in more than their revision and the provenance of their values.
+    /// Whether the stored records differ from `earlier`, ignoring the revision and the bookkeeping of where values come from.
     pub fn differs_besides_revision(&self, earlier: &BTreeMap<StackPath, Record>) -> bool {
-        let untied = |record: &Record| {
-            let mut record = record.clone();
-            record.checksum.set(None);
-            record.origins.set(None);
-            record.exposed.set(None);
-            record.holds.set(None);
-            record.read_values.set(None);
-            record.depends_on.set(None);
-            record.cfn_output_reads.set(None);
-            if let Some(deploy) = record.deploy() {
-                record.set_deploy(&Deploy {
-                    revision: None,
-                    left_over: Vec::new(),
-                    resources: serde_json::Map::new(),
-                    is_taken_over: false,
-                    ..deploy
-                });
-            }
-            record
-        };
-        let differs = |(one, other): (&Record, &Record)| !untied(one).says_the_same(&untied(other));
-        !earlier.keys().eq(self.stored.keys()) || earlier.values().zip(self.stored.values()).any(differs)
+        if !earlier.keys().eq(self.stored.keys()) {
+            return true;
+        }
+
+        let mut pairs = earlier.values().zip(self.stored.values());
+        pairs.any(|(before, after)| !without_bookkeeping(before).says_the_same(&without_bookkeeping(after)))
     }
 
     /// Returns the record of the stack at a path as it is stored in S3.
@@ -128,43 +112,47 @@ impl StackRecords {
                 self.nested.insert(path, made);
             }
         }
-        for (path, own) in &mut self.nested {
-            *own = extract(&self.record, path, own.clone());
+        for (path, record) in &mut self.nested {
+            *record = extract(&self.record, path, record.clone());
         }
     }
 
-    /// Returns the writes in their order: those of all records that differ from the stored ones. With `all`,
-    /// stored records are always written again, so that a delayed write of an earlier lock owner fails.
-    pub fn writes(&mut self, all: bool) -> Vec<Write> {
+    /// Returns the writes and deletes that bring S3 up to date, in the order in which they must be made.
+    ///
+    /// With `rewrite_all`, unchanged records are written too, so that a delayed write of an earlier lock owner fails.
+    pub fn writes(&mut self, rewrite_all: bool) -> Vec<Write> {
         self.sync();
         let mut root = extract(&self.record, &StackPath::ROOT, self.record.clone());
         if self.is_intact {
             self.nested.values_mut().chain([&mut root]).for_each(Record::renew_checksum);
         }
+
         let reachable: BTreeSet<StackPath> = paths(&self.record).into_iter().collect();
-        // The innermost stacks come first.
-        let mut inner: Vec<StackPath> = self.nested.keys().cloned().collect();
-        inner.sort_by_key(|path| std::cmp::Reverse(path.depth()));
+        let mut innermost_first: Vec<StackPath> = self.nested.keys().cloned().collect();
+        innermost_first.sort_by_key(|path| std::cmp::Reverse(path.depth()));
+
         let mut writes = Vec::new();
-        for path in &inner {
-            let Some(own) = self.nested.get(path) else { continue };
+        for path in &innermost_first {
+            let Some(record) = self.nested.get(path) else { continue };
             let differs = match self.stored(path) {
-                Some(stored) => all || !stored.says_the_same(own),
+                Some(stored) => rewrite_all || !stored.says_the_same(record),
                 None => reachable.contains(path),
             };
             if differs {
-                writes.push(Write { path: path.clone(), record: Some(own.clone()) });
+                writes.push(Write { path: path.clone(), record: Some(record.clone()) });
             }
         }
+
         let differs = match self.stored(&StackPath::ROOT) {
-            Some(stored) => all || !stored.says_the_same(&root),
+            Some(stored) => rewrite_all || !stored.says_the_same(&root),
             None => !root.says_the_same(&Record::new(&self.root)),
         };
         if differs {
             writes.push(Write { path: StackPath::ROOT, record: Some(root) });
         }
+
         // Only an empty record is deleted. The journal of an earlier version may retain a nested stack with its record.
-        let gone = inner.into_iter().filter(|path| {
+        let gone = innermost_first.into_iter().filter(|path| {
             !reachable.contains(path)
                 && self.record.resource(path).is_none()
                 && self.stored.contains_key(path)
@@ -174,10 +162,10 @@ impl StackRecords {
         writes
     }
 
-    /// Like [`Self::writes`], for a stack that is destroyed. Its record is empty and is deleted last.
+    /// Like [`Self::writes`], for a stack that is destroyed. The record of the root is empty by then, and is deleted last.
     pub fn deletes(&mut self) -> Vec<Write> {
-        let nested = self.stored.keys().any(|path| !path.is_root());
-        let mut writes = if nested { self.writes(false) } else { Vec::new() };
+        let has_nested = self.stored.keys().any(|path| !path.is_root());
+        let mut writes = if has_nested { self.writes(false) } else { Vec::new() };
         // One of the writes before may create the record of the root.
         if self.stored.contains_key("") || writes.iter().any(|write| write.path.is_root()) {
             writes.push(Write { path: StackPath::ROOT, record: None });
@@ -209,6 +197,29 @@ impl StackRecords {
         self.nested.retain(|path, _| reachable.contains(path));
         self.stored.retain(|path, _| path.is_root() || reachable.contains(path));
     }
+}
+
+/// Returns a copy of a record without its revision, its checksum and the fields that track where values come from.
+fn without_bookkeeping(record: &Record) -> Record {
+    let mut record = record.clone();
+    record.checksum.set(None);
+    record.origins.set(None);
+    record.exposed.set(None);
+    record.holds.set(None);
+    record.read_values.set(None);
+    record.depends_on.set(None);
+    record.cfn_output_reads.set(None);
+
+    if let Some(deploy) = record.deploy() {
+        record.set_deploy(&Deploy {
+            revision: None,
+            left_over: Vec::new(),
+            resources: serde_json::Map::new(),
+            is_taken_over: false,
+            ..deploy
+        });
+    }
+    record
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Combines the records of a stack and its nested stacks into one, and takes them apart again.
 //!
-//! Each nested stack has a record of its own, `Parent~LogicalId`, as in the cdkd command line tool. A run works on all of them under
-//! one lock and one journal. So in memory their resource states and pending deletes are in the record of the root, under their
-//! [addresses](crate::address). All other fields, such as outputs, exports and imports, stay in the record of their stack.
+//! Each nested stack has a state record of its own, `Parent~LogicalId`, as in the npm tool `cdkd`. A run works on all of them under
+//! one lock and one journal. So in memory their resources and pending deletes are in the record of the *root* (the top-level stack),
+//! under [addresses](crate::address) such as `Network~Vpc`. All other fields, such as outputs and imports, stay with their stack.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,7 +16,7 @@ use crate::name::RecordKey;
 /// The resource type of a nested stack.
 pub const NESTED: &str = "AWS::CloudFormation::Stack";
 
-/// Returns the paths of the nested stacks that resource states lead to: each has a resource state, and so has every stack around it.
+/// Returns the paths of the nested stacks that are reachable from the root: the stack and all of its ancestors are in the record.
 /// Parents come before their children.
 pub fn paths(record: &Record) -> Vec<StackPath> {
     let is_nested_stack =
@@ -33,8 +33,8 @@ pub fn paths(record: &Record) -> Vec<StackPath> {
     paths
 }
 
-/// Adds the resource states and pending deletes of nested stacks to the record of their root. A record that no resource state leads
-/// to is ignored, because it belongs to a nested stack that was retained.
+/// Adds the resource states and pending deletes of nested stacks to the record of their root. The record of an unreachable stack
+/// is ignored, because that stack was removed from its parent and retained.
 pub fn merge(mut root: Record, nested: &BTreeMap<StackPath, Record>) -> Record {
     let mut waiting = VecDeque::from(paths(&root));
 
@@ -60,15 +60,15 @@ pub fn merge(mut root: Record, nested: &BTreeMap<StackPath, Record>) -> Record {
     root
 }
 
-/// Returns the record of the stack at a path: `own`, with the resource states and pending deletes that `merged` has for this stack.
-pub fn extract(merged: &Record, path: &StackPath, mut own: Record) -> Record {
+/// Returns the separate record of the stack at a path: `record`, with the resources and pending deletes that `merged` has for it.
+pub fn extract(merged: &Record, path: &StackPath, mut record: Record) -> Record {
     let mut resources = IndexMap::new();
     for (address, state) in merged.resource_states() {
         if address.stack() == *path {
             resources.insert(ResourceAddress::from(&address.logical_id()), seen_from_own_stack(state, path));
         }
     }
-    own.resources.set(Some(resources));
+    record.resources.set(Some(resources));
 
     let mut pending_deletes = Vec::new();
     for (address, state) in merged.pending_resources() {
@@ -78,15 +78,15 @@ pub fn extract(merged: &Record, path: &StackPath, mut own: Record) -> Record {
         }
     }
     // An unchanged list stays as it was written.
-    if pending_deletes != own.pending_deletes() {
-        own.set_pending_deletes(&pending_deletes);
+    if pending_deletes != record.pending_deletes() {
+        record.set_pending_deletes(&pending_deletes);
     }
 
-    own
+    record
 }
 
-/// Removes the resource states and pending deletes that no resource state leads to. They belong to nested stacks that were retained,
-/// and stay in the records of those.
+/// Removes the resource states and pending deletes of unreachable nested stacks. These stacks were retained, and their own records
+/// keep the entries.
 pub fn prune(record: &mut Record) {
     let reachable = paths(record);
     let is_lost = |address: &ResourceAddress| {
@@ -105,15 +105,15 @@ pub fn prune(record: &mut Record) {
     }
 }
 
-/// Creates the resource state of a nested stack whose resources a run is about to create. It goes on record first, so that these
-/// resources are found whatever happens to the run. It contains only the id of the stack.
+/// Creates the resource state of a nested stack whose resources a run is about to create. It is recorded first, so that these
+/// resources can be found even if the run dies. It contains only the id of the stack.
 pub fn unfinished(stack_id: &str) -> ResourceState {
     let mut state = ResourceState::new(NESTED, stack_id);
     state.set_unfinished();
     state
 }
 
-/// Returns the resources that went on record before their create has ended (requirement P30).
+/// Returns the resources that were recorded before their create ended (requirement P30).
 pub(crate) fn unfinished_resources(record: &Record) -> Vec<ResourceAddress> {
     record
         .resource_states()
@@ -122,7 +122,7 @@ pub(crate) fn unfinished_resources(record: &Record) -> Vec<ResourceAddress> {
         .collect()
 }
 
-/// Returns the resources on which AWS still worked when their run ended (requirement P31).
+/// Returns the resources that AWS was still creating when their run ended (requirement P31).
 pub fn stabilizing_resources(record: &Record) -> Vec<ResourceAddress> {
     record
         .resource_states()
@@ -131,8 +131,8 @@ pub fn stabilizing_resources(record: &Record) -> Vec<ResourceAddress> {
         .collect()
 }
 
-/// Returns resource states for the nested stacks that are not on record yet. They go on record before anything is created in these
-/// stacks. `stack_ids` has the `AWS::StackId` of each nested stack.
+/// Returns resource states for the nested stacks that are not in the record yet. They are recorded before anything is created in
+/// these stacks. `stack_ids` has the `AWS::StackId` of each nested stack.
 pub fn missing<'n>(
     record: &Record,
     stack_ids: impl IntoIterator<Item = (&'n StackPath, &'n String)>,
@@ -155,7 +155,7 @@ pub(crate) fn empty_unfinished(
     })
 }
 
-/// Returns the nested stacks that may go and have nothing else in them, the innermost first.
+/// Returns the nested stacks that `may_go` accepts and that contain nothing but such stacks, the innermost first.
 pub fn empty_stacks(record: &Record, may_go: impl Fn(&ResourceAddress) -> bool) -> Vec<ResourceAddress> {
     let mut empty = Vec::new();
 
@@ -209,7 +209,7 @@ fn seen_from_own_stack(state: &ResourceState, path: &StackPath) -> ResourceState
     state
 }
 
-/// Returns these ids, those of the nested stacks around them, and those of all that they were built on.
+/// Returns these addresses, the nested stacks that contain them, and everything that they depend on, directly or indirectly.
 pub(crate) fn with_sources(
     record: &Record,
     ids: impl IntoIterator<Item = ResourceAddress>,

@@ -1,7 +1,7 @@
-//! Remembers the calls whose handlers had not answered when cdkd stopped waiting: the field `deploy.unansweredCalls`.
+//! Remembers the calls to custom resource handlers that timed out, in the record's field `deploy.unansweredCalls`.
 //!
-//! It has creates, which leave no resource state. Earlier versions of cdkd have also noted updates there, and gave each entry
-//! the token of its request.
+//! A handler that did not answer a create may still have created something. The record has no resource for that, so later plans
+//! warn about it. Earlier versions of cdkd also noted updates in this field, with the token of the request as the value.
 
 use super::{Change, Record, ResourceState};
 use crate::address::ResourceAddress;
@@ -47,7 +47,8 @@ impl Record {
         updates
     }
 
-    /// Returns the change after which a deploy sends such an update again.
+    /// If an earlier version of cdkd has noted an unanswered update of the resource, returns the change that makes the next deploy
+    /// send all properties again.
     pub(crate) fn repeat_of_unanswered_update(&self, address: &ResourceAddress) -> Option<Change> {
         let (_, recorded) = self.unanswered_updates().into_iter().find(|(updated, _)| updated == address)?;
         let names = recorded.properties().as_object()?.keys().map(String::as_str);
