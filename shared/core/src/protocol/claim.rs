@@ -1,6 +1,7 @@
 //! Reserves the name of a physical resource while a stack creates it.
 //!
-//! Some creates overwrite what exists. Two stacks could both find nothing, and both write.
+//! Some create APIs overwrite an existing resource with the same name. cdkd checks for one first, but two stacks could both find
+//! nothing and both create it. So a stack first writes a *claim*, a small S3 object whose key is derived from the resource's identity.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +10,7 @@ use crate::format::Format;
 use crate::name::RecordKey;
 use crate::stack_plan::identity::ResourceIdentity;
 
-/// Who is about to create a physical resource.
+/// The stack and the execution that are about to create a physical resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     pub stack: RecordKey,
@@ -21,14 +22,14 @@ impl Format for Claim {
 }
 
 impl Claim {
-    /// Returns the key in the runs bucket.
+    /// Returns the object key of the claim in the bucket for run documents.
     pub fn key(&self, identity: &ResourceIdentity) -> String {
         let region = if identity.is_global() { "" } else { self.stack.region.as_str() };
         format!("claims/{}", Digest::compute(format!("{region} {identity}").as_bytes()))
     }
 
-    /// Whether this claim stands against another. `locked_by` is the execution that holds the lock of this
-    /// claim's stack. Once that lock is gone, AWS shows whether the resource exists.
+    /// Whether this claim blocks another one. `locked_by` is the execution that currently holds the lock of this claim's stack.
+    /// A claim of another run lapses with that run's lock, because AWS itself then shows whether the resource exists.
     pub fn excludes(&self, other: &Self, locked_by: Option<&str>) -> bool {
         self.stack != other.stack && (self.execution == other.execution || locked_by == Some(&self.execution))
     }

@@ -1,12 +1,16 @@
-//! How an invocation enters a stack, writes its journal and leaves it.
+//! Makes sure that only one Lambda invocation at a time works on a stack.
 //!
-//! An invocation that enters stores a fence, waits until no earlier invocation can still be running, and only
-//! then reads the record. While it waits, its fence counts as ended, because nobody has to wait for it in turn. If another writer takes a number of the journal first, the invocation makes no
-//! further call (requirements L4, L8, L11). See `docs/contributing/decisions/recovery.md#the-lock-is-checked-again-after-the-fence` and
+//! The lock belongs to a whole run, but a retried invocation can overlap with its predecessor. So an invocation *enters* a stack by
+//! writing a *fence* to the stack's journal: an entry that says until when it may work. It waits until all earlier fences have
+//! ended, and only then reads the state record. While it waits, its own fence is written as already ended, so that nobody waits for
+//! it in turn. Journal objects are numbered, and an invocation that finds its next number taken makes no further call
+//! (requirements L4, L8, L11). See `docs/contributing/decisions/recovery.md#the-lock-is-checked-again-after-the-fence` and
 //! `docs/contributing/decisions/recovery.md#a-takeover-rewrites-every-record`.
 //!
 //! A fence lasts only for some seconds. An invocation that works longer renews it again and again, and stops if
 //! it cannot (requirement L16). See `docs/contributing/decisions/recovery.md#a-lease-lasts-six-seconds`.
+//!
+//! Each operation is a [`Machine`]: it returns the next requests to make, and its caller passes back the replies.
 
 use std::time::Duration;
 
@@ -30,8 +34,7 @@ const CLOCK_SKEW: Duration = Duration::from_secs(1);
 /// has died waits this long.
 const FENCE_DURATION: Duration = Duration::from_secs(6);
 
-/// How long after that an invocation running renews its fence. The rest of the time is for a
-/// bucket that answers slowly.
+/// How long after it was stored or renewed a fence is renewed again. The rest of its duration is a margin for a slow bucket.
 const RENEWED_AFTER: Duration = Duration::from_secs(2);
 
 /// The right of one invocation to work on a stack: the lock of its run, and its own fence.
@@ -66,7 +69,7 @@ pub struct Entered {
     pub until: Timestamp,
     /// Whether the lock was renewed, because a third of its life had passed.
     pub renewed: bool,
-    /// Whether the records were read. If not, whoever needs them reads them again, and learns what is wrong.
+    /// Whether the state records were read successfully. If not, the caller reads them again, and gets the error then.
     pub has_records: bool,
 }
 
@@ -80,48 +83,57 @@ pub struct Enter {
     lease: Lease,
     tries: u32,
     renewed: bool,
-    doing: Entering,
+    state: Entering,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 enum Entering {
     Starting {
-        hold: bool,
+        checks_lock: bool,
     },
     /// The journal is read together with the first read of the lock.
     ReadingLock(Hold),
+    /// The check of the lock needs more requests.
     Holding(Hold),
+    /// The journal is being read.
     Reading,
-    /// The journal as it was read, the end of the fence that is being stored, and that of the last fence of others.
-    Fencing(Journal, Timestamp, Option<Timestamp>),
+    /// The fence is being stored.
+    Fencing {
+        /// The journal as it was read.
+        found: Journal,
+        /// The end of the new fence.
+        until: Timestamp,
+        /// The end of the last fence of another invocation, if that may still be running.
+        busy_until: Option<Timestamp>,
+    },
     Waiting(Entered),
     /// The wait is over, and the fence is renewed until this time.
     Renewing(Entered, Timestamp),
     /// The records are read together with the second read of the lock.
     ReadingLockAgain(Entered, Hold),
-    HoldingOn(Entered, Hold),
+    RecheckingLock(Entered, Hold),
     /// The invocation ends its fence and then fails with this error.
     Leaving(Error),
 }
 
 impl Enter {
     pub fn new(lease: Lease) -> Self {
-        Self { lease, tries: 0, renewed: false, doing: Entering::Starting { hold: true } }
+        Self { lease, tries: 0, renewed: false, state: Entering::Starting { checks_lock: true } }
     }
 
     /// Creates the machine for an invocation that has just taken the lock and need not check it first.
     pub(crate) fn with_lock(lease: Lease) -> Self {
-        Self { lease, tries: 0, renewed: false, doing: Entering::Starting { hold: false } }
+        Self { lease, tries: 0, renewed: false, state: Entering::Starting { checks_lock: false } }
     }
 
-    fn on(self, doing: Entering, effect: Effect) -> Next<Self> {
-        Next::go(Self { doing, ..self }, effect)
+    fn wait_in(self, state: Entering, effect: Effect) -> Next<Self> {
+        Next::go(Self { state, ..self }, effect)
     }
 
     fn read_lock(mut self, now: Timestamp) -> Next<Self> {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
-                self.doing = Entering::ReadingLock(hold);
+                self.state = Entering::ReadingLock(hold);
                 Next::Go(self, [vec![Effect::ReadJournal], effects].concat())
             }
             ended @ Next::End(_) => self.checking_lock(ended),
@@ -129,7 +141,7 @@ impl Enter {
     }
 
     /// Uses the journal that was read if one read has confirmed the lock. Otherwise the journal is read again afterwards.
-    fn lock_read(self, now: Timestamp, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
+    fn after_lock_read(self, now: Timestamp, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         match (replies.next(), hold.step(now, replies.collect())) {
             (Some(Reply::Journal(journal)), Next::End(Ok(_))) => self.fence(now, journal),
@@ -147,32 +159,38 @@ impl Enter {
             return Next::failed(still_alive(message));
         }
         self.tries += 1;
-        self.on(Entering::Reading, Effect::ReadJournal)
+        self.wait_in(Entering::Reading, Effect::ReadJournal)
     }
 
     fn fence(self, now: Timestamp, journal: Journal) -> Next<Self> {
-        let busy = journal.busy_until(&self.lease.invocation).filter(|until| *until + CLOCK_SKEW > now);
-        let until = if busy.is_some() { now } else { self.lease.lasts_from(now) };
+        let busy_until = journal.busy_until(&self.lease.invocation).filter(|until| *until + CLOCK_SKEW > now);
+        let until = if busy_until.is_some() { now } else { self.lease.fence_end(now) };
         let fence = self.lease.fence(&journal, until);
         let write = Effect::WriteJournal { number: journal.next, entries: vec![fence] };
-        self.on(Entering::Fencing(journal, until, busy), write)
+        self.wait_in(Entering::Fencing { found: journal, until, busy_until }, write)
     }
 
-    fn fenced(self, now: Timestamp, found: Journal, until: Timestamp, busy: Option<Timestamp>) -> Next<Self> {
+    fn after_fence_stored(
+        self,
+        now: Timestamp,
+        found: Journal,
+        until: Timestamp,
+        busy_until: Option<Timestamp>,
+    ) -> Next<Self> {
         let next = found.next + 1;
-        // The fence just stored counts too: the first fence has the id of the stack, which a checkpoint has
-        // to keep.
+        // The new fence is applied too, because the first fence has the id of the stack, which a checkpoint has to keep.
         let mut with_fence = found.clone();
         with_fence.take(self.lease.fence(&found, until));
         let entered =
             Entered { found, now: with_fence, next, until, renewed: self.renewed, has_records: false };
-        let Some(deadline) = busy else { return self.recheck_lock(now, entered) };
+
+        let Some(deadline) = busy_until else { return self.recheck_lock(now, entered) };
         if deadline + CLOCK_SKEW > self.lease.wait_until.max(now) {
             // This invocation ends its own fence, so that the next try does not wait for it as well.
             let alive = self.lease.alive(deadline);
-            return self.give_back(alive, next);
+            return self.end_fence_and_fail(alive, next);
         }
-        self.on(Entering::Waiting(entered), Effect::Wait { until: deadline + CLOCK_SKEW })
+        self.wait_in(Entering::Waiting(entered), Effect::Wait { until: deadline + CLOCK_SKEW })
     }
 
     /// Renews the fence after the wait. If others have written to the journal in the meantime, this fails, and the invocation
@@ -180,14 +198,14 @@ impl Enter {
     fn renew(self, now: Timestamp, entered: Entered) -> Next<Self> {
         let (renewal, until) = self.lease.renew(now);
         let write = Effect::WriteJournal { number: entered.next, entries: vec![renewal] };
-        self.on(Entering::Renewing(entered, until), write)
+        self.wait_in(Entering::Renewing(entered, until), write)
     }
 
     /// Stores the end of this invocation, which has done nothing yet. If another writer takes that number
     /// first, the next try has to wait for that writer anyway.
-    fn give_back(self, error: Error, number: u64) -> Next<Self> {
+    fn end_fence_and_fail(self, error: Error, number: u64) -> Next<Self> {
         let entries = vec![Entry::End { invocation: self.lease.invocation.clone() }];
-        self.on(Entering::Leaving(error), Effect::WriteJournal { number, entries })
+        self.wait_in(Entering::Leaving(error), Effect::WriteJournal { number, entries })
     }
 
     /// Checks the lock again after the fence is stored. Before that, other runs may have taken the stack
@@ -198,14 +216,20 @@ impl Enter {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 let read = Effect::ReadRecords(Box::new(entered.found.clone()));
-                self.doing = Entering::ReadingLockAgain(entered, hold);
+                self.state = Entering::ReadingLockAgain(entered, hold);
                 Next::Go(self, [vec![read], effects].concat())
             }
             ended @ Next::End(_) => self.rechecking_lock(ended, entered),
         }
     }
 
-    fn read_again(self, now: Timestamp, entered: Entered, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
+    fn after_second_lock_read(
+        self,
+        now: Timestamp,
+        entered: Entered,
+        hold: Hold,
+        replies: Vec<Reply>,
+    ) -> Next<Self> {
         let mut replies = replies.into_iter();
         let has_records = replies.next() == Some(Reply::Done);
         self.rechecking_lock(hold.step(now, replies.collect()), Entered { has_records, ..entered })
@@ -214,23 +238,23 @@ impl Enter {
     fn rechecking_lock(self, next: Next<Hold>, entered: Entered) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
-                Next::Go(Self { doing: Entering::HoldingOn(entered, hold), ..self }, effects)
+                Next::Go(Self { state: Entering::RecheckingLock(entered, hold), ..self }, effects)
             }
             Next::End(Ok(renewed)) => {
                 Next::End(Ok(Entered { renewed: entered.renewed || renewed, ..entered }))
             }
-            // The fence is removed, because nobody else would do that before the next run of the stack. After a wait, that is the
-            // renewal: the first fence may have gone with its journal, and its number may belong to another run by now.
+            // This invocation removes its last entry, because nobody else would before the next run of the stack. After a wait, that
+            // entry is the renewal. The fence itself may have been removed with its journal, and its number reused by another run.
             Next::End(Err(lost)) if lost.code() == Code::LockLostError => {
-                self.on(Entering::Leaving(lost), Effect::RemoveEntry { number: entered.next - 1 })
+                self.wait_in(Entering::Leaving(lost), Effect::RemoveEntry { number: entered.next - 1 })
             }
-            Next::End(Err(error)) => self.give_back(error, entered.next),
+            Next::End(Err(error)) => self.end_fence_and_fail(error, entered.next),
         }
     }
 
     fn checking_lock(mut self, next: Next<Hold>) -> Next<Self> {
         match next {
-            Next::Go(hold, effects) => Next::Go(Self { doing: Entering::Holding(hold), ..self }, effects),
+            Next::Go(hold, effects) => Next::Go(Self { state: Entering::Holding(hold), ..self }, effects),
             Next::End(Ok(renewed)) => {
                 self.renewed |= renewed;
                 self.read()
@@ -255,19 +279,18 @@ impl Lease {
         }
     }
 
-    /// Returns when a fence ends that is stored or renewed at a time.
-    fn lasts_from(&self, now: Timestamp) -> Timestamp {
+    /// Returns the end of a fence that is stored or renewed at `now`.
+    fn fence_end(&self, now: Timestamp) -> Timestamp {
         self.deadline.min(now + FENCE_DURATION)
     }
 
     /// Returns the entry that renews the fence, and when the fence then ends.
     pub fn renew(&self, now: Timestamp) -> (Entry, Timestamp) {
-        let deadline = self.lasts_from(now);
+        let deadline = self.fence_end(now);
         (Entry::Renewal { invocation: self.invocation.clone(), deadline }, deadline)
     }
 
-    /// Returns when a fence that ends at a time has to be renewed. One that lasts until the invocation ends anyway
-    /// is not renewed.
+    /// Returns when to renew a fence that ends at `until`. A fence that lasts as long as the invocation is never renewed.
     pub fn renewal_due(&self, until: Timestamp) -> Timestamp {
         if until >= self.deadline { Timestamp::MAX } else { until - FENCE_DURATION + RENEWED_AFTER }
     }
@@ -304,24 +327,26 @@ impl Machine for Enter {
     type Output = Entered;
 
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        let doing = self.doing.clone();
-        match doing {
-            Entering::Starting { hold: true } => return self.read_lock(now),
-            Entering::ReadingLock(hold) => return self.lock_read(now, hold, replies),
-            Entering::Starting { hold: false } => return self.read(),
+        let state = self.state.clone();
+        match state {
+            Entering::Starting { checks_lock: true } => return self.read_lock(now),
+            Entering::ReadingLock(hold) => return self.after_lock_read(now, hold, replies),
+            Entering::Starting { checks_lock: false } => return self.read(),
             Entering::Holding(hold) => return self.checking_lock(hold.step(now, replies)),
-            Entering::ReadingLockAgain(entered, hold) => return self.read_again(now, entered, hold, replies),
-            Entering::HoldingOn(entered, hold) => {
+            Entering::ReadingLockAgain(entered, hold) => {
+                return self.after_second_lock_read(now, entered, hold, replies);
+            }
+            Entering::RecheckingLock(entered, hold) => {
                 return self.rechecking_lock(hold.step(now, replies), entered);
             }
             // It does not matter whether the last write succeeded.
             Entering::Leaving(error) => return Next::failed(error),
             _ => {}
         }
-        match (doing, only(replies)) {
+        match (state, only(replies)) {
             (Entering::Reading, Reply::Journal(journal)) => self.fence(now, journal),
-            (Entering::Fencing(found, until, busy), Reply::Written(Some(_))) => {
-                self.fenced(now, found, until, busy)
+            (Entering::Fencing { found, until, busy_until }, Reply::Written(Some(_))) => {
+                self.after_fence_stored(now, found, until, busy_until)
             }
             (Entering::Renewing(mut entered, until), Reply::Written(Some(_))) => {
                 entered.now.take(self.lease.renew(now).0);
@@ -331,7 +356,7 @@ impl Machine for Enter {
             // Another invocation wrote this number first. This one reads the journal again and stores its
             // fence behind that entry. But first it checks the lock: if another run has the stack by now, the
             // fence would hold up that run.
-            (Entering::Fencing(..) | Entering::Renewing(..), Reply::Written(None)) => {
+            (Entering::Fencing { .. } | Entering::Renewing(..), Reply::Written(None)) => {
                 let hold = self.lease.hold();
                 self.checking_lock(hold.step(now, Vec::new()))
             }
@@ -352,7 +377,7 @@ pub struct Append {
     hold: Hold,
     number: u64,
     entries: Vec<Entry>,
-    doing: Appending,
+    state: Appending,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -364,13 +389,13 @@ enum Appending {
 
 impl Append {
     pub fn new(lease: &Lease, number: u64, entries: Vec<Entry>) -> Self {
-        Self { key: lease.key.clone(), hold: lease.hold(), number, entries, doing: Appending::Starting }
+        Self { key: lease.key.clone(), hold: lease.hold(), number, entries, state: Appending::Starting }
     }
 
     fn checking_lock(self, next: Next<Hold>) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
-                Next::Go(Self { doing: Appending::ReadingLock(hold), ..self }, effects)
+                Next::Go(Self { state: Appending::ReadingLock(hold), ..self }, effects)
             }
             Next::End(Err(error)) => Next::failed(error),
             // The other writer is a later invocation of this run, or one of a former lock owner, which
@@ -389,9 +414,9 @@ impl Machine for Append {
     type Output = ();
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        match self.doing.clone() {
+        match self.state.clone() {
             Appending::Starting => {
-                self.doing = Appending::Writing;
+                self.state = Appending::Writing;
                 let write = Effect::WriteJournal { number: self.number, entries: self.entries.clone() };
                 Next::go(self, write)
             }
@@ -408,19 +433,19 @@ impl Machine for Append {
     }
 }
 
-/// The machine that fences off a stack before its lock is broken. It stores a fence and its end behind the
+/// The machine that stops running invocations before a lock is broken. It appends a fence and its end to the
 /// journal, so that an invocation under that lock finds its next number taken. This also works if the journal
-/// cannot be read. If there is no journal, it makes one only if `ours` says that the lock belongs to a run,
-/// because other tools write none.
+/// cannot be read. If there is no journal, it creates one only if the lock belongs to a run of cdkd (`is_lock_of_run`),
+/// because other tools write no journal.
 ///
 /// Fails with `StateConflict` if others write the journal faster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FenceOff {
     key: RecordKey,
     entries: Vec<Entry>,
-    ours: bool,
+    is_lock_of_run: bool,
     tries: u32,
-    doing: FencingOff,
+    state: FencingOff,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -431,7 +456,7 @@ enum FencingOff {
 }
 
 impl FenceOff {
-    pub fn new(key: RecordKey, invocation: String, deadline: Timestamp, ours: bool) -> Self {
+    pub fn new(key: RecordKey, invocation: String, deadline: Timestamp, is_lock_of_run: bool) -> Self {
         let entries = vec![
             Entry::Fence {
                 invocation: invocation.clone(),
@@ -442,7 +467,7 @@ impl FenceOff {
             // Nothing is done under this fence, so the next run need not wait for it.
             Entry::End { invocation },
         ];
-        Self { key, entries, ours, tries: 0, doing: FencingOff::Starting }
+        Self { key, entries, is_lock_of_run, tries: 0, state: FencingOff::Starting }
     }
 
     fn list(mut self) -> Next<Self> {
@@ -455,7 +480,7 @@ impl FenceOff {
             return Next::failed(Error::new(Code::StateConflict, message).hint(hint));
         }
         self.tries += 1;
-        self.doing = FencingOff::Listing;
+        self.state = FencingOff::Listing;
         Next::go(self, Effect::ListJournal)
     }
 }
@@ -464,13 +489,13 @@ impl Machine for FenceOff {
     type Output = ();
 
     fn step(mut self, _now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        if self.doing == FencingOff::Starting {
+        if self.state == FencingOff::Starting {
             return self.list();
         }
-        match (self.doing, only(replies)) {
-            (FencingOff::Listing, Reply::Last(None)) if !self.ours => Next::End(Ok(())),
+        match (self.state, only(replies)) {
+            (FencingOff::Listing, Reply::Last(None)) if !self.is_lock_of_run => Next::End(Ok(())),
             (FencingOff::Listing, Reply::Last(last)) => {
-                self.doing = FencingOff::Writing;
+                self.state = FencingOff::Writing;
                 let number = last.map_or(0, |last| last + 1);
                 let write = Effect::WriteJournal { number, entries: self.entries.clone() };
                 Next::go(self, write)
@@ -491,10 +516,10 @@ impl Machine for FenceOff {
 #[derive(Clone, Debug, PartialEq)]
 pub struct TakeOver {
     /// Whether another invocation may have worked under this lock or the one before it.
-    over: bool,
+    had_earlier_owner: bool,
     invocation: String,
     rewrites: u32,
-    doing: TakingOver,
+    state: TakingOver,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -506,19 +531,24 @@ enum TakingOver {
 }
 
 impl TakeOver {
-    pub fn new(lease: Lease, over: bool) -> Self {
+    pub fn new(lease: Lease, had_earlier_owner: bool) -> Self {
         let invocation = lease.invocation.clone();
-        Self { over, invocation, rewrites: 0, doing: TakingOver::Entering(Box::new(Enter::with_lock(lease))) }
+        Self {
+            had_earlier_owner,
+            invocation,
+            rewrites: 0,
+            state: TakingOver::Entering(Box::new(Enter::with_lock(lease))),
+        }
     }
 
-    fn on(self, doing: TakingOver, effect: Effect) -> Next<Self> {
-        Next::go(Self { doing, ..self }, effect)
+    fn wait_in(self, state: TakingOver, effect: Effect) -> Next<Self> {
+        Next::go(Self { state, ..self }, effect)
     }
 
     fn entering(self, next: Next<Enter>) -> Next<Self> {
         match next {
             Next::Go(enter, effects) => {
-                Next::Go(Self { doing: TakingOver::Entering(Box::new(enter)), ..self }, effects)
+                Next::Go(Self { state: TakingOver::Entering(Box::new(enter)), ..self }, effects)
             }
             Next::End(Ok(entered)) if entered.has_records => self.rewrite(entered),
             Next::End(Ok(entered)) => self.read(entered),
@@ -528,12 +558,12 @@ impl TakeOver {
 
     fn read(self, entered: Entered) -> Next<Self> {
         let read = Effect::ReadRecords(Box::new(entered.found.clone()));
-        self.on(TakingOver::Reading(entered), read)
+        self.wait_in(TakingOver::Reading(entered), read)
     }
 
     fn rewrite(self, entered: Entered) -> Next<Self> {
-        if self.over || entered.found.next > 0 {
-            self.on(TakingOver::Rewriting(entered), Effect::Rewrite)
+        if self.had_earlier_owner || entered.found.next > 0 {
+            self.wait_in(TakingOver::Rewriting(entered), Effect::Rewrite)
         } else {
             Next::End(Ok(entered))
         }
@@ -548,7 +578,7 @@ impl TakeOver {
             let entries = vec![Entry::End { invocation: self.invocation.clone() }];
             Effect::WriteJournal { number: entered.next, entries }
         };
-        self.on(TakingOver::Retreating(error), leave)
+        self.wait_in(TakingOver::Retreating(error), leave)
     }
 }
 
@@ -556,7 +586,7 @@ impl Machine for TakeOver {
     type Output = Entered;
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        match self.doing.clone() {
+        match self.state.clone() {
             TakingOver::Entering(enter) => self.entering(enter.step(now, replies)),
             TakingOver::Reading(entered) => match only(replies) {
                 Reply::Done => self.rewrite(entered),
@@ -586,7 +616,7 @@ impl Machine for TakeOver {
 pub struct Close {
     lease: Lease,
     journal: JournalRemainder,
-    doing: Closing,
+    state: Closing,
 }
 
 /// What a run leaves in the journal of a stack.
@@ -611,7 +641,7 @@ enum Closing {
 
 impl Close {
     pub fn new(lease: Lease, journal: JournalRemainder) -> Self {
-        Self { lease, journal, doing: Closing::Starting }
+        Self { lease, journal, state: Closing::Starting }
     }
 
     fn start_unlock(&self, now: Timestamp) -> Next<Unlock> {
@@ -628,14 +658,14 @@ impl Close {
         let Next::Go(unlock, read_lock) = self.start_unlock(now) else {
             return Next::failed(out_of_step());
         };
-        self.doing = Closing::Removing(unlock);
+        self.state = Closing::Removing(unlock);
         Next::Go(self, [read_lock, vec![Effect::RemoveJournal]].concat())
     }
 
     fn unlocking(self, next: Next<Unlock>) -> Next<Self> {
         match next {
             Next::Go(unlock, effects) => {
-                Next::Go(Self { doing: Closing::Unlocking(unlock), ..self }, effects)
+                Next::Go(Self { state: Closing::Unlocking(unlock), ..self }, effects)
             }
             Next::End(end) => Next::End(end),
         }
@@ -644,7 +674,7 @@ impl Close {
     fn appending(self, now: Timestamp, next: Next<Append>) -> Next<Self> {
         match next {
             Next::Go(append, effects) => {
-                Next::Go(Self { doing: Closing::Appending(append), ..self }, effects)
+                Next::Go(Self { state: Closing::Appending(append), ..self }, effects)
             }
             Next::End(Ok(())) => self.unlock(now),
             Next::End(Err(error)) => Next::failed(error),
@@ -656,7 +686,7 @@ impl Machine for Close {
     type Output = ();
 
     fn step(self, now: Timestamp, mut replies: Vec<Reply>) -> Next<Self> {
-        match self.doing.clone() {
+        match self.state.clone() {
             Closing::Starting => match self.journal.clone() {
                 JournalRemainder::Nothing => self.remove(now),
                 JournalRemainder::Open { number, entries } => {

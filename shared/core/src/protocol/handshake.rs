@@ -1,6 +1,11 @@
-//! The handshake between the stacks of a run and all other stacks. A run writes what it is about to do into
-//! its own records, and then reads the records of the others. If it is refused, it leaves every record as it
-//! found it (requirements E4, E18, E22, E24, E25, E27, E28). See `docs/contributing/decisions/references.md#record-the-intent-then-read`.
+//! Keeps concurrent runs from breaking each other's exports and imports, without a global lock.
+//!
+//! A run first writes its *intent* (what it will import, export and remove) into its own state records. Then it reads the records
+//! of the other stacks. So if one run removes an export while another starts to import it, at least one of them sees the other and
+//! is refused. A refused run restores its records (requirements E4, E18, E22, E24, E25, E27, E28).
+//! See `docs/contributing/decisions/references.md#record-the-intent-then-read`.
+//!
+//! [`Handshake`] is a [`Machine`]: it returns the next requests to make, and its caller passes back the replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,17 +27,17 @@ use crate::timestamp::Timestamp;
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackIntent {
     pub key: RecordKey,
-    /// The producers that it imports from.
+    /// The stacks that it imports from (its *producers*).
     pub sources: Vec<ImportSource>,
     /// The names that the stack and those nested in it are about to export for the first time, by record.
     pub claims: Vec<(RecordKey, Vec<ExportName>)>,
     pub takes: ExportLoss,
-    /// The resources that go, and that other stacks may hold.
+    /// The resources that will be deleted, and that other stacks may be using.
     pub deleted: DeletedResources,
 }
 
 impl StackIntent {
-    /// Whether others can have anything from a stack that is destroyed. If not, they do not matter (requirement E38).
+    /// Whether destroying the stack can affect other stacks. If not, their records need not be read (requirement E38).
     pub fn takes_from_others(&self) -> bool {
         self.takes == ExportLoss::All || !self.deleted.is_empty()
     }
@@ -46,7 +51,7 @@ pub enum ExportLoss {
     /// The stack is destroyed, and it has nothing that others could import (requirement E38).
     Nothing,
     Some {
-        /// The exports that consumers lose. The run is refused if a stack outside of it imports a name that goes.
+        /// The exports that consumers lose. The run is refused if a stack outside of it imports a name that is removed.
         lost: Vec<Withdrawal>,
         /// The exports that get another value, while whatever the old value names stays. Their consumers are
         /// named in a warning (requirement E18).
@@ -58,9 +63,10 @@ pub enum ExportLoss {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HandshakeResult {
     pub warnings: Vec<String>,
-    /// The exports through which other stacks of the run hold a removed resource until they are deployed themselves.
+    /// The exports through which other stacks of the run still use a removed resource, until they are deployed themselves.
     pub replaced: Vec<ExportName>,
-    /// The values to remember, if the handshake has looked for them.
+    /// The export values whose resources consumers have not recorded, so that the producer must remember them. `None` if the
+    /// handshake did not look for them.
     pub untraced: Option<Vec<UntracedValue>>,
 }
 
@@ -68,10 +74,10 @@ pub struct HandshakeResult {
 /// Its output has a result for each stack, in their order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Handshake {
-    parts: Vec<StackIntent>,
-    /// The stacks of the run. They may import what is taken away, because they are destroyed as well or get
-    /// the new values.
-    inside: BTreeSet<RecordKey>,
+    intents: Vec<StackIntent>,
+    /// The stacks of the run. They may import a removed export, because they are destroyed too or get the new values.
+    run_stacks: BTreeSet<RecordKey>,
+    /// The exports whose names another stack of the run may take.
     dropped: DroppedExports,
     /// The stacks whose records contain the intent.
     written: Vec<RecordKey>,
@@ -87,7 +93,7 @@ enum State {
     CheckingLocks,
     CheckingRecords,
     CheckingOwners,
-    /// Each query has the position of its stack in `parts`.
+    /// Each query has the position of its stack in `intents`.
     Scanning(Vec<(usize, Query)>),
     RollingBack(Error),
     IndexingBack(Error),
@@ -104,12 +110,12 @@ enum Query {
 
 impl Handshake {
     pub fn new(
-        parts: Vec<StackIntent>,
-        inside: impl IntoIterator<Item = RecordKey>,
+        intents: Vec<StackIntent>,
+        run_stacks: impl IntoIterator<Item = RecordKey>,
         dropped: DroppedExports,
     ) -> Self {
-        let inside = inside.into_iter().collect();
-        Self { parts, inside, dropped, written: Vec::new(), state: State::Starting }
+        let run_stacks = run_stacks.into_iter().collect();
+        Self { intents, run_stacks, dropped, written: Vec::new(), state: State::Starting }
     }
 
     /// Enters a state. If it has no effects to wait for, the machine goes on at once.
@@ -123,21 +129,21 @@ impl Handshake {
 
     /// Writes the intent of each stack into its record.
     fn write(self, now: Timestamp) -> Next<Self> {
-        let save = |part: &StackIntent| Effect::Save { key: part.key.clone(), draft: Draft::Intent };
-        let effects = self.parts.iter().map(save).collect();
+        let save = |intent: &StackIntent| Effect::Save { key: intent.key.clone(), draft: Draft::Intent };
+        let effects = self.intents.iter().map(save).collect();
         self.enter(State::Writing, effects, now)
     }
 
-    /// Removes withdrawn exports from the index before the scan, so that no consumer still finds their values
-    /// there.
+    /// Removes the exports that the run withdraws from the region's index of exports. This comes before the scan for consumers, so
+    /// that no new consumer can find their values there.
     fn index(mut self, replies: &[Reply], now: Timestamp) -> Next<Self> {
         let mut effects = Vec::new();
-        for (part, reply) in self.parts.iter().zip(replies) {
+        for (intent, reply) in self.intents.iter().zip(replies) {
             match reply {
                 Reply::Saved { changed, withdrawing } => {
-                    self.written.push(part.key.clone());
+                    self.written.push(intent.key.clone());
                     if *changed && *withdrawing {
-                        effects.push(Effect::Index(part.key.clone()));
+                        effects.push(Effect::Index(intent.key.clone()));
                     }
                 }
                 Reply::Failed(_) => {}
@@ -152,7 +158,7 @@ impl Handshake {
     }
 
     fn sources(&self) -> impl Iterator<Item = &ImportSource> {
-        self.parts.iter().flat_map(|part| &part.sources)
+        self.intents.iter().flat_map(|intent| &intent.sources)
     }
 
     /// Reads the lock of each producer before its record. Other tools do not write their intent into the
@@ -209,7 +215,8 @@ impl Handshake {
 
     /// Checks that no other stack exports, or is about to export, a name that a stack of the run claims.
     fn check_owners(self, now: Timestamp) -> Next<Self> {
-        let claims = self.parts.iter().flat_map(|part| &part.claims).filter(|(_, names)| !names.is_empty());
+        let claims =
+            self.intents.iter().flat_map(|intent| &intent.claims).filter(|(_, names)| !names.is_empty());
         let check = |(own, names): &(RecordKey, Vec<ExportName>)| Effect::CheckOwners {
             own: own.clone(),
             names: names.clone(),
@@ -224,14 +231,14 @@ impl Handshake {
         let mut queries = Vec::new();
         let mut effects = Vec::new();
 
-        for (at, part) in self.parts.iter().enumerate() {
+        for (position, intent) in self.intents.iter().enumerate() {
             let mut ask = |query: Query, exports: Option<Vec<ExportName>>| {
-                queries.push((at, query));
-                effects.push(Effect::Scan { producer: part.key.clone(), exports });
+                queries.push((position, query));
+                effects.push(Effect::Scan { producer: intent.key.clone(), exports });
             };
 
             let mut changes_values = false;
-            match &part.takes {
+            match &intent.takes {
                 ExportLoss::All => ask(Query::All, None),
                 ExportLoss::Nothing => {}
                 ExportLoss::Some { lost, changed } => {
@@ -250,12 +257,12 @@ impl Handshake {
                 }
             }
 
-            // Stacks may also hold a resource without importing its export, for example through a chain of other stacks.
-            if changes_values || !part.deleted.is_empty() {
-                queries.push((at, Query::Dependents));
+            // A stack may also use a resource without importing its export, for example through a chain of other stacks.
+            if changes_values || !intent.deleted.is_empty() {
+                queries.push((position, Query::Dependents));
                 effects.push(Effect::FindDependents {
-                    producer: part.key.clone(),
-                    deleted: part.deleted.clone().into(),
+                    producer: intent.key.clone(),
+                    deleted: intent.deleted.clone().into(),
                 });
             }
         }
@@ -265,31 +272,32 @@ impl Handshake {
 
     /// Refuses the run if a stack outside of it would lose something. Otherwise returns the result for each stack.
     fn judge_scans(&self, queries: &[(usize, Query)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
-        let mut results = vec![HandshakeResult::default(); self.parts.len()];
+        let mut results = vec![HandshakeResult::default(); self.intents.len()];
         let mut destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
-        let mut held: Vec<(&RecordKey, Dependents)> = Vec::new();
+        let mut dependents_by_stack: Vec<(&RecordKey, Dependents)> = Vec::new();
 
-        for ((at, query), reply) in queries.iter().zip(all(replies)?) {
-            let (Some(part), Some(result)) = (self.parts.get(*at), results.get_mut(*at)) else {
+        for ((position, query), reply) in queries.iter().zip(all(replies)?) {
+            let (Some(intent), Some(result)) = (self.intents.get(*position), results.get_mut(*position))
+            else {
                 return Err(out_of_step());
             };
 
             let found = match reply {
                 Reply::Scanned(found) => found,
                 Reply::Dependents(mut found) => {
-                    let inside = found.take(|dependent| self.is_inside(&dependent.consumer));
-                    result.replaced = inside.into_iter().map(|dependent| dependent.consumer.export).collect();
+                    let in_run = found.take(|dependent| self.is_inside(&dependent.consumer));
+                    result.replaced = in_run.into_iter().map(|dependent| dependent.consumer.export).collect();
                     result.untraced = Some(found.untraced.iter().cloned().collect());
-                    held.push((&part.key, found));
+                    dependents_by_stack.push((&intent.key, found));
                     continue;
                 }
                 _ => return Err(out_of_step()),
             };
 
-            match (query, &part.takes) {
+            match (query, &intent.takes) {
                 (Query::Lost, ExportLoss::Some { lost, .. }) => {
-                    result.warnings.extend(found.warning(&part.key));
-                    self.refuse_lost_exports(&part.key, lost, found)?;
+                    result.warnings.extend(found.warning(&intent.key));
+                    self.refuse_lost_exports(&intent.key, lost, found)?;
                 }
                 (Query::Changed, _) => {
                     let found = found.without(|consumer| self.is_inside(consumer));
@@ -301,36 +309,40 @@ impl Handshake {
                     }
                 }
                 _ => {
-                    result.warnings.extend(found.warning(&part.key));
-                    destroyed.insert(part.key.clone(), found.without(|consumer| self.is_inside(consumer)));
+                    result.warnings.extend(found.warning(&intent.key));
+                    destroyed.insert(intent.key.clone(), found.without(|consumer| self.is_inside(consumer)));
                 }
             }
         }
 
         refuse_destroy(&destroyed)?;
-        scan::together(held.iter().filter_map(|(key, found)| found.refuse(key).err()).collect())?;
+        scan::together(
+            dependents_by_stack.iter().filter_map(|(key, found)| found.refuse(key).err()).collect(),
+        )?;
         Ok(results)
     }
 
-    /// Refuses the run if a consumer loses an export. A stack of the run may import one that gets a new value. An export that
-    /// goes for good while a stack of the run imports it is held until the clean-up, and is not in `lost`.
+    /// Refuses the run if a consumer loses an export. A stack of the run may import an export that only gets a new value. If an export
+    /// is removed while a stack of the run imports it, it stays until the clean-up, and is not in `lost`.
     fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], found: Scan) -> Result<()> {
         let is_gone = |name: &ExportName| {
             lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
         };
-        let passes = |consumer: &Consumer| self.is_inside(consumer) && !is_gone(&consumer.export);
-        scan::refuse(key, &found.without(passes), scan::Intent::Withdraw(lost))
+        let is_allowed = |consumer: &Consumer| self.is_inside(consumer) && !is_gone(&consumer.export);
+        scan::refuse(key, &found.without(is_allowed), scan::Intent::Withdraw(lost))
     }
 
+    /// Whether the consumer is one of the stacks of this run.
     fn is_inside(&self, consumer: &Consumer) -> bool {
-        self.inside.contains(&lock_of(&consumer.key))
+        self.run_stacks.contains(&lock_of(&consumer.key))
     }
 
     /// Puts every record that has the intent back as it was found. A destroy that failed with a retryable
     /// error keeps its intent, because it is tried again as a whole.
     fn roll_back(self, error: Error, now: Timestamp) -> Next<Self> {
-        let is_destroyed = |part: &StackIntent| matches!(part.takes, ExportLoss::All | ExportLoss::Nothing);
-        if error.kind() == Kind::Retryable && self.parts.iter().all(is_destroyed) {
+        let is_destroyed =
+            |intent: &StackIntent| matches!(intent.takes, ExportLoss::All | ExportLoss::Nothing);
+        if error.kind() == Kind::Retryable && self.intents.iter().all(is_destroyed) {
             return Next::failed(error);
         }
 

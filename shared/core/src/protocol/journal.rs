@@ -1,10 +1,12 @@
-//! The write-ahead journal of a stack, which also contains its fences.
+//! The write-ahead journal of a stack. It lets the next invocation continue where a function has died.
 //!
 //! The journal consists of the objects `cdkd-journal/{prefix}/{stack}/{region}/{number}`. Their numbers begin
-//! with 0 and have no gaps. Each is created with `If-None-Match: *`, so two writers cannot both go on: the
-//! one that loses stops before its next call. An object holds several [`Entry`]s. No call is sent before its
-//! [`Entry::Intent`] is stored. Its request token is stored at once, and its outcome last. A commit removes
-//! the journal, and so does an abort if no call is open.
+//! with 0 and have no gaps. Each is created with `If-None-Match: *`, so of two concurrent writers, one fails and stops before its
+//! next call. An object holds several [`Entry`]s.
+//!
+//! A call to AWS leaves three entries: its *intent* before it is sent, its request token, and its *outcome*. A call without an
+//! outcome is *open*. A *fence* says until when an invocation may work on the stack. A commit removes the journal, and so does an
+//! abort if no call is open.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -35,8 +37,7 @@ pub enum Outcome {
     Done { identifier: PhysicalId },
 }
 
-/// Returns the paths of the nested stacks that have resource states in the record of a tree, before or after the changes
-/// of its journal.
+/// Returns the paths of the nested stacks that are in the record, either before or after the journal's changes are applied.
 pub fn nested_paths(record: &Record, changes: &[Change]) -> BTreeSet<StackPath> {
     let mut after = record.clone();
     for change in changes {
@@ -111,7 +112,7 @@ pub enum Entry {
     },
 }
 
-/// The part of a journal that still counts once its changes are on record.
+/// The information that is still needed from a journal once its changes are saved in the state record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Checkpoint {
@@ -181,8 +182,8 @@ pub fn to_bytes(entries: &[Entry]) -> Vec<u8> {
 
 /// Reads the objects of a journal, in the order of their numbers.
 ///
-/// Entries before the first fence or checkpoint do not count. Either the removal of an old journal died half
-/// way and left them, or they arrived after their journal was removed. Their changes are on record, and their
+/// Entries before the first fence or checkpoint are ignored. Either the removal of an old journal died
+/// halfway and left them, or they arrived after their journal was removed. Their changes are in the record, and their
 /// open calls were never sent.
 ///
 /// # Errors
@@ -210,8 +211,8 @@ pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
 }
 
 impl Journal {
-    /// Returns the entry that stands for all entries before it. Whoever writes it has saved the record and
-    /// has waited until no earlier invocation can be running, so earlier changes and fences no longer count.
+    /// Returns the entry that summarizes all entries before it. The writer must have saved the record and
+    /// waited until no earlier invocation can be running, because the checkpoint drops earlier changes and fences.
     pub fn checkpoint(&self) -> Entry {
         Entry::Checkpoint(Checkpoint {
             open: self.open.clone(),
@@ -221,24 +222,24 @@ impl Journal {
         })
     }
 
-    /// Adds the next entry.
+    /// Applies the next entry.
     pub fn take(&mut self, entry: Entry) {
         match entry {
             Entry::Fence { invocation, deadline, stack_id, .. } => {
-                // Only `begin` knows the id. Another invocation writes the first fence if a commit died after
+                // Only the step `begin` knows the id. Another invocation writes the first fence if a commit died after
                 // it removed the journal and before it unlocked the stack.
                 if !stack_id.is_empty() {
                     self.stack_id.get_or_insert(stack_id);
                 }
-                self.fences.retain(|(known, _)| *known != invocation);
+                self.fences.retain(|(other, _)| *other != invocation);
                 self.fences.push((invocation, deadline));
             }
             Entry::Renewal { invocation, deadline } => {
-                if let Some((_, known)) = self.fences.iter_mut().find(|(known, _)| *known == invocation) {
-                    *known = deadline;
+                if let Some((_, until)) = self.fences.iter_mut().find(|(other, _)| *other == invocation) {
+                    *until = deadline;
                 }
             }
-            Entry::End { invocation } => self.fences.retain(|(known, _)| *known != invocation),
+            Entry::End { invocation } => self.fences.retain(|(other, _)| *other != invocation),
             Entry::Checkpoint(checkpoint) => {
                 *self = Self {
                     next: self.next,
@@ -273,8 +274,8 @@ impl Journal {
     }
 }
 
-/// How long a call is repeated under its client token. Cloud Control forgets the token after
-/// 36 hours, and one hour is kept for clocks that differ.
+/// How long a call may be repeated with the same client token. Cloud Control forgets the token after
+/// 36 hours, and one hour is a margin for clock skew.
 pub const TOKEN_LIFE: Duration = Duration::from_hours(35);
 
 /// What to do about a call without an outcome.

@@ -1,4 +1,7 @@
-//! Machines that take, hold, remove and break the lock of a stack (requirements L3, L4, L5, L6, L10, L12).
+//! Takes, renews, releases and breaks the lock of a stack, an object in S3 (requirements L3, L4, L5, L6, L10, L12).
+//!
+//! Each operation is a [`Machine`]: it returns the next request to make (an [`Effect`]), and its caller passes back the reply.
+//! The *nonce* is a random value that distinguishes two locks of the same execution.
 //!
 //! Every write is conditional on the `ETag` of the lock that was read. If another writer was faster, a
 //! machine that takes or renews the lock reads it again.
@@ -23,7 +26,7 @@ fn owner_of(lock: &Lock) -> &str {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Taken {
     pub nonce: String,
-    /// Whether another invocation may have worked under this lock or the one before it.
+    /// Whether the lock was taken over, or existed already. Another invocation may then have worked on the stack.
     pub over: bool,
 }
 
@@ -36,8 +39,9 @@ pub struct Acquire {
     key: RecordKey,
     owner: LockOwner,
     reads: u32,
-    asked: Option<(String, Liveness)>,
-    doing: Acquiring,
+    /// The last execution that Step Functions was asked about, with the answer.
+    execution_status: Option<(String, Liveness)>,
+    state: Acquiring,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,11 +55,11 @@ enum Acquiring {
 
 impl Acquire {
     pub fn new(key: RecordKey, owner: LockOwner) -> Self {
-        Self { key, owner, reads: 0, asked: None, doing: Acquiring::Starting }
+        Self { key, owner, reads: 0, execution_status: None, state: Acquiring::Starting }
     }
 
-    fn on(self, doing: Acquiring, effect: Effect) -> Next<Self> {
-        Next::go(Self { doing, ..self }, effect)
+    fn wait_in(self, state: Acquiring, effect: Effect) -> Next<Self> {
+        Next::go(Self { state, ..self }, effect)
     }
 
     fn read_lock(mut self) -> Next<Self> {
@@ -67,7 +71,7 @@ impl Acquire {
         }
         self.reads += 1;
         let read_lock = Effect::ReadLock(self.key.clone());
-        self.on(Acquiring::ReadingLock, read_lock)
+        self.wait_in(Acquiring::ReadingLock, read_lock)
     }
 
     fn taken(self, over: bool) -> Next<Self> {
@@ -80,15 +84,18 @@ impl Acquire {
             Some(FoundLock { lock: Err(error), .. }) => return Next::failed(error),
             None => (None, String::new()),
         };
-        let asked = self.asked.as_ref().map(|(of, liveness)| (of.as_str(), *liveness));
+        let execution_status =
+            self.execution_status.as_ref().map(|(execution, liveness)| (execution.as_str(), *liveness));
         let fresh = Lock::new(&self.owner, now);
-        match decide(lock.as_ref(), &self.owner, &self.key, now, asked) {
-            Decision::Create => self.on(Acquiring::Creating, Effect::CreateLock(fresh)),
+        match decide(lock.as_ref(), &self.owner, &self.key, now, execution_status) {
+            Decision::Create => self.wait_in(Acquiring::Creating, Effect::CreateLock(fresh)),
             Decision::Ours { nonce } => Next::End(Ok(Taken { nonce, over: true })),
             Decision::Ask { execution } => {
-                self.on(Acquiring::Asking(execution.clone()), Effect::AskExecution(execution))
+                self.wait_in(Acquiring::Asking(execution.clone()), Effect::AskExecution(execution))
             }
-            Decision::TakeOver => self.on(Acquiring::TakingOver, Effect::ReplaceLock { lock: fresh, etag }),
+            Decision::TakeOver => {
+                self.wait_in(Acquiring::TakingOver, Effect::ReplaceLock { lock: fresh, etag })
+            }
             Decision::Refuse(error) => Next::failed(error),
         }
     }
@@ -98,18 +105,18 @@ impl Machine for Acquire {
     type Output = Taken;
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        if self.doing == Acquiring::Starting {
+        if self.state == Acquiring::Starting {
             // Most stacks are not locked, and this write fails if one is.
             let create = Effect::CreateLock(Lock::new(&self.owner, now));
-            return self.on(Acquiring::Creating, create);
+            return self.wait_in(Acquiring::Creating, create);
         }
-        match (self.doing.clone(), only(replies)) {
+        match (self.state.clone(), only(replies)) {
             (Acquiring::ReadingLock, Reply::Lock(found)) => self.decide(now, found),
             (Acquiring::Creating, Reply::Written(Some(_))) => self.taken(false),
             (Acquiring::TakingOver, Reply::Written(Some(_))) => self.taken(true),
             (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_lock(),
             (Acquiring::Asking(execution), Reply::Execution(liveness)) => {
-                self.asked = Some((execution, liveness));
+                self.execution_status = Some((execution, liveness));
                 self.read_lock()
             }
             (_, reply) => Next::unexpected(reply),
@@ -128,7 +135,7 @@ pub struct Hold {
     /// The nonce of the lock. If it is `None`, any lock of the run will do.
     nonce: Option<String>,
     reads: u32,
-    doing: Holding,
+    state: Holding,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,22 +143,22 @@ enum Holding {
     Starting,
     ReadingLock,
     Renewing,
-    Forgetting,
+    RemovingOldVersions,
 }
 
 impl Hold {
     pub fn new(key: RecordKey, execution: String, nonce: String) -> Self {
-        Self { key, execution, nonce: Some(nonce), reads: 0, doing: Holding::Starting }
+        Self { key, execution, nonce: Some(nonce), reads: 0, state: Holding::Starting }
     }
 
-    /// Creates the machine for the lock of another stack of the run. That stack may have to wait for this one
-    /// longer than a lock lasts (requirement L15).
+    /// Creates the machine that renews the lock of another stack of the same run. That stack may wait for the current one
+    /// longer than its lock is valid (requirement L15).
     pub fn by_run(key: RecordKey, execution: String) -> Self {
-        Self { key, execution, nonce: None, reads: 0, doing: Holding::Starting }
+        Self { key, execution, nonce: None, reads: 0, state: Holding::Starting }
     }
 
-    fn on(self, doing: Holding, effect: Effect) -> Next<Self> {
-        Next::go(Self { doing, ..self }, effect)
+    fn wait_in(self, state: Holding, effect: Effect) -> Next<Self> {
+        Next::go(Self { state, ..self }, effect)
     }
 
     fn read_lock(mut self) -> Next<Self> {
@@ -160,7 +167,7 @@ impl Hold {
         }
         self.reads += 1;
         let read_lock = Effect::ReadLock(self.key.clone());
-        self.on(Holding::ReadingLock, read_lock)
+        self.wait_in(Holding::ReadingLock, read_lock)
     }
 
     fn is_held(&self, lock: &Lock) -> bool {
@@ -190,10 +197,10 @@ impl Machine for Hold {
     type Output = bool;
 
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        if self.doing == Holding::Starting {
+        if self.state == Holding::Starting {
             return self.read_lock();
         }
-        match (self.doing, only(replies)) {
+        match (self.state, only(replies)) {
             (Holding::ReadingLock, Reply::Lock(None)) => self.lost("the lock was removed"),
             (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Err(error), .. }))) => {
                 Next::failed(error)
@@ -205,12 +212,14 @@ impl Machine for Hold {
                 if !lock.wants_renewal(now) {
                     return Next::End(Ok(false));
                 }
-                self.on(Holding::Renewing, Effect::ReplaceLock { lock: lock.renewed(now), etag })
+                self.wait_in(Holding::Renewing, Effect::ReplaceLock { lock: lock.renewed(now), etag })
             }
-            (Holding::Renewing, Reply::Written(Some(_))) => self.on(Holding::Forgetting, Effect::ForgetLocks),
+            (Holding::Renewing, Reply::Written(Some(_))) => {
+                self.wait_in(Holding::RemovingOldVersions, Effect::ForgetLocks)
+            }
             // Another step of the run may have renewed the lock just now.
             (Holding::Renewing, Reply::Written(None)) => self.read_lock(),
-            (Holding::Forgetting, Reply::Done) => Next::End(Ok(true)),
+            (Holding::RemovingOldVersions, Reply::Done) => Next::End(Ok(true)),
             (_, reply) => Next::unexpected(reply),
         }
     }
@@ -224,7 +233,7 @@ pub struct Unlock {
     execution: String,
     nonce: String,
     reads: u32,
-    doing: Unlocking,
+    state: Unlocking,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -232,22 +241,22 @@ enum Unlocking {
     Starting,
     ReadingLock,
     Deleting,
-    Forgetting,
+    RemovingOldVersions,
 }
 
 impl Unlock {
     pub fn new(key: RecordKey, execution: String, nonce: String) -> Self {
-        Self { key, execution, nonce, reads: 0, doing: Unlocking::Starting }
+        Self { key, execution, nonce, reads: 0, state: Unlocking::Starting }
     }
 
     fn read_lock(mut self) -> Next<Self> {
         self.reads += 1;
         let read_lock = Effect::ReadLock(self.key.clone());
-        self.on(Unlocking::ReadingLock, read_lock)
+        self.wait_in(Unlocking::ReadingLock, read_lock)
     }
 
-    fn on(self, doing: Unlocking, effect: Effect) -> Next<Self> {
-        Next::go(Self { doing, ..self }, effect)
+    fn wait_in(self, state: Unlocking, effect: Effect) -> Next<Self> {
+        Next::go(Self { state, ..self }, effect)
     }
 }
 
@@ -255,14 +264,14 @@ impl Machine for Unlock {
     type Output = ();
 
     fn step(self, _now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        if self.doing == Unlocking::Starting {
+        if self.state == Unlocking::Starting {
             return self.read_lock();
         }
-        match (self.doing, only(replies)) {
+        match (self.state, only(replies)) {
             (Unlocking::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag })))
                 if lock.is_of(&self.execution, &self.nonce) =>
             {
-                self.on(Unlocking::Deleting, Effect::DeleteLock { etag })
+                self.wait_in(Unlocking::Deleting, Effect::DeleteLock { etag })
             }
             // Another step of the run may have renewed the lock since it was read.
             (Unlocking::Deleting, Reply::Written(None)) if self.reads < MAX_READS => self.read_lock(),
@@ -271,9 +280,9 @@ impl Machine for Unlock {
             }
             // If the lock is gone, an earlier try may have died before it removed the old versions.
             (Unlocking::ReadingLock, Reply::Lock(None)) | (Unlocking::Deleting, Reply::Written(Some(_))) => {
-                self.on(Unlocking::Forgetting, Effect::ForgetLocks)
+                self.wait_in(Unlocking::RemovingOldVersions, Effect::ForgetLocks)
             }
-            (Unlocking::Forgetting, Reply::Done) => Next::End(Ok(())),
+            (Unlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(())),
             (_, reply) => Next::unexpected(reply),
         }
     }
@@ -286,7 +295,7 @@ pub struct Broken {
     pub owner: Option<String>,
 }
 
-/// The machine by which a person breaks a lock whose owner is surely dead. Its output is `None` if there was
+/// The machine that breaks a lock at the request of a user, if its owner is certainly dead. Its output is `None` if there was
 /// no lock.
 ///
 /// Fails with `StackLocked` while the execution of the owner may still be running.
@@ -297,7 +306,7 @@ pub struct ForceUnlock {
     invocation: String,
     deadline: Timestamp,
     found: Option<FoundLock>,
-    doing: ForceUnlocking,
+    state: ForceUnlocking,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -307,16 +316,15 @@ enum ForceUnlocking {
     Asking,
     Fencing(FenceOff),
     Deleting,
-    Forgetting,
+    RemovingOldVersions,
 }
 
 impl ForceUnlock {
     pub fn new(key: RecordKey, invocation: String, deadline: Timestamp) -> Self {
-        Self { key, invocation, deadline, found: None, doing: ForceUnlocking::Starting }
+        Self { key, invocation, deadline, found: None, state: ForceUnlocking::Starting }
     }
 
-    /// Returns the lock, if it is there and can be read. A lock that cannot be read is broken as well: that
-    /// is what unlocking is for.
+    /// Returns the lock, if it exists and can be read. An unreadable lock is broken too, because there is no other way to remove it.
     fn lock(&self) -> Option<&Lock> {
         self.found.as_ref()?.lock.as_ref().ok()
     }
@@ -325,11 +333,10 @@ impl ForceUnlock {
         Broken { owner: self.lock().map(|lock| owner_of(lock).to_owned()) }
     }
 
-    /// Stores a fence. A writer that still takes the lock for its own then fails at its next entry in the
-    /// journal.
+    /// Appends a fence to the stack's journal. An invocation that still believes it has the lock then fails at its next journal write.
     fn fence(self, now: Timestamp) -> Next<Self> {
-        let ours = self.lock().is_some_and(|lock| lock.execution().is_some());
-        let fence = FenceOff::new(self.key.clone(), self.invocation.clone(), self.deadline, ours);
+        let is_lock_of_run = self.lock().is_some_and(|lock| lock.execution().is_some());
+        let fence = FenceOff::new(self.key.clone(), self.invocation.clone(), self.deadline, is_lock_of_run);
         self.fencing(fence.step(now, Vec::new()))
     }
 
@@ -337,15 +344,15 @@ impl ForceUnlock {
         let etag = self.found.as_ref().map(|found| found.etag.clone()).unwrap_or_default();
         match next {
             Next::Go(fence, effects) => {
-                Next::Go(Self { doing: ForceUnlocking::Fencing(fence), ..self }, effects)
+                Next::Go(Self { state: ForceUnlocking::Fencing(fence), ..self }, effects)
             }
-            Next::End(Ok(())) => self.on(ForceUnlocking::Deleting, Effect::DeleteLock { etag }),
+            Next::End(Ok(())) => self.wait_in(ForceUnlocking::Deleting, Effect::DeleteLock { etag }),
             Next::End(Err(error)) => Next::failed(error),
         }
     }
 
-    fn on(self, doing: ForceUnlocking, effect: Effect) -> Next<Self> {
-        Next::go(Self { doing, ..self }, effect)
+    fn wait_in(self, state: ForceUnlocking, effect: Effect) -> Next<Self> {
+        Next::go(Self { state, ..self }, effect)
     }
 }
 
@@ -353,19 +360,19 @@ impl Machine for ForceUnlock {
     type Output = Option<Broken>;
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        if self.doing == ForceUnlocking::Starting {
+        if self.state == ForceUnlocking::Starting {
             let read_lock = Effect::ReadLock(self.key.clone());
-            return self.on(ForceUnlocking::ReadingLock, read_lock);
+            return self.wait_in(ForceUnlocking::ReadingLock, read_lock);
         }
-        if let ForceUnlocking::Fencing(fence) = self.doing.clone() {
+        if let ForceUnlocking::Fencing(fence) = self.state.clone() {
             return self.fencing(fence.step(now, replies));
         }
-        match (self.doing.clone(), only(replies)) {
+        match (self.state.clone(), only(replies)) {
             (ForceUnlocking::ReadingLock, Reply::Lock(None)) => Next::End(Ok(None)),
             (ForceUnlocking::ReadingLock, Reply::Lock(Some(found))) => {
                 self.found = Some(found);
                 match self.lock().and_then(Lock::execution).map(str::to_owned) {
-                    Some(execution) => self.on(ForceUnlocking::Asking, Effect::AskExecution(execution)),
+                    Some(execution) => self.wait_in(ForceUnlocking::Asking, Effect::AskExecution(execution)),
                     None => self.fence(now),
                 }
             }
@@ -377,7 +384,7 @@ impl Machine for ForceUnlock {
                 None => Next::failed(out_of_step()),
             },
             (ForceUnlocking::Deleting, Reply::Written(Some(_))) => {
-                self.on(ForceUnlocking::Forgetting, Effect::ForgetLocks)
+                self.wait_in(ForceUnlocking::RemovingOldVersions, Effect::ForgetLocks)
             }
             (ForceUnlocking::Deleting, Reply::Written(None)) => {
                 let message = format!("the lock of {} changed just now, so it was not removed", self.key);
@@ -387,7 +394,7 @@ impl Machine for ForceUnlock {
                 );
                 Next::failed(Error::new(Code::StateConflict, message).hint(hint))
             }
-            (ForceUnlocking::Forgetting, Reply::Done) => Next::End(Ok(Some(self.broken()))),
+            (ForceUnlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(Some(self.broken()))),
             (_, reply) => Next::unexpected(reply),
         }
     }

@@ -1,4 +1,7 @@
-//! Reads the open calls in journals of earlier versions of cdkd, which do not name their providers.
+//! Lets cdkd resume a call that an earlier version of cdkd has left unfinished in a stack's journal.
+//!
+//! A call must be resumed through the *provider* that it was sent to: Cloud Control, the service's own API, a custom resource's
+//! handler, or a CloudFormation stack. Old journals do not name the provider, so this module repeats the choice of those versions.
 
 use serde_json::json;
 
@@ -12,8 +15,7 @@ use crate::services::{self, Operation, deletes};
 use crate::state::{Change, ResourceState};
 use crate::value::Node;
 
-/// Returns the provider of an open call. If the journal names none, it is the one that the version of cdkd
-/// which wrote the journal has used.
+/// Returns the provider of a call that has no outcome yet. If the journal names none, infers it and stores it in the intent.
 pub(crate) fn provider_of_open_call(
     routing: &Routing,
     open: &mut Open,
@@ -23,16 +25,18 @@ pub(crate) fn provider_of_open_call(
     if let Some(provider) = intent.provider {
         return provider;
     }
+
     let type_name = &intent.type_name;
     let identifier = intent.target();
     let is_stack = single_resource_stack::is_name(identifier);
     let has_options = intent.body[WITH_OPTIONS].is_object();
-    let is_by_service = intent.body[WITH_SNAPSHOT] == true
-        || !is_stack && (has_options || is_made_by_cloudformation(type_name))
+    let is_direct_delete = intent.body[WITH_SNAPSHOT] == true
+        || (!is_stack && (has_options || is_made_by_cloudformation(type_name)))
         || deletes::is_rule(type_name, identifier);
+
     let provider = if schema::is_custom(type_name) {
         ProviderKind::Custom
-    } else if intent.operation == Operation::Delete && is_by_service {
+    } else if intent.operation == Operation::Delete && is_direct_delete {
         if !has_options {
             intent.body[WITH_OPTIONS] = json!({});
         }
@@ -49,10 +53,11 @@ pub(crate) fn provider_of_open_call(
     } else {
         ProviderKind::CloudControl
     };
+
     *intent.provider.insert(provider)
 }
 
-/// Whether the resource that a call creates or changes is in a single-resource stack.
+/// Whether the resource that a call creates or changes has a CloudFormation stack of its own.
 fn is_in_single_resource_stack(type_name: &ResourceType, then: &[Change]) -> bool {
     then.iter().any(|change| match change {
         Change::Put { state, .. } => state.stack().is_some() || is_needed(type_name, state.properties()),

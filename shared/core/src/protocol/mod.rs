@@ -1,10 +1,13 @@
-//! The protocol that keeps runs from harming each other, also if one of them dies.
+//! The protocol that keeps concurrent runs from harming each other, even if one of them dies halfway.
 //!
-//! Most of it consists of machines, which decide step by step and leave the requests to their callers
-//! ([`step`]). They take and remove the [`lock`] of a stack, let an invocation enter and leave a stack
-//! ([`fence`]), do the [`handshake`] with other stacks, and make each [`call`] from its intent to its
-//! outcome. The [`journal`] is the document that they write. The steps that roll a run back are planned in
-//! [`crate::stack_plan::rollback::steps`]. How a run ends is decided in [`crate::run::steps::finish`].
+//! Most of it consists of state machines that decide what to do next, and leave the requests to their callers ([`step`]):
+//!
+//! - [`lock`] takes and releases the lock of a stack.
+//! - [`fence`] lets only one Lambda invocation at a time work under that lock.
+//! - [`handshake`] keeps runs from breaking each other's exports and imports.
+//! - [`call`] makes one create, update or delete, and logs it in the stack's [`journal`] so that another invocation can resume it.
+//!
+//! [`crate::stack_plan::rollback::steps`] plans the steps of a rollback, and [`crate::run::steps::finish`] decides how a run ends.
 
 pub mod call;
 pub mod claim;

@@ -1,10 +1,13 @@
-//! The resource states of a record, whether they are live or wait for their deletes, and the changes that replace them.
+//! Lets code treat the two kinds of resources in a state record alike: *live* resources, and *pending deletes* (old physical resources
+//! that have yet to be deleted, for example after a replacement).
+//!
+//! The two kinds are stored in different lists, and need different [`Change`]s to edit or remove them.
 
 use crate::address::ResourceAddress;
 use crate::stack_plan::rollback::steps::pending;
 use crate::state::{Change, Record, ResourceState};
 
-/// A resource state of the record, or one that waits for its delete.
+/// A live resource or a pending delete of a state record.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordedResource {
     pub address: ResourceAddress,
@@ -21,12 +24,13 @@ impl RecordedResource {
         Self { is_pending: true, ..Self::live(address, state) }
     }
 
+    /// Whether both are the same entry of the record, perhaps in different versions.
     pub fn is(&self, other: &Self) -> bool {
         (&self.address, self.is_pending) == (&other.address, other.is_pending)
             && self.state.is_same_resource(&other.state)
     }
 
-    /// Returns the changes that put another version of the resource state in its place.
+    /// Returns the changes that replace the entry with another version of its state.
     pub(crate) fn becomes(&self, state: ResourceState) -> Vec<Change> {
         if self.is_pending {
             [self.leaves(), vec![Change::Later(pending(&self.address, &state))]].concat()
@@ -35,14 +39,14 @@ impl RecordedResource {
         }
     }
 
-    /// Returns the changes that take the resource state off the record.
+    /// Returns the changes that remove the entry from the record.
     pub fn leaves(&self) -> Vec<Change> {
         let address = self.address.clone();
-        vec![if self.is_pending {
-            Change::Forget(pending(&address, &self.state))
+        if self.is_pending {
+            vec![Change::Forget(pending(&address, &self.state))]
         } else {
-            Change::Remove { address }
-        }]
+            vec![Change::Remove { address }]
+        }
     }
 }
 
@@ -50,7 +54,7 @@ pub(crate) fn put(address: &ResourceAddress, state: ResourceState) -> Change {
     Change::Put { address: address.to_owned(), state }
 }
 
-/// Returns the resource states of a record and its pending deletes.
+/// Returns the live resources of a record, followed by its pending deletes.
 pub(crate) fn all_recorded(record: &Record) -> Vec<RecordedResource> {
     let live = record.resource_states().map(|(id, state)| RecordedResource::live(id, state));
     live.chain(record.pending_resources().map(|(id, state)| RecordedResource::pending(id, state))).collect()

@@ -1,6 +1,7 @@
-//! A run does not wait until AWS has spread a new web distribution to all edge locations (requirement P31). This
-//! module says what is noted about such resources for the schedule that follows them, and what the responses
-//! of Cloud Control mean for them.
+//! Tracks resources that AWS is still creating when a run ends (requirement P31).
+//!
+//! A run does not wait until a new CloudFront distribution has reached all edge locations. Instead it writes a [`StabilizingStack`]
+//! to the state bucket. A scheduled job later polls the Cloud Control requests in it, and [`stabilization_of`] interprets the responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,7 @@ use crate::name::{RecordKey, ResourceType};
 use crate::provider::{Progress, ProviderResult, Status};
 use crate::state::Record;
 
-/// The resources of a stack on which AWS still worked when the run ended.
+/// The resources of a stack that AWS was still creating when the run ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StabilizingStack {
     pub stack: String,
@@ -38,18 +39,19 @@ impl Format for StabilizingStack {
 }
 
 impl StabilizingStack {
-    /// Returns what a record says about such resources, or `None` if it has none.
+    /// Collects the stabilizing resources of a state record. Returns `None` if there are none.
     pub fn from_record(key: &RecordKey, record: &Record) -> Option<Self> {
-        let resources: Vec<StabilizingResource> = record
-            .resource_states()
-            .filter_map(|(logical_id, state)| {
-                Some(StabilizingResource {
-                    request_token: state.stabilizing()?.to_owned(),
-                    address: logical_id.to_owned(),
+        let mut resources = Vec::new();
+        for (address, state) in record.resource_states() {
+            if let Some(request_token) = state.stabilizing() {
+                resources.push(StabilizingResource {
+                    request_token: request_token.to_owned(),
+                    address: address.to_owned(),
                     type_name: state.type_name().to_owned(),
-                })
-            })
-            .collect();
+                });
+            }
+        }
+
         let stack = key.stack.to_string();
         let region = key.region.to_string();
         (!resources.is_empty()).then_some(Self { stack, region, resources })
@@ -63,15 +65,15 @@ impl StabilizingStack {
 /// Whether AWS has finished a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stabilization {
-    /// It still works on it, or does not answer at the moment.
+    /// AWS is still working on it, or is temporarily unavailable.
     No,
-    /// AWS refuses to tell, for example because a permission is missing.
+    /// AWS has refused the status request, for example because a permission is missing.
     Unknown,
     Yes,
     Failed,
 }
 
-/// Returns what a response about the request for a resource means.
+/// Interprets the response to a poll of the request that creates a resource.
 pub fn stabilization_of(response: &ProviderResult<Progress>) -> Stabilization {
     match response {
         Ok(Progress { status: Status::InProgress, .. }) => Stabilization::No,

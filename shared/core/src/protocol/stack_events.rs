@@ -1,4 +1,7 @@
 //! Finds out from the events of a CloudFormation stack why its last operation has failed.
+//!
+//! cdkd uses CloudFormation for some resources, and to adopt or release stacks. The status of a failed stack rarely names the cause,
+//! so error messages quote the events that [`failures`] selects.
 
 use serde_json::Value;
 
@@ -67,7 +70,7 @@ impl StackEvent {
         self.resource_status.ends_with("_FAILED") && !self.is_about_stack() && !is_cancelled
     }
 
-    /// Whether the event gives the reason of the whole stack. That is the only one if a macro fails, before any resource has an event.
+    /// Whether the event gives the reason for the stack as a whole. If a macro fails, no resource has an event, so this is the only reason.
     fn is_failed_stack(&self) -> bool {
         let status = self.resource_status.as_str();
         let has_failed = status.ends_with("_FAILED") && !has_failed_rollback(status);
@@ -86,7 +89,7 @@ pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackE
         if event.starts(operation) {
             break;
         }
-        // The validation comes before any resource has an event, so all older failures are those of earlier operations too.
+        // Validation precedes all resource events, so any older failures belong to earlier operations too.
         if event.is_refused_template() && failed_resources.is_empty() {
             return vec![event];
         }
@@ -106,7 +109,7 @@ pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackE
     if !failed_resources.is_empty() {
         return failed_resources;
     }
-    // What fails in a rollback or a clean-up says less than the reason of the stack.
+    // The reason of the stack is more useful than the failures of its rollback or clean-up.
     match failed_stack {
         Some(event) => vec![event],
         None => failed_afterwards,

@@ -1,4 +1,7 @@
-//! Reads the status of a single-resource stack as that of a call.
+//! Translates the status and the error messages of a CloudFormation stack into the status of a create, update or delete.
+//!
+//! cdkd deploys a resource that Cloud Control does not support in a CloudFormation stack of its own. This module lets the rest of cdkd
+//! treat such a stack like a Cloud Control request: in progress, succeeded, or failed with one of Cloud Control's error codes.
 
 use crate::provider::Status;
 use crate::provider::temporary_stack::NOT_ROLLED_BACK;
@@ -7,7 +10,7 @@ use crate::services::Operation;
 /// How the reason begins if CloudFormation has refused a template before it has changed anything.
 pub const VALIDATION_FAILED: &str = "the validation has failed";
 
-/// What a text of CloudFormation means. It has the one code `ValidationError` for all of these.
+/// The meaning of an error message of CloudFormation, which uses the same code `ValidationError` for all of these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StackMessage {
     NoUpdates,
@@ -23,7 +26,7 @@ pub enum StackMessage {
 
 impl StackMessage {
     pub fn parse(message: &str) -> Self {
-        let known = [
+        let phrases = [
             ("No updates are to be performed", Self::NoUpdates),
             ("didn't contain changes", Self::NoUpdates),
             ("denied by stack policy", Self::DeniedByPolicy),
@@ -32,14 +35,14 @@ impl StackMessage {
             ("_IN_PROGRESS state", Self::Busy),
             ("does not exist", Self::NoSuchStack),
         ];
-        known
+        phrases
             .into_iter()
             .find(|(words, _)| message.contains(words))
             .map_or(Self::Other, |(_, meaning)| meaning)
     }
 }
 
-/// Whether CloudFormation works on a stack with this status. One in review only waits for its change set to be executed.
+/// Whether CloudFormation is working on a stack with this status. A stack in review only waits for its change set to be executed.
 pub fn is_busy(status: &str) -> bool {
     status.ends_with("_IN_PROGRESS") && status != "REVIEW_IN_PROGRESS"
 }
@@ -73,7 +76,7 @@ pub fn failure_in(status: &str, message: String) -> Status {
     failure_of(message)
 }
 
-/// Returns the status of a call for which CloudFormation gives this reason of its failure.
+/// Derives the error code of a failed call from the reason that CloudFormation gives.
 pub fn failure_of(message: String) -> Status {
     if StackMessage::parse(&message) == StackMessage::DeniedByPolicy {
         return Status::Failed { code: "ReplacementDenied".to_owned(), message };
@@ -82,10 +85,14 @@ pub fn failure_of(message: String) -> Status {
         let code = if message.contains("already exists") { "AlreadyExists" } else { "ValidationException" };
         return Status::Failed { code: code.to_owned(), message };
     }
-    // CloudFormation repeats what the handler of the type has said.
-    let code = message.split_once("HandlerErrorCode: ").map_or("GeneralServiceException", |(_, rest)| {
-        rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default()
-    });
+
+    // CloudFormation quotes the resource handler, as in `… HandlerErrorCode: AccessDenied)`.
+    let code = match message.split_once("HandlerErrorCode: ") {
+        Some((_, rest)) => {
+            rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default()
+        }
+        None => "GeneralServiceException",
+    };
     Status::Failed { code: code.to_owned(), message: message.clone() }
 }
 

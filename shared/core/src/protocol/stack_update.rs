@@ -1,4 +1,7 @@
-//! The stages of an update or a delete in a [temporary stack](crate::provider::temporary_stack).
+//! Decides the next step of an update or delete that cdkd makes through a [temporary stack](crate::provider::temporary_stack).
+//!
+//! cdkd imports the resource into a new CloudFormation stack, lets CloudFormation update or delete it, and then deletes that stack.
+//! The caller polls the status of the stack, and [`Stage::next`] says what to do about it.
 //!
 //! Source: AWS CloudFormation User Guide, "Stack status codes".
 
@@ -10,22 +13,23 @@ use super::stack_status::{StackMessage, is_busy};
 use crate::provider::Status;
 use crate::provider::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
 
-/// How far a call is. The journal has this as its request token, because a stack that is gone no longer tells the outcome.
+/// The progress of a call. The journal stores it instead of a request token, because a deleted stack no longer shows the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Stage {
+    /// The first stage of an update: the resource is imported and then updated.
     Changing,
     /// The first stage of a delete.
     Importing,
+    /// The resource of a delete is imported, and is now deleted with the stack.
     Deleting,
+    /// The update has succeeded, and only the stack remains to be deleted.
     Changed,
-    Failed {
-        code: String,
-        message: String,
-    },
+    /// The call has failed, and only the stack remains to be deleted.
+    Failed { code: String, message: String },
 }
 
-/// What comes next in a call.
+/// What the caller does next. The `Note…` actions make no request, and only advance the [`Stage`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Wait,
@@ -48,7 +52,7 @@ impl Stage {
         serde_json::from_str(token).ok()
     }
 
-    /// Decides from the status of the stack. One that does not exist counts as `DELETE_COMPLETE`.
+    /// Chooses the next action from the status of the stack. Pass `DELETE_COMPLETE` for a stack that does not exist.
     pub fn next(&self, status: &str) -> Action {
         match (self, status) {
             _ if is_busy(status) => Action::Wait,
@@ -70,7 +74,7 @@ impl Stage {
             StackMessage::DeniedByPolicy | StackMessage::NeedsRollback
         );
         let code = match (status, failure_of(message.clone())) {
-            // cdkd makes a replacement itself, and only if the plan has named it.
+            // cdkd makes replacements itself, and only if the plan has announced them.
             _ if is_replacement => "NotUpdatable".to_owned(),
             (
                 "IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE" | "DELETE_FAILED",

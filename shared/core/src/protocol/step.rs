@@ -1,9 +1,11 @@
-//! The form of the protocol: machines decide what to do next, and their callers do it.
+//! The interface of the protocol's *machines*: state machines that decide what to do next, but do no I/O themselves.
 //!
-//! A machine is a value. [`Machine::step`] takes it with the responses to its last effects, and returns either
-//! the machine with its next effects, or its output. Nothing else happens in between. So a caller may die
-//! after any effect, may report that one failed, and may let others act between two of them. The functions
-//! carry the effects out on AWS, and a model checker does so on a model of AWS, in every order.
+//! [`Machine::step`] returns either the requests to make next (*effects*), or the machine's output. The caller makes the requests and
+//! passes their replies to the next step. For example, the machine that takes a lock returns [`Effect::CreateLock`], and gets
+//! [`Reply::Written`].
+//!
+//! The Lambda functions carry out the effects on AWS. A model checker runs the same machines against a model of AWS, in every order,
+//! and lets effects fail and callers die. The *journal* is the write-ahead log of a stack, and the *record* is its `state.json`.
 
 use std::time::Duration;
 
@@ -74,8 +76,8 @@ pub enum Effect {
     /// Writes these records with `If-Match`, even if nothing has changed. A write that an earlier owner of
     /// the lock has sent then fails, because the `ETag` is another one. The response is [`Reply::Done`].
     Rewrite,
-    /// Brings the records of a stack of the run, and of its nested stacks, to a [`Draft`]. Saves those that
-    /// this changes, also with `If-Match`. The response is [`Reply::Saved`].
+    /// Changes the records of a stack of the run, and of its nested stacks, as the [`Draft`] says. Saves the changed records with
+    /// `If-Match`. The response is [`Reply::Saved`].
     Save { key: RecordKey, draft: Draft },
     /// Updates the index of exports from the record. The response is [`Reply::Done`] even if this fails,
     /// because the index is only a hint.
@@ -90,12 +92,12 @@ pub enum Effect {
     /// then the records. This does not happen at a single moment, but it sees all that was written before it
     /// began. The response is [`Reply::Scanned`].
     Scan { producer: RecordKey, exports: Option<Vec<ExportName>> },
-    /// Looks for the stacks that hold resources, in the same way. The response is [`Reply::Dependents`].
+    /// Looks in the same way for the stacks that use deleted resources. The response is [`Reply::Dependents`].
     FindDependents { producer: RecordKey, deleted: Box<DeletedResources> },
     /// Stores entries in the journal ([`super::fence::Append`]), then applies their changes to the record in
     /// memory. The response is [`Reply::Done`].
     Append(Vec<Entry>),
-    /// Sends a call whose intent is stored. The response is [`Reply::ProviderResult`].
+    /// Sends a create, update or delete whose intent is in the journal. The response is [`Reply::ProviderResult`].
     Send(Box<Intent>),
     /// Asks for the status of a request. The response is [`Reply::ProviderResult`].
     Poll { request_token: String },
@@ -120,7 +122,7 @@ pub enum Effect {
     WaitForTurn { type_name: ResourceType },
 }
 
-/// The state to which a record is brought.
+/// Which version of a record [`Effect::Save`] writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Draft {
     /// The record contains the intent: imports, claims and withdrawn exports.
@@ -150,9 +152,11 @@ pub enum Reply {
     Scanned(Scan),
     Dependents(Dependents),
     ProviderResult(ProviderResult<Progress>),
+    /// The delete request, if there is one.
     Found(ProviderResult<Option<Progress>>),
     /// The properties of the resource, or `None` if it does not exist.
     Model(ProviderResult<Option<Value>>),
+    /// The answer to a yes-or-no question. See [`Effect::Discard`].
     Is(bool),
     Number(u64),
     /// The effect could not be carried out.

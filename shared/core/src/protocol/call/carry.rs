@@ -1,5 +1,9 @@
-//! Carries a call from its stored intent to its stored outcome: it sends the call, polls its status, reads the attributes of the
-//! resource, and writes the outcome. Each method takes one reply, and returns the next state with the effect that it waits for.
+//! Carries out one try of a create, update or delete whose *intent* is already in the journal. It sends the call, polls its status,
+//! reads the attributes of the resource, and writes the *outcome* to the journal. It can also resume the try of a dead invocation.
+//!
+//! [`Carry`] is a [`Machine`]: each method takes one reply, and returns the next state with the request to make (an [`Effect`]).
+//! A *model* is the JSON of a resource's properties that AWS returns. The *mark* of a create is a tag that is derived from its
+//! client token, and proves that this create has made the resource.
 
 use std::time::Duration;
 
@@ -31,7 +35,7 @@ const MAX_DENIALS: u32 = 2;
 /// `LAST_POLL`.
 const FIRST_POLL: Duration = Duration::from_millis(100);
 const LAST_POLL: Duration = Duration::from_millis(250);
-/// The longest wait that a hint of Cloud Control can cause.
+/// The longest wait that Cloud Control's `RetryAfter` can cause.
 const LONGEST_HINT: Duration = Duration::from_secs(30);
 /// The margin for clocks that differ when a request is looked for by its time (requirement L9).
 const CLOCK_SKEW: Duration = Duration::from_mins(1);
@@ -40,13 +44,14 @@ const CLOCK_SKEW: Duration = Duration::from_mins(1);
 #[derive(Clone, Debug, PartialEq)]
 pub enum Carried {
     Done,
+    /// The invocation has run out of time. The next one resumes the call.
     Unfinished,
     /// The call had no effect, and is planned again.
     NotSent,
     /// The call failed, and the journal says so.
     Failed(Error),
-    /// The create failed and its resource is on record, because others may use it or it could not be deleted. The call is not
-    /// repeated.
+    /// The create failed, but its resource is recorded, because other resources may use it or it could not be deleted. The call is
+    /// not retried.
     FailedOnRecord(Error),
 }
 
@@ -55,13 +60,13 @@ pub enum Carried {
 pub struct Carry {
     budget: TimeBudget,
     intent: Intent,
-    /// Whether the resource went on record while AWS still worked on it (requirement P30).
+    /// Whether the resource was recorded while AWS was still creating it (requirement P30).
     is_on_record: bool,
     /// Whether the call was sent without a response. A refusal then does not prove that nothing has happened.
     may_have_arrived: bool,
     /// See [`super::Request::wait`].
     wait: Wait,
-    current: CarryState,
+    state: CarryState,
 }
 
 /// What a [`Carry`] waits for. The first four are where it begins, and wait for nothing.
@@ -86,7 +91,7 @@ enum CarryState {
     Polling(AcceptedRequest),
     /// Reads a resource on which AWS still works.
     ReadingEarly(AcceptedRequest),
-    /// Puts it on record.
+    /// Records that resource, so that dependent resources can start early.
     PuttingOnRecord(AcceptedRequest),
     /// Reads the attributes of a resource after its create or update.
     Reading {
@@ -109,10 +114,10 @@ enum CarryState {
     PausingToCheck {
         tries: u32,
     },
-    /// Stores a failure. `left` is what a failed create may have left, which is discarded next.
+    /// Stores a failure. `leftover` is a resource that a failed create may have left, which is deleted next.
     Failing {
         error: Error,
-        left: Option<Box<PendingDelete>>,
+        leftover: Option<Box<PendingDelete>>,
     },
     Discarding(Error),
     /// AWS cannot delete the resource, and does not need to.
@@ -159,7 +164,7 @@ impl Carry {
             is_on_record: false,
             may_have_arrived: false,
             wait: Wait::Settled,
-            current: CarryState::Send,
+            state: CarryState::Send,
         }
     }
 
@@ -173,25 +178,25 @@ impl Carry {
         let new = Self::send(budget, open.intent.clone());
         match next_recovery_step(open, now) {
             RecoveryStep::Poll { request_token } => Self {
-                current: CarryState::Follow(AcceptedRequest::new(request_token, open.identifier.clone())),
+                state: CarryState::Follow(AcceptedRequest::new(request_token, open.identifier.clone())),
                 ..new
             },
             RecoveryStep::SendAgain => Self { may_have_arrived: true, ..new },
-            RecoveryStep::FindRequest => Self { current: CarryState::Find, ..new },
-            RecoveryStep::Inspect => Self { current: CarryState::Inspect, ..new },
+            RecoveryStep::FindRequest => Self { state: CarryState::Find, ..new },
+            RecoveryStep::Inspect => Self { state: CarryState::Inspect, ..new },
         }
     }
 
-    /// Enters a state, and asks for the effect whose reply that state takes.
-    fn wait_in(self, current: CarryState, effect: Effect) -> Next<Self> {
-        Next::go(Self { current, ..self }, effect)
+    /// Enters a state, and requests the effect whose reply that state handles.
+    fn wait_in(self, state: CarryState, effect: Effect) -> Next<Self> {
+        Next::go(Self { state, ..self }, effect)
     }
 
-    fn is_late(&self, now: Timestamp) -> bool {
+    fn is_out_of_time(&self, now: Timestamp) -> bool {
         now >= self.budget.ends
     }
 
-    fn own_identifier(&self) -> PhysicalId {
+    fn target_identifier(&self) -> PhysicalId {
         self.intent.target().clone()
     }
 
@@ -200,19 +205,20 @@ impl Carry {
         self.wait_in(CarryState::Sending { tries }, send)
     }
 
-    /// Takes a refusal of the call, or the lack of a response. If the call may have arrived, it is sent again under the same token.
+    /// Handles an error response to the call, or the lack of a response. If the call may have arrived, it is resent with the same token.
     fn send_again_or_fail(mut self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
         self.may_have_arrived |= refused.unknown && !refused.throttled;
 
         // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
-        let may_pass = refused.may_pass() || refused.code.contains("AccessDenied") && tries < MAX_DENIALS;
-        if !(self.may_have_arrived && may_pass) {
+        let is_worth_retrying =
+            refused.may_pass() || refused.code.contains("AccessDenied") && tries < MAX_DENIALS;
+        if !(self.may_have_arrived && is_worth_retrying) {
             let may_have_changed = self.may_have_arrived;
             return self.fail(None, &refused.code, &refused.message, may_have_changed);
         }
 
         let tries = tries + 1;
-        if self.is_late(now) {
+        if self.is_out_of_time(now) {
             return Next::End(Ok(Carried::Unfinished));
         }
         if tries >= MAX_TRIES {
@@ -255,7 +261,7 @@ impl Carry {
         self.wait_in(CarryState::Pausing(request), pause)
     }
 
-    /// Takes the response to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
+    /// Handles the response to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
     /// never the call (requirement P1).
     fn polled(
         mut self,
@@ -287,14 +293,14 @@ impl Carry {
         self.inspect()
     }
 
-    /// Takes the status of a request, and decides when to poll again.
+    /// Handles the status of a request, and decides when to poll again.
     fn take_status(self, now: Timestamp, mut request: AcceptedRequest, mut progress: Progress) -> Next<Self> {
         // A status need not repeat the identifier that an earlier one had.
         request.failed_polls = 0;
         request.identifier = progress.identifier.take().or(request.identifier);
         progress.identifier.clone_from(&request.identifier);
 
-        // The handler may have done its work, and only it can tell.
+        // The response of a custom resource has expired. Its handler may have done the work, so the handler is asked again.
         if matches!(&progress.status, Status::Failed { code, .. } if code == RESPONSE_EXPIRED) {
             return Self { may_have_arrived: true, ..self }.try_to_send(0);
         }
@@ -312,7 +318,7 @@ impl Carry {
                 _ => FIRST_POLL,
             };
         } else {
-            // Cloud Control names the time at which a resource may be complete, and not when others can use it.
+            // `RetryAfter` estimates when the resource is complete. It may be usable sooner.
             let hint = if self.may_be_used_early() { None } else { progress.retry_after };
             let hint = hint.map_or(Duration::ZERO, |complete| complete.since(now)).min(LONGEST_HINT);
             let longer = Duration::from_millis(millis(request.wait).unsigned_abs() * 3 / 2);
@@ -331,8 +337,8 @@ impl Carry {
         self.pause(request)
     }
 
-    /// Continues a create or an update that AWS no longer remembers. An update counts as one that has failed half way, so the next
-    /// plan sends all that it may have changed. The resource of a create is read, if its identifier is known.
+    /// Continues a create or an update that AWS no longer remembers. An update is treated as having failed halfway, so the next
+    /// plan resends everything that it may have changed. For a create, the resource is read if its identifier is known.
     fn inspect(self) -> Next<Self> {
         let is_readable =
             self.intent.part.is_empty() && !self.intent.provider.is_some_and(ProviderKind::is_opaque);
@@ -351,7 +357,7 @@ impl Carry {
 
     /// Decides the outcome of an open call from a read of its resource. A create has succeeded only if the resource has its mark.
     fn decide_from_model(self, model: Option<&Value>) -> Next<Self> {
-        let identifier = self.own_identifier();
+        let identifier = self.target_identifier();
         match (self.intent.operation, model) {
             (Operation::Delete, None) => self.done(&identifier, None),
             (Operation::Delete, Some(_)) | (_, None) => self.not_sent(),
@@ -364,8 +370,8 @@ impl Carry {
         }
     }
 
-    /// Whether others may use the resource before its create has ended. This is only so for the first
-    /// resource of its logical id, because a resource state on record must not be lost if the create fails.
+    /// Whether dependent resources may use the resource before its create has ended. A replacement is never used early, because it
+    /// would overwrite the recorded state of the old resource, which is still needed if the create fails.
     fn may_be_used_early(&self) -> bool {
         let is_first =
             |change: &Change| matches!(change, Change::Put { state, .. } if state.generation() == 0);
@@ -377,9 +383,10 @@ impl Carry {
             && !services::may_have_to_be_made_again(&self.intent.type_name, &self.intent.body)
     }
 
-    /// Takes the model of a resource on which AWS still works, and puts it on record for those that can use
-    /// it by now. AWS may not find it yet. It may also find one that somebody else has under this name: the
-    /// create is about to fail then.
+    /// Handles the model of a resource that AWS is still creating, and records the resource so that dependent resources can start.
+    ///
+    /// AWS may not find the resource yet. It may also return somebody else's resource with the same name, in which case the create is
+    /// about to fail. In both cases, polling continues.
     fn read_early(self, request: AcceptedRequest, response: ProviderResult<Option<Value>>) -> Next<Self> {
         let (Ok(Some(model)), Some(identifier)) = (response, &request.identifier) else {
             return self.pause(request);
@@ -394,7 +401,7 @@ impl Carry {
         self.wait_in(CarryState::PuttingOnRecord(request), Effect::Append(entries))
     }
 
-    /// Returns the changes that put a resource on record while AWS still works on it, if its model has the mark of this create.
+    /// Returns the changes that record a resource which AWS is still creating, if its model has the mark of this create.
     fn changes_for_early_use(&self, request: &AcceptedRequest, model: &Value) -> Option<Vec<Change>> {
         let schema = schema::lookup(&self.intent.type_name)?;
         let identifier = request.identifier.as_ref()?;
@@ -413,7 +420,7 @@ impl Carry {
         Some(changes)
     }
 
-    /// Takes the outcome of a request that has ended.
+    /// Handles a request that has ended.
     fn finished(self, progress: Progress) -> Next<Self> {
         if let Status::Failed { code, message } = &progress.status {
             let is_rolled_back = self
@@ -423,14 +430,14 @@ impl Carry {
             return self.fail(progress.identifier.as_ref(), code, message, !is_rolled_back);
         }
 
-        let identifier = progress.identifier.unwrap_or_else(|| self.own_identifier());
+        let identifier = progress.identifier.unwrap_or_else(|| self.target_identifier());
         if self.intent.operation == Operation::Delete || !self.intent.part.is_empty() {
             return self.done(&identifier, None);
         }
         self.read_attributes(identifier, progress.model)
     }
 
-    /// Keeps what `Fn::GetAtt` may ask for later: what AWS set, and what names the resource.
+    /// Collects the attributes that `Fn::GetAtt` may ask for later, and reads the resource if the response lacks some.
     fn read_attributes(self, identifier: PhysicalId, model: Option<Value>) -> Next<Self> {
         let type_name = &self.intent.type_name;
         if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
@@ -448,7 +455,7 @@ impl Carry {
             return self.read(identifier, 0);
         }
 
-        // The read is saved if the response has all attributes, or if they all follow from the identifier.
+        // The read is skipped if the response has all attributes, or if they all follow from the identifier.
         if let Some(model) = model
             && schema.read_only.iter().all(|path| model.get(path.top()).is_some())
         {
@@ -469,20 +476,22 @@ impl Carry {
     fn find_delete(self, tries: u32) -> Next<Self> {
         let find = Effect::FindDelete {
             type_name: self.intent.type_name.clone(),
-            identifier: self.own_identifier(),
+            identifier: self.target_identifier(),
             since: self.intent.at - CLOCK_SKEW,
         };
         self.wait_in(CarryState::FindingDelete { tries }, find)
     }
 
     fn check_existence(self, tries: u32) -> Next<Self> {
-        let read =
-            Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier: self.own_identifier() };
+        let read = Effect::ReadModel {
+            type_name: self.intent.type_name.clone(),
+            identifier: self.target_identifier(),
+        };
         self.wait_in(CarryState::CheckingExistence { tries }, read)
     }
 
-    /// Takes the model of a resource after a create or an update. AWS may not find a new resource at once
-    /// (requirement P19). If the resource cannot be read at all, it is put on record with what its identifier says
+    /// Handles the model of a resource after a create or an update. AWS may not find a new resource at once
+    /// (requirement P19). If the resource cannot be read at all, it is recorded with the attributes in its identifier
     /// (requirement P26).
     fn take_model(
         self,
@@ -491,12 +500,12 @@ impl Carry {
         tries: u32,
         response: ProviderResult<Option<Value>>,
     ) -> Next<Self> {
-        let may_pass = match &response {
+        let is_transient = match &response {
             Ok(model) => model.is_none(),
             Err(refused) => refused.may_pass(),
         };
 
-        if let Some((tries, pause)) = self.retry_read(now, may_pass, tries) {
+        if let Some((tries, pause)) = self.retry_read(now, is_transient, tries) {
             return self.wait_in(CarryState::PausingToRead { identifier, tries }, pause);
         }
 
@@ -514,8 +523,8 @@ impl Carry {
     }
 
     /// Returns the number of the next try and the pause before it, or `None` if the read is not repeated.
-    fn retry_read(&self, now: Timestamp, may_pass: bool, tries: u32) -> Option<(u32, Effect)> {
-        if !may_pass || tries >= MAX_READ_RETRIES || self.is_late(now) {
+    fn retry_read(&self, now: Timestamp, is_transient: bool, tries: u32) -> Option<(u32, Effect)> {
+        if !is_transient || tries >= MAX_READ_RETRIES || self.is_out_of_time(now) {
             return None;
         }
         let tries = tries + 1;
@@ -547,18 +556,18 @@ impl Carry {
         entries
     }
 
-    /// Ends a call that has failed or was refused. `named` is the identifier in the response, and `may_have_changed` says that the
-    /// call may have changed the resource all the same.
+    /// Ends a call that has failed or was refused. `reported_id` is the identifier in the response, and `may_have_changed` says that
+    /// the call may have changed the resource anyway.
     fn fail(
         self,
-        named: Option<&PhysicalId>,
+        reported_id: Option<&PhysicalId>,
         code: &str,
         message: &str,
         may_have_changed: bool,
     ) -> Next<Self> {
         let Intent { operation, address, type_name, .. } = &self.intent;
         if *operation == Operation::Delete {
-            let identifier = self.own_identifier();
+            let identifier = self.target_identifier();
             // A resource that does not exist counts as deleted (requirement P4).
             if Fault::from_code(code) == Fault::NotFound {
                 return self.done(&identifier, None);
@@ -569,13 +578,13 @@ impl Carry {
             }
         }
 
-        let left = if !self.is_on_record && (named.is_some() || self.may_have_arrived) {
-            tainted_resource(&self.intent, named, code)
+        let leftover = if !self.is_on_record && (reported_id.is_some() || self.may_have_arrived) {
+            tainted_resource(&self.intent, reported_id, code)
         } else {
             None
         };
 
-        let mut changes: Vec<Change> = left.iter().cloned().map(Change::Later).collect();
+        let mut changes: Vec<Change> = leftover.iter().cloned().map(Change::Later).collect();
         changes.extend(unanswered_create(&self.intent, code));
         if may_have_changed && !matches!(Fault::from_code(code), Fault::NotFound | Fault::NotUpdatable) {
             changes.extend(failed_update(&self.intent, code));
@@ -584,8 +593,9 @@ impl Carry {
 
         let mut error = failed_call(&self.budget.key, *operation, address, type_name, code, message);
 
-        // Nothing proves that the handler has made what it names, so that is not deleted.
-        if let Some(other) = named.filter(|named| self.intent.identifier.as_ref() != Some(named))
+        // The handler has reported a new physical id. Nothing proves that it has created that resource, so the resource is not deleted.
+        if let Some(other) =
+            reported_id.filter(|reported_id| self.intent.identifier.as_ref() != Some(reported_id))
             && *operation == Operation::Update
             && schema::is_custom(type_name)
         {
@@ -598,7 +608,7 @@ impl Carry {
 
         let entries =
             self.outcome(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
-        self.wait_in(CarryState::Failing { error, left: left.map(Box::new) }, Effect::Append(entries))
+        self.wait_in(CarryState::Failing { error, leftover: leftover.map(Box::new) }, Effect::Append(entries))
     }
 }
 
@@ -606,8 +616,8 @@ impl Machine for Carry {
     type Output = Carried;
 
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
-        let current = self.current.clone();
-        match current {
+        let state = self.state.clone();
+        match state {
             CarryState::Send => return self.try_to_send(0),
             CarryState::Follow(request) => return self.pause(request),
             CarryState::Find => return self.find_delete(0),
@@ -621,14 +631,16 @@ impl Machine for Carry {
             Err(error) => return Next::failed(error),
         };
 
-        match (current, reply) {
+        match (state, reply) {
             (CarryState::Sending { .. }, Reply::ProviderResult(Ok(progress))) => self.accepted(progress),
             (CarryState::Sending { tries }, Reply::ProviderResult(Err(refused))) => {
                 self.send_again_or_fail(now, *refused, tries)
             }
             (CarryState::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
             (CarryState::StoringToken(request), Reply::Done) => self.pause(request),
-            (CarryState::Pausing(_), Reply::Done) if self.is_late(now) => Next::End(Ok(Carried::Unfinished)),
+            (CarryState::Pausing(_), Reply::Done) if self.is_out_of_time(now) => {
+                Next::End(Ok(Carried::Unfinished))
+            }
             (CarryState::Pausing(request), Reply::Done) => {
                 let poll = Effect::Poll { request_token: request.request_token.clone() };
                 self.wait_in(CarryState::Polling(request), poll)
@@ -671,10 +683,11 @@ impl Machine for Carry {
                 }
             }
             (CarryState::PausingToCheck { tries }, Reply::Done) => self.check_existence(tries),
-            (CarryState::Failing { error, left: Some(left) }, Reply::Done) => {
-                self.wait_in(CarryState::Discarding(error), Effect::Discard(*left))
+            (CarryState::Failing { error, leftover: Some(leftover) }, Reply::Done) => {
+                self.wait_in(CarryState::Discarding(error), Effect::Discard(*leftover))
             }
             (CarryState::Failing { error, .. } | CarryState::Discarding(error), reply) => {
+                // `Effect::Discard` replies with `false` if the leftover could not be deleted.
                 let is_on_record = self.is_on_record || reply == Reply::Is(false);
                 let carried = if is_on_record { Carried::FailedOnRecord } else { Carried::Failed };
                 Next::End(Ok(carried(error)))

@@ -1,9 +1,10 @@
-//! One call to a provider, from its intent to its outcome.
+//! Makes one create, update or delete call to AWS, with retries, in a way that survives the death of the function.
 //!
-//! No call is sent before its intent is stored. The request token is stored right after it, and the outcome
-//! last, together with the changes of the record. A call that was not answered is repeated under its own
-//! client token. One that failed is tried again under a new token (requirements P1, P3, P7). [`Recover`] continues a
-//! call that a dead invocation left.
+//! [`Call`] writes the *intent* of each try to the stack's journal before it sends the request, then the request token, and last the
+//! *outcome* with the changes for the state record. A try that got no response is repeated with the same client token. A try that
+//! failed is retried with a new token (requirements P1, P3, P7). [`Recover`] continues a call that a dead invocation left open.
+//!
+//! Both are [`Machine`]s: they return the next request to make, and their caller passes back the reply.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,21 +60,25 @@ const THROTTLING: RetryPolicy = RetryPolicy::in_seconds(600, 2);
 const IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(120, 1);
 /// Most roles are visible within this time. Until then, a few calls are repeated [more often](permission_interval).
 const USUAL_IAM_PROPAGATION: Duration = Duration::from_secs(15);
-/// A role or policy that others have made is not visible yet. It is older, and the call may just as well be wrong.
+/// A role or policy from outside this run is not visible yet. The timeout is short, because the call may simply be wrong.
 const FOREIGN_IAM_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(15, 1);
 /// Not all services know a new resource yet (requirement P29).
 const RESOURCE_PROPAGATION: RetryPolicy = RetryPolicy::in_seconds(60, 1);
 /// Others change the same function or API (requirement P17).
 const CONFLICT: RetryPolicy = RetryPolicy::in_seconds(240, 5);
-/// The longest pause while a service goes on with a request that was given up. That may take hours, and each try is journaled.
+/// The longest pause while the service is still working on a request that cdkd stopped waiting for. That may take hours, and each
+/// try adds to the journal.
 const BUSY_INTERVAL: Duration = Duration::from_secs(20);
-/// Lambda reactivates the handler of a custom resource. Each invocation counts anew, so the timeout has to be less than one has.
+/// Lambda is reactivating the handler of a custom resource. The timeout restarts with each invocation of cdkd, so it must be shorter
+/// than an invocation.
 const REACTIVATION: RetryPolicy = RetryPolicy::in_seconds(180, 5);
 /// The pause before a delete is repeated whose resource is still in use.
 const IN_USE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Returns the pause between the tries of a call if so many of its type wait for new permissions. Together they stay far below the 15
-/// changes a second that Lambda accepts, unless there are more than its longest pause allows.
+/// Returns the pause between tries when `waiting_calls` calls of one resource type are waiting for new permissions to propagate.
+///
+/// The pause grows with their number, so that together they stay far below the 15 changes a second that Lambda accepts. That holds
+/// until the pause reaches its maximum.
 pub(crate) fn permission_interval(waiting_calls: usize) -> Duration {
     const FOR_EACH_CALL: Duration = Duration::from_millis(200);
     let waiting_calls = u32::try_from(waiting_calls).unwrap_or(u32::MAX).max(1);
@@ -87,17 +92,17 @@ pub struct Request {
     pub address: ResourceAddress,
     pub operation: Operation,
     pub type_name: ResourceType,
-    /// The key of the part that the call is about. It is empty for a type that is not expanded.
+    /// If cdkd deploys the resource as several Cloud Control resources (*parts*), the key of the part to change. Otherwise empty.
     pub part: String,
     pub identifier: Option<PhysicalId>,
     /// The desired state or the patch, with placeholders for its secrets. It is `Value::Null` for a delete,
-    /// except for that of a custom resource, or one with a last snapshot.
+    /// except for the delete of a custom resource, or a delete with a final snapshot.
     pub body: Value,
     pub placeholders: SecretPlaceholders,
     /// The version of each secret that is sent, by the name of the secret. Whoever repeats the call sends the
     /// same versions.
     pub versions: BTreeMap<String, String>,
-    /// The changes of the record once the call is done.
+    /// The changes to apply to the state record when the call succeeds.
     pub then: Vec<Change>,
     /// See [`Intent::otherwise`].
     pub otherwise: Vec<Change>,
@@ -114,11 +119,11 @@ pub struct Request {
     pub has_fallback: bool,
     /// Whether the resource uses a role or policy that this run has created or changed (requirement P18).
     pub has_new_permissions: bool,
-    /// The pause between the first tries while these are not visible.
+    /// The pause between the first tries while the new permissions are not visible yet.
     pub permission_interval: Duration,
     /// Whether the resource uses another one that this run has created (requirement P29).
     pub has_new_dependencies: bool,
-    /// Until when a conflict is retried in any case, because the service may still work on a request that was given up.
+    /// Until when a conflict is always retried, because the service may still be working on a request that cdkd stopped waiting for.
     pub busy_until: Option<Timestamp>,
     /// What the create of a resource waits for. With `Usable`, AWS may still work on it when the call ends
     /// (requirement P31).
@@ -159,7 +164,7 @@ impl Request {
     }
 }
 
-/// One invocation's share of the work on a stack.
+/// The context of the calls in one invocation: the stack, the role and the time limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimeBudget {
     /// The stack that is worked on. This is the root, also for calls in its nested stacks.
@@ -222,7 +227,7 @@ impl Call {
         Next::go(self, turn)
     }
 
-    /// Returns what the journal has to say about a try before it is sent.
+    /// Returns the journal entry that describes a try before it is sent.
     fn intent(&self, now: Timestamp, attempt: u64) -> Intent {
         let request = &self.request;
         let TimeBudget { nonce, key, .. } = &self.budget;
@@ -232,7 +237,7 @@ impl Call {
         let mut body = request.body.clone();
         let mut then = request.then.clone();
 
-        // A create tags its resource with a mark of the client token, by which a later run can prove whose it is.
+        // A create tags its resource with a *mark*, derived from the client token. With it, a later run can prove who created it.
         if request.operation == Operation::Create
             && request.part.is_empty()
             && let Some(schema) = schema::lookup(&request.type_name)
@@ -243,14 +248,15 @@ impl Call {
                 state.set_token(mark);
             }
 
-            // The name of a stack tells as much, and its template would lose the marks with the next update.
+            // A resource in a CloudFormation stack of its own needs no tags. The name of that stack proves the same, and the next
+            // update of its template would drop the tags.
             if !request.provider.is_opaque() {
                 body = stack_plan::mark(&schema, body, stack, &request.address, mark);
             }
         }
 
         if request.provider.responds_by_callback() {
-            // This says from which call the attributes come.
+            // This records which call the attributes come from.
             for state in put_states(&mut then) {
                 state.change_own(|own| own.answered.set(Some(token.clone())));
             }
@@ -294,13 +300,14 @@ impl Call {
     /// Tries a failed call again if that may help, and fails with its error otherwise.
     fn retry_or_fail(mut self, now: Timestamp, error: Error) -> Next<Self> {
         self.tries += 1;
-        let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
+        let code = aws_code(&error);
 
         // If the resource itself is gone, it does not help to wait for what it depends on.
-        let is_named = |arn: &PhysicalId| arn.starts_with("arn:") && error.message().contains(arn.as_str());
+        let is_in_message =
+            |arn: &PhysicalId| arn.starts_with("arn:") && error.message().contains(arn.as_str());
         let is_gone = code == "NotFound"
             && self.request.operation == Operation::Update
-            && self.request.identifier.as_ref().is_some_and(is_named);
+            && self.request.identifier.as_ref().is_some_and(is_in_message);
 
         let call = FailedCall {
             is_delete: self.request.operation == Operation::Delete,
@@ -394,23 +401,28 @@ impl Recover {
         Self { budget, open, carry: None, may_fail: false }
     }
 
-    /// Continues a call of the same run. It fails if that call has failed for good. Otherwise a step whose
-    /// call always fails after more than one invocation would repeat it forever.
+    /// Continues a call of the same run, and fails if that call has failed permanently. Otherwise a call that outlasts an
+    /// invocation and then always fails would be repeated forever.
     pub(crate) fn within_same_run(budget: TimeBudget, open: Open) -> Self {
         Self { may_fail: true, ..Self::new(budget, open) }
     }
 
-    /// Whether the role was denied a direct call that had not been accepted. Cloud Control may get the next call of the step. If it
-    /// cannot, that call fails as quickly as this one.
+    /// Whether a direct call to a service was denied to cdkd's role before the service accepted it. Such a failure is not final,
+    /// because the next try may go through Cloud Control. If that is not possible, the next try fails just as quickly.
     fn is_denied_directly(&self, error: &Error) -> bool {
-        let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
+        let code = aws_code(error);
         self.open.intent.provider == Some(ProviderKind::Service)
             && self.open.request_token.is_none()
             && is_denied_to(&self.budget.acting_role, code, error.message())
     }
 }
 
-/// Whether a step fails because its call has failed, `elapsed` after it was sent. Otherwise the step makes another call.
+/// Returns the AWS error code that [`failed_call`] has stored in an error.
+fn aws_code(error: &Error) -> &str {
+    error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default()
+}
+
+/// Whether the failure of a call that was sent `elapsed` ago is final. Otherwise the step makes another call.
 /// `may_wait_for_users` says that a delete may still wait until nothing uses its resource.
 fn is_final(
     error: &Error,
@@ -420,12 +432,12 @@ fn is_final(
     acting_role: &str,
 ) -> bool {
     let operation = intent.operation;
-    let code = error.details().get("awsCode").and_then(Value::as_str).unwrap_or_default();
-    let is_fresh = elapsed < IAM_PROPAGATION.timeout;
+    let code = aws_code(error);
+    let may_be_propagating = elapsed < IAM_PROPAGATION.timeout;
     let call = FailedCall {
         is_delete: operation == Operation::Delete,
-        has_new_permissions: is_fresh,
-        has_new_dependencies: is_fresh,
+        has_new_permissions: may_be_propagating,
+        has_new_dependencies: may_be_propagating,
         acting_role,
     };
 
@@ -438,7 +450,7 @@ fn is_final(
         Again::InUse => !may_wait_for_users,
         Again::Throttled => elapsed >= THROTTLING.timeout,
         Again::Inactive => elapsed >= REACTIVATION.timeout,
-        _ => !is_fresh,
+        _ => !may_be_propagating,
     }
 }
 
@@ -449,8 +461,10 @@ impl Machine for Recover {
         let elapsed = now.since(self.open.intent.at);
         let may_wait_for_users = now < self.budget.in_use_until;
 
-        let running = self.carry.take();
-        let carry = running.map_or_else(|| Carry::resume(self.budget.clone(), &self.open, now), |open| *open);
+        let carry = match self.carry.take() {
+            Some(running) => *running,
+            None => Carry::resume(self.budget.clone(), &self.open, now),
+        };
 
         match carry.step(now, replies) {
             Next::Go(carry, effects) => Next::Go(Self { carry: Some(Box::new(carry)), ..self }, effects),

@@ -1,4 +1,8 @@
-//! What the outcome of a call changes on record.
+//! Turns the outcome of a create, update or delete into changes for the state record.
+//!
+//! The *intent* of a call, which is written before the call is sent, already has the changes to make on success. This module fills in
+//! what only the response has, such as the physical id. After a failure, it notes what the call may have left or changed. The
+//! changes go into the same journal object as the outcome, so neither can be stored without the other.
 
 use serde_json::{Map, Value};
 
@@ -52,7 +56,7 @@ fn add_response(
         let mut attributes = attributes.clone();
         let reference = attributes.shift_remove(single_resource_stack::REFERENCE);
 
-        // The id of an API key is the key, so the stack does not tell it. An update leaves it as the record has it.
+        // The id of an API key is the secret key itself, so the stack does not output it. An update keeps the recorded id.
         if facts(state.type_name()).identifier.parent_of_credential.is_none() {
             state.set_physical_id(&reference.as_ref().and_then(Value::as_str).unwrap_or(identifier).into());
             state.set_response_data(attributes);
@@ -61,7 +65,7 @@ fn add_response(
         return;
     }
 
-    // The call was about one part of the resource.
+    // The call was for one of several Cloud Control resources (parts) that make up the resource.
     if !intent.part.is_empty() {
         if intent.operation == Operation::Create {
             state.set_part(&intent.part, &intent.type_name, identifier);
@@ -77,15 +81,15 @@ fn add_response(
     }
 }
 
-/// Returns the resource states that changes put on record.
+/// Returns the resource states that these changes write to the record.
 pub(super) fn put_states(changes: &mut [Change]) -> impl Iterator<Item = &mut ResourceState> {
     changes
         .iter_mut()
         .filter_map(|change| if let Change::Put { state, .. } = change { Some(state) } else { None })
 }
 
-/// Returns the physical id to put on record. For a resource of Cloud Control, that is its identifier there. For one that direct
-/// calls have made, it is what `Ref` returns, such as the URL of a queue.
+/// Returns the physical id to record. For a resource of Cloud Control, that is its Cloud Control identifier. For a resource that
+/// cdkd has created with direct API calls, it is what `Ref` returns, such as the URL of a queue.
 fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
     let type_name = state.type_name();
 
@@ -99,18 +103,21 @@ fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
     }
 }
 
-/// Returns what a failed create may have left. It is noted for deletion in the same object as the failure, so
-/// a run that dies before the delete does not lose it. `named` is the identifier in the response, which may be an
-/// echo of somebody else's name, so the resource state says whether there is a proof (requirement P2).
+/// Returns a pending delete for the resource that a failed create may have left behind.
+///
+/// `reported_id` is the identifier in the response. It may only echo the name of somebody else's resource, so the result
+/// says whether it is proven that this create has made the resource (requirement P2).
 pub(crate) fn tainted_resource(
     intent: &Intent,
-    named: Option<&PhysicalId>,
+    reported_id: Option<&PhysicalId>,
     code: &str,
 ) -> Option<PendingDelete> {
-    let identifier = named.or(intent.identifier.as_ref()).filter(|identifier| !identifier.is_empty())?;
+    let identifier =
+        reported_id.or(intent.identifier.as_ref()).filter(|identifier| !identifier.is_empty())?;
 
-    // Only Cloud Control names what it has not made, and a service that could not tell.
-    let is_made = named.is_some()
+    // A reported id normally proves that the call has made the resource. The exceptions are Cloud Control, which also reports the id
+    // of a duplicate, and a service that could not tell who owns the resource.
+    let is_made = reported_id.is_some()
         && code != crate::services::UNKNOWN_OWNER
         && !intent.provider.is_some_and(ProviderKind::refuses_duplicates);
     let has_collided = Fault::from_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
@@ -124,12 +131,12 @@ pub(crate) fn tainted_resource(
     });
     let mut state = state.unwrap_or_else(|| ResourceState::new(&intent.type_name, ""));
     if !schema::is_custom(&intent.type_name) {
-        // The attributes from which the identifier could be found out are not known.
+        // The attributes are unknown, so the identifier could not be derived from another form of the physical id.
         state.set_provisioned_by(ProvisionedBy::CloudControl);
     }
     state.set_physical_id(identifier);
 
-    // A name that nothing had before the call, or one that AWS has generated, proves that the call has made the resource.
+    // A name that was unused before the call, or a name that AWS has generated, also proves that the call has made the resource.
     let is_proven = is_made
         || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name.as_str()))
         || schema::lookup(&intent.type_name)
@@ -147,21 +154,20 @@ pub(crate) fn tainted_resource(
     Some(PendingDelete::new(&intent.address, state))
 }
 
-/// Whether a call has failed because cdkd has stopped waiting for its handler, which may still be at work.
+/// Whether a call has failed because cdkd stopped waiting for the handler of a custom resource, which may still be running.
 fn is_unanswered(intent: &Intent, code: &str) -> bool {
     [CANCELLED, HANDLER_SILENT].contains(&code)
         && intent.provider.is_some_and(ProviderKind::responds_by_callback)
 }
 
-/// Returns the note that a handler may still create something. It is stored in the same object as the failure.
+/// Returns the note that the handler of a custom resource may still create something.
 pub(super) fn unanswered_create(intent: &Intent, code: &str) -> Option<Change> {
-    let is_meant = intent.operation == Operation::Create && is_unanswered(intent, code);
-    is_meant.then(|| Change::UnansweredCreate { address: intent.address.clone() })
+    let is_unanswered_create = intent.operation == Operation::Create && is_unanswered(intent, code);
+    is_unanswered_create.then(|| Change::UnansweredCreate { address: intent.address.clone() })
 }
 
-/// Returns the note that an update has failed. It is stored in the same object as the failure. If a rollback or a later deploy did
-/// not know of it, the resource would keep what the update has changed before it failed. There is none if CloudFormation has
-/// rolled it back.
+/// Returns the note that an update has failed, and may have changed some properties. Without it, a rollback or a later deploy
+/// would not reset these properties. There is no note if CloudFormation has rolled back the update.
 pub(crate) fn failed_update(intent: &Intent, code: &str) -> Vec<Change> {
     let is_rolled_back = intent.provider.is_some_and(ProviderKind::has_own_stack) && code != NOT_ROLLED_BACK;
     if intent.operation != Operation::Update || !intent.part.is_empty() || is_rolled_back {

@@ -1,4 +1,9 @@
-//! What a response of AWS means for the call and for the record.
+//! Interprets the responses of AWS to a create, update or delete: which attributes to record, whether to retry a failure, and which
+//! error and hint the user gets.
+//!
+//! Many transient failures have no error code of their own, so they are recognized by phrases in their messages. For example, "cannot
+//! be assumed" right after a role was created means that IAM is still propagating it. A *model* is the JSON of a resource's
+//! properties that Cloud Control returns.
 
 use serde_json::{Map, Value, json};
 
@@ -14,13 +19,13 @@ use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
 use crate::services::lambda_version::equal_version;
 use crate::services::{NOT_STABILIZED, Operation};
 
-/// Returns the attributes of a resource that are kept: those that AWS set and those that name the resource.
+/// Returns the attributes to record for a resource: its read-only properties and the properties that identify it.
 /// Secrets that AWS generated are masked.
 pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
     let mut kept = Map::new();
     for name in names_of_attributes(schema) {
         let hidden = schema.is_write_only(&schema::PropertyPath::new([name]));
-        // A VPC gets these only after its create, from another resource. Then they are read.
+        // A VPC gets this attribute only after its create, from another resource. So an empty value is not recorded, and is read later.
         let is_early = name == ADDED_LATER && model[name].as_array().is_some_and(Vec::is_empty);
         if let Some(value) = model.get(name)
             && !hidden
@@ -47,25 +52,26 @@ pub(crate) fn attributes_of_identifier(
     is_complete.then(|| attributes(schema, &model))
 }
 
-/// Returns what the identifier of a resource says about it.
+/// Returns the properties that can be derived from the identifier of a resource.
 pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &PhysicalId) -> Value {
     let names = schema.primary_identifier.iter().map(|path| path.top().to_owned());
     Value::Object(names.zip(schema.split_identifier(identifier).map(Value::from)).collect())
 }
 
-/// Returns a warning if AWS cannot delete a resource now, and nothing has to be done about it. The resource then counts as deleted.
+/// Returns a warning if AWS refuses a delete for an expected reason that needs no action. The resource is then treated as deleted.
 pub(super) fn stays_by_design(intent: &Intent, message: &str) -> Option<Error> {
     let kept =
         facts(&intent.type_name).delete.stays_by_design.filter(|kept| message.contains(kept.refusal))?;
     Some(Error::new(Code::ProvisioningFailed, (kept.warning)(&intent.address)))
 }
 
+/// Why a failed call is worth retrying, or `No` if it is not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Again {
     Throttled,
     /// Another operation on the resource is in progress.
     Busy,
-    /// Another resource of the same function or API changes at the moment.
+    /// Another resource of the same function or API is being changed.
     Conflict,
     /// A role or policy of this run is not visible everywhere yet.
     Propagating,
@@ -80,7 +86,7 @@ pub(super) enum Again {
     No,
 }
 
-/// Words about missing permissions. Each service puts them in its own way.
+/// Words that indicate missing permissions. Each service phrases this differently.
 const PERMISSIONS: &[&str] = &[
     "access",
     "assume",
@@ -100,7 +106,7 @@ const PERMISSIONS: &[&str] = &[
     "trust",
 ];
 
-/// What services say about a role, or a permission of one, that they do not see yet. terraform-provider-aws repeats calls after
+/// Phrases that indicate that a service does not see a new role or permission yet. terraform-provider-aws retries after
 /// such messages too.
 const UNSEEN_ROLES: &[&str] = &[
     "cannot assume",
@@ -121,7 +127,7 @@ const CONFLICTS: &[&str] = &[
     "conflicting conditional operation",
     "conflicting operation is currently in progress",
     "currently being altered",
-    // A new function takes no alias or permission yet.
+    // A new function does not accept an alias or permission yet.
     "currently in the following state: pending",
     // SQS holds the name of a deleted queue for a minute.
     "queuedeletedrecently",
@@ -150,10 +156,10 @@ const IN_USE: &[&str] = &[
     "invalidgroup.inuse",
 ];
 
-/// What handlers pass on if a service asks them for fewer calls. They give it the code of a wrong request (aws-cdk issue 9521).
+/// Phrases that indicate throttling. Resource handlers report it with the code of an invalid request (aws-cdk issue 9521).
 const TOO_MANY: &[&str] = &["rate exceeded", "status code: 429", "throttled by ec2", "too many requests"];
 
-/// What a failed call was about, as far as it decides whether it is tried again.
+/// The facts about a failed call that decide whether it is retried.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FailedCall<'a> {
     pub is_delete: bool,
@@ -171,7 +177,7 @@ pub fn is_refused_as_too_many(code: &str, message: &str) -> bool {
     let is_of_service =
         ["GeneralServiceException", "InvalidRequest", "ServiceInternalError", "ServiceLimitExceeded"]
             .contains(&code);
-    is_throttled(code) || is_of_service && TOO_MANY.iter().any(|sign| message.contains(sign))
+    is_throttled(code) || is_of_service && TOO_MANY.iter().any(|phrase| message.contains(phrase))
 }
 
 /// Decides whether a failed call is tried again, by the error code of the call or of its request.
@@ -185,17 +191,17 @@ pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
         | "ServiceInternalError"
         | "InternalFailure"
         | "HandlerInternalFailureException" => Again::Busy,
-        // S3 shows an object as soon as it is written.
+        // S3 is strongly consistent, so a missing object will not appear later.
         _ if message.contains("s3 error code: nosuchkey") => Again::No,
         "GeneralServiceException" | "InvalidRequest" | "NotFound"
-            if call.has_new_dependencies && MISSING.iter().any(|sign| message.contains(sign)) =>
+            if call.has_new_dependencies && MISSING.iter().any(|phrase| message.contains(phrase)) =>
         {
             Again::NotKnownYet
         }
         "AlreadyExists" | "NotFound" => Again::No,
         _ if is_inactive_function(code) => Again::Inactive,
         _ if call.is_delete
-            && (IN_USE.iter().any(|sign| message.contains(sign))
+            && (IN_USE.iter().any(|phrase| message.contains(phrase))
                 || message.contains("certificate") && message.contains("is in use")) =>
         {
             Again::InUse
@@ -204,7 +210,7 @@ pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
         "ResourceConflict" | "ResourceConflictException" if !message.contains("already exist") => {
             Again::Conflict
         }
-        _ if CONFLICTS.iter().any(|sign| message.contains(sign)) => Again::Conflict,
+        _ if CONFLICTS.iter().any(|phrase| message.contains(phrase)) => Again::Conflict,
         "InvalidRequest"
         | "AccessDenied"
         | "AccessDeniedException"
@@ -219,7 +225,7 @@ pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
             Again::Propagating
         }
         "InvalidRequest" | "AccessDenied" | "GeneralServiceException"
-            if UNSEEN_ROLES.iter().any(|sign| message.contains(sign)) =>
+            if UNSEEN_ROLES.iter().any(|phrase| message.contains(phrase)) =>
         {
             Again::MayPropagate
         }
@@ -227,13 +233,13 @@ pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
     }
 }
 
-/// Whether a service says that permissions are missing. Those of the role with which Cloud Control acts do not change during a
-/// run, so it does not help to wait for them.
+/// Whether a message reports missing permissions that may still be propagating. The permissions of the role with which Cloud
+/// Control acts do not change during a run, so waiting for those would not help.
 fn lacks_permissions(message: &str, acting_role: &str) -> bool {
     !names_caller(message, acting_role) && PERMISSIONS.iter().any(|word| message.contains(word))
 }
 
-/// Whether a call was denied to the role that has made it, and not to one which a service wanted to use for it.
+/// Whether access was denied to the calling role itself, and not to a role that the service tried to use.
 pub(crate) fn is_denied_to(acting_role: &str, code: &str, message: &str) -> bool {
     code == "AccessDenied" && names_caller(message, acting_role)
 }
@@ -304,13 +310,18 @@ pub(crate) fn failed_call(
 
     // The error names a nested stack by its record (requirement E8).
     let nested = (!path.is_empty()).then(|| path.record_key(key).stack);
-    let of = nested.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
+    let of_nested_stack =
+        nested.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
 
-    // A direct call begins its message with the code of the service, which may be the same.
+    // The message of a direct service call begins with the error code, which must not appear twice.
     let message = message.strip_prefix(&format!("{code}: ")).unwrap_or(message);
     let error = Error::new(
         Code::ProvisioningFailed,
-        format!("could not {} `{logical_id}`{of} ({}): {code}: {message}", operation.name(), type_name),
+        format!(
+            "could not {} `{logical_id}`{of_nested_stack} ({}): {code}: {message}",
+            operation.name(),
+            type_name
+        ),
     )
     .hint(hint)
     .detail("logicalId", logical_id)
@@ -323,6 +334,7 @@ pub(crate) fn failed_call(
     }
 }
 
+/// Returns the error for an interrupted call whose outcome can no longer be determined.
 pub(super) fn unknown(intent: &Intent) -> Error {
     Error::new(
         Code::UnknownOutcome,
