@@ -1,4 +1,8 @@
-//! Says which objects of the state bucket name the assets that are in use, and remembers what was found in them.
+//! Tells the garbage collection which objects of the state bucket to search for the hashes of assets, and caches the results.
+//!
+//! The *documents* to search are state records, saved templates and journals. Locks and the entries of waiting runs lead to further
+//! documents of those runs. [`ReadDocuments`] keeps the hashes of each document with its `ETag`, so that the next collection reads
+//! only the documents that have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,25 +18,25 @@ use crate::run::Run;
 use crate::state::lock::Lock;
 use crate::timestamp::Timestamp;
 
-/// The key of [`ReadDocuments`] in the state bucket, beside the marks of the regions. No region has this name.
+/// The key of the [`ReadDocuments`] cache in the state bucket. The other objects in this folder are named after regions.
 pub const READ: &str = "cdkd-garbage/documents.json";
 
-/// The version of [`hashes_in`]. After a change, all documents have to be read again.
-const READER: u64 = 1;
+/// The version of [`hashes_in`]. Raise it when that function changes, so that all documents are read again.
+const CACHE_VERSION: u64 = 1;
 
 /// An object of the state bucket that tells which assets are in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StateObject {
-    /// A record, a revision, a kept template, or the journal of a run, which has changes that the record lacks.
+    /// A state record, a saved template, or the journal of a run (which has changes that the record still lacks).
     Document,
-    /// A lock. The run that holds it may need more than the record says.
+    /// A lock. The run that holds it may need assets that are not in the record yet.
     Lock(RecordKey),
-    /// The place in line of a run that waits for its stacks. It has published its assets already.
+    /// The queue entry of a run that waits for the locks of its stacks. It has already published its assets.
     Waiting(Run),
 }
 
 impl StateObject {
-    /// Tells by its key what an object is. The prefix of the records does not matter, because several installations may
+    /// Classifies an object by its key. The prefix of the records is ignored, because several installations may
     /// share the bucket and the asset storage.
     pub fn from_key(key: &str) -> Option<Self> {
         if key.ends_with("/state.json")
@@ -41,10 +45,12 @@ impl StateObject {
         {
             return Some(Self::Document);
         }
+
         if let Some(position) = key.strip_prefix("cdkd-line/") {
             return Run::from_execution(position.rsplit('/').next()?.strip_suffix(".json")?)
                 .map(Self::Waiting);
         }
+
         let mut parts = key.strip_suffix("/lock.json")?.rsplit('/');
         let region = parts.next()?;
         let stack = parts.next()?;
@@ -52,9 +58,9 @@ impl StateObject {
     }
 }
 
-/// Returns the hashes in a document, which is JSON unless it is a text for people.
+/// Returns the hashes in a document. Every document except a text or HTML report must be a JSON object.
 ///
-/// Fails with `InvalidState` if the document cannot be parsed. Then nobody knows what it should name.
+/// Fails with `InvalidState` if the document cannot be parsed, because it may have lost references to assets.
 #[expect(clippy::zero_sized_map_values, reason = "only the form of the document matters")]
 pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>> {
     if !matches!(key.rsplit('.').next(), Some("txt" | "html")) {
@@ -71,7 +77,7 @@ pub fn hashes_in_document(key: &str, body: &[u8]) -> Result<BTreeSet<ShortHash>>
 
 /// Returns the run that holds a lock, if it deploys or destroys. Its documents name the assets that it needs.
 ///
-/// Fails with `StackLocked` if another tool is running, because nobody knows which assets it needs.
+/// Fails with `StackLocked` if another tool holds the lock, because the assets that it needs are unknown.
 pub fn run_at_work(lock: &Lock, key: &RecordKey, now: Timestamp) -> Result<Option<Run>> {
     match lock.execution().and_then(Run::from_execution) {
         Some(run) => Ok(Some(run).filter(|run| !run.operation.only_examines())),
@@ -92,6 +98,7 @@ struct ReadDocument {
     hashes: Box<[ShortHash]>,
 }
 
+/// The JSON form of [`ReadDocuments`].
 #[derive(Serialize, Deserialize)]
 struct Stored {
     reader: u64,
@@ -100,17 +107,22 @@ struct Stored {
 }
 
 impl ReadDocuments {
-    /// Reads the stored form. Returns nothing if it is invalid or from another version, because it only saves time.
+    /// Reads the cache. It is treated as empty if it is invalid or from another version, because it only saves time.
     pub fn parse(body: &[u8]) -> Self {
-        let stored = serde_json::from_slice::<Stored>(body).ok().filter(|stored| stored.reader == READER);
-        let documents = stored.into_iter().flat_map(|stored| stored.documents);
-        let documents = documents.filter_map(|(key, (etag, hashes))| {
-            let bytes = STANDARD_NO_PAD.decode(hashes).ok()?;
-            let (hashes, rest) = bytes.as_chunks();
-            let hashes = hashes.iter().copied().map(ShortHash).collect();
-            rest.is_empty().then_some((key, ReadDocument { etag, hashes }))
-        });
-        Self { documents: documents.collect() }
+        let stored =
+            serde_json::from_slice::<Stored>(body).ok().filter(|stored| stored.reader == CACHE_VERSION);
+        let Some(stored) = stored else { return Self::default() };
+
+        let mut documents = BTreeMap::new();
+        for (key, (etag, encoded)) in stored.documents {
+            let Ok(bytes) = STANDARD_NO_PAD.decode(encoded) else { continue };
+            let (chunks, rest) = bytes.as_chunks();
+            if rest.is_empty() {
+                let hashes = chunks.iter().copied().map(ShortHash).collect();
+                documents.insert(key, ReadDocument { etag, hashes });
+            }
+        }
+        Self { documents }
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -118,14 +130,15 @@ impl ReadDocuments {
             let bytes: Vec<u8> = document.hashes.iter().flat_map(|hash| hash.0).collect();
             (key.clone(), (document.etag.clone(), STANDARD_NO_PAD.encode(bytes)))
         });
-        serde_json::to_vec(&Stored { reader: READER, documents: documents.collect() }).unwrap_or_default()
+        serde_json::to_vec(&Stored { reader: CACHE_VERSION, documents: documents.collect() })
+            .unwrap_or_default()
     }
 
     pub fn insert(&mut self, key: String, etag: String, hashes: BTreeSet<ShortHash>) {
         self.documents.insert(key, ReadDocument { etag, hashes: hashes.into_iter().collect() });
     }
 
-    /// Whether the document was read since it was written last.
+    /// Whether the cache has this version of the document.
     pub fn has(&self, key: &str, etag: &str) -> bool {
         self.documents.get(key).is_some_and(|document| document.etag == etag)
     }

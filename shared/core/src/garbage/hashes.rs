@@ -1,8 +1,8 @@
-//! Finds the hashes of assets in documents.
+//! Finds the hashes of assets in state records and templates, so that the garbage collection knows which assets are in use.
 //!
-//! The name of an asset contains a SHA-256 in 64 hexadecimal digits. Every text of that form counts, wherever it stands.
-//! So nothing depends on how the address around it is written (requirement A16). A text that is no hash of an asset does no harm,
-//! because no asset has it.
+//! The name of an asset contains a SHA-256 in 64 hexadecimal digits. Every string of that form is treated as a use, wherever it
+//! appears, so it does not matter whether it is in an S3 key, a URL or Base64 user data (requirement A16). A false match does no
+//! harm, because no asset has that hash.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ const BASE64_DIGITS: usize = 86;
 
 /// 16 bytes that stand for a hash.
 ///
-/// They are computed from the hash and not copied from it. A secret may look like a hash, and nothing of it may be stored.
+/// They are a digest of the hash, and not a part of it. A secret may look like a hash, and no part of a secret may be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShortHash(pub [u8; 16]);
 
@@ -38,23 +38,25 @@ pub fn hash_of(name: &str) -> Option<ShortHash> {
 
 /// Returns all hashes that a document contains, also inside of Base64 text. The document may be JSON, with its escapes.
 pub fn hashes_in(document: &[u8]) -> BTreeSet<ShortHash> {
-    let mut found = BTreeSet::new();
-    add_plain(document, &mut found);
-    add_encoded(document, &mut found);
-    found
+    let mut hashes = BTreeSet::new();
+    add_plain(document, &mut hashes);
+    add_encoded(document, &mut hashes);
+    hashes
 }
 
-/// Other digits may stand directly before a hash: `%2F` and `\u002f` are a slash. So all 64 digits in a row count.
-fn add_plain(text: &[u8], found: &mut BTreeSet<ShortHash>) {
+/// Adds every window of 64 hexadecimal digits. A hash may directly follow other digits, such as those of an escaped slash (`%2F`
+/// or `\u002f`).
+fn add_plain(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
     for digits in text.split(|byte| !byte.is_ascii_hexdigit()) {
-        found.extend(digits.windows(DIGITS).map(ShortHash::from_digits));
+        hashes.extend(digits.windows(DIGITS).map(ShortHash::from_digits));
     }
 }
 
-fn add_encoded(text: &[u8], found: &mut BTreeSet<ShortHash>) {
+/// Adds the hashes in every run of Base64 characters.
+fn add_encoded(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
     let mut sextets = Vec::new();
     let mut is_escaped = false;
-    // The last byte ends a Base64 text at the end of the document.
+    // The extra quote ends a run of Base64 characters at the end of the document.
     for byte in text.iter().chain(b"\"") {
         match byte {
             b'\\' => {
@@ -66,14 +68,14 @@ fn add_encoded(text: &[u8], found: &mut BTreeSet<ShortHash>) {
             b'n' | b'r' if is_escaped => {}
             _ => match sextet(*byte) {
                 Some(sextet) => sextets.push(sextet),
-                None => decode(&mut sextets, found),
+                None => decode(&mut sextets, hashes),
             },
         }
         is_escaped = false;
     }
 }
 
-/// Returns the value of a character, in the alphabet for texts or in that for URLs.
+/// Returns the six bits of a Base64 character, in the standard or the URL-safe alphabet.
 fn sextet(character: u8) -> Option<u8> {
     match character {
         b'A'..=b'Z' => Some(character - b'A'),
@@ -85,18 +87,19 @@ fn sextet(character: u8) -> Option<u8> {
     }
 }
 
-/// Looks for hashes in Base64 text, and removes it. Other characters may stand directly before it, so it may begin at any of
-/// the first four.
-fn decode(sextets: &mut Vec<u8>, found: &mut BTreeSet<ShortHash>) {
+/// Decodes a run of Base64 characters, adds the hashes in it, and clears `sextets`. Unrelated letters may precede the Base64 text, so
+/// all four alignments are tried.
+fn decode(sextets: &mut Vec<u8>, hashes: &mut BTreeSet<ShortHash>) {
     if sextets.len() >= BASE64_DIGITS {
         for start in 0..4 {
             let groups = sextets.get(start..).unwrap_or_default().chunks(4);
             let bytes = groups.flat_map(|group| {
-                let bits = (0..4).fold(0_u32, |bits, at| bits << 6 | u32::from(*group.get(at).unwrap_or(&0)));
+                let bits =
+                    (0..4).fold(0_u32, |bits, index| bits << 6 | u32::from(*group.get(index).unwrap_or(&0)));
                 let [_, bytes @ ..] = bits.to_be_bytes();
                 bytes
             });
-            add_plain(&bytes.collect::<Vec<u8>>(), found);
+            add_plain(&bytes.collect::<Vec<u8>>(), hashes);
         }
     }
     sextets.clear();

@@ -1,7 +1,7 @@
-//! Connects the images of a repository that belong together.
+//! Turns the images of an ECR repository into assets for the garbage collection, and groups those that belong together.
 //!
-//! An image index has other images for several platforms, which mostly have no tags of their own. They are in use if the
-//! index is.
+//! A multi-platform image is an *index* that lists one image for each platform, and these mostly have no tags. Neither do signatures.
+//! No template names them, but they are in use as long as their index or their signed image is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,9 +25,9 @@ pub struct Image {
     pub bytes: u64,
     /// The time at which it was pushed.
     pub pushed: Timestamp,
-    /// The digests of the images that belong to this one.
+    /// If this is an index, the digests of the images that it lists.
     pub parts: Vec<String>,
-    /// The digest of the image to which this one belongs, such as that of a signature.
+    /// The digest of the image that this one describes, for example as its signature.
     pub subject: Option<String>,
 }
 
@@ -43,6 +43,7 @@ pub fn parts(manifest: &str) -> Result<Vec<String>> {
     struct Part {
         digest: String,
     }
+
     let index: Index = serde_json::from_str(manifest).map_err(|error| {
         Error::new(Code::InvalidState, format!(
             "the manifest of a multi-platform image in cdkd's ECR repository cannot be parsed, so it is unknown which \
@@ -56,43 +57,57 @@ pub fn parts(manifest: &str) -> Result<Vec<String>> {
 pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
     let by_digest: BTreeMap<&str, &Image> =
         images.iter().map(|image| (image.digest.as_str(), image)).collect();
-    let mut containers: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for image in images {
-        for part in &image.parts {
-            containers.entry(part).or_default().push(&image.digest);
-        }
-        if let Some(subject) = &image.subject {
-            containers.entry(&image.digest).or_default().push(subject);
-        }
-    }
+    let parents = parents_by_digest(images);
+
     let mut assets = Vec::new();
     for image in images {
-        // The image itself, everything that contains it, and what contains that.
-        let mut group = BTreeSet::new();
-        let mut next = vec![image.digest.as_str()];
-        while let Some(digest) = next.pop() {
-            if group.insert(digest) {
-                next.extend(containers.get(digest).into_iter().flatten());
-            }
-        }
-        let group = || group.iter().filter_map(|digest| by_digest.get(digest));
-        let names: BTreeSet<String> = group().flat_map(|image| names_of(repository, image)).collect();
-        let published = group().map(|image| image.pushed).max().unwrap_or(image.pushed);
-        let own = match image.tags.as_slice() {
+        let digests = with_ancestors(&image.digest, &parents);
+        let group: Vec<&Image> = digests.iter().filter_map(|digest| by_digest.get(digest).copied()).collect();
+        let group_names: BTreeSet<String> =
+            group.iter().flat_map(|member| names_of(repository, member)).collect();
+        let published = group.iter().map(|member| member.pushed).max().unwrap_or(image.pushed);
+
+        let asset_names = match image.tags.as_slice() {
             [] => vec![format!("{repository}@{}", image.digest)],
             tags => tags.iter().map(|tag| tagged_name(repository, tag)).collect(),
         };
-        for (number, own) in own.into_iter().enumerate() {
-            let related = names.iter().filter(|name| **name != own).cloned().collect();
-            // An image with several tags exists once.
+        for (number, name) in asset_names.into_iter().enumerate() {
+            let related = group_names.iter().filter(|other| **other != name).cloned().collect();
+            // An image with several tags is stored only once, so its size is counted only once.
             let bytes = if number == 0 { image.bytes } else { 0 };
-            assets.push(StoredAsset { name: own, is_image: true, related, bytes, published });
+            assets.push(StoredAsset { name, is_image: true, related, bytes, published });
         }
     }
     assets
 }
 
-/// Returns everything that a document may call an image.
+/// Returns for each image the digests of the images that keep it in use: the indexes that list it, and its subject.
+fn parents_by_digest(images: &[Image]) -> BTreeMap<&str, Vec<&str>> {
+    let mut parents: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for image in images {
+        for part in &image.parts {
+            parents.entry(part).or_default().push(&image.digest);
+        }
+        if let Some(subject) = &image.subject {
+            parents.entry(&image.digest).or_default().push(subject);
+        }
+    }
+    parents
+}
+
+/// Returns a digest with its parents, their parents, and so on.
+fn with_ancestors<'i>(digest: &'i str, parents: &BTreeMap<&'i str, Vec<&'i str>>) -> BTreeSet<&'i str> {
+    let mut group = BTreeSet::new();
+    let mut waiting = vec![digest];
+    while let Some(digest) = waiting.pop() {
+        if group.insert(digest) {
+            waiting.extend(parents.get(digest).into_iter().flatten());
+        }
+    }
+    group
+}
+
+/// Returns all names by which a template or a record may refer to an image.
 fn names_of(repository: &str, image: &Image) -> impl Iterator<Item = String> {
     let tags = image.tags.iter().map(|tag| tagged_name(repository, tag));
     tags.chain([format!("{repository}@{}", image.digest)])

@@ -1,11 +1,12 @@
-//! The marks of a region say since when nobody uses an asset, and which assets are being deleted.
+//! The garbage collection's list of unused assets in a region. Each has a *mark* that says since when it is unused, or that it is being
+//! deleted.
 //!
-//! Every change is a conditional write of the whole document. So a run that relies on an asset, and the function that would
-//! delete it, always see each other (requirement A17):
+//! The list is one S3 object, and every change is a conditional write. So a deploy that relies on an asset and the collection that
+//! would delete it always see each other (requirement A17):
 //!
-//! - An asset is deleted only if it has had a mark for a day. A run that publishes takes the mark off.
-//! - Before the asset is deleted, the mark says until when this takes. A run that comes then publishes it again after that
-//!   time.
+//! - An asset is deleted only if it has been marked for a day. A deploy that needs the asset removes the mark.
+//! - Before the asset is deleted, its mark gets a deadline for the delete. A deploy that finds such a mark publishes the asset again
+//!   after that deadline.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,8 +22,8 @@ use crate::timestamp::Timestamp;
 /// How long an unused asset is marked before it is deleted. By then the record or the lock of a run that
 /// relies on it can be found.
 const WAITS_FOR: Duration = Duration::from_hours(24);
-/// How long a deletion is remembered. A run may have looked for the asset before it was deleted, and ask for
-/// the marks after that. Both happen in one invocation of a function.
+/// How long a deletion is remembered. A run may see the asset just before it is deleted, and read the marks afterwards. Both
+/// happen in one Lambda invocation, so an hour is enough.
 const REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
 /// Returns the key of the marks of a region in the state bucket.
@@ -34,9 +35,9 @@ pub fn object_key(region: &Region) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Mark {
-    /// Nobody uses it since this time.
+    /// The asset has been unused since this time.
     Marked(Timestamp),
-    /// It is being deleted. After this time nobody deletes it any more.
+    /// The asset is being deleted. No delete request is sent after this time.
     Deleting(Timestamp),
 }
 
@@ -60,7 +61,7 @@ impl Format for Marks {
 }
 
 impl Marks {
-    /// Reads the marks of a region, which has none without a document.
+    /// Reads the marks of a region. `body` is `None` if the object does not exist, and then there are no marks.
     ///
     /// Fails with `InvalidState` if the document cannot be parsed, because something in it may be about to be deleted.
     pub fn parse(body: Option<&[u8]>, region: &Region) -> Result<Self> {
@@ -79,33 +80,35 @@ impl Marks {
         format::write(self)
     }
 
-    /// Marks the assets that nobody uses, and takes the marks off all others. Returns for each unused asset whether it is
+    /// Marks the unused assets, and removes the marks of all others. Returns for each unused asset whether it is
     /// marked, due or deleted. `now` is the time before anything was read.
     pub fn update(&mut self, unused: &[&str], now: Timestamp) -> Vec<Reason> {
-        let earlier = std::mem::take(&mut self.marks);
-        let decide = |name: &&str| match earlier.get(*name) {
-            Some(Mark::Marked(since)) if now.since(*since) >= WAITS_FOR => {
-                (Mark::Marked(*since), Reason::Due)
-            }
-            Some(Mark::Marked(since)) => (Mark::Marked(*since), Reason::Marked),
-            Some(Mark::Deleting(until)) if *until > now => (Mark::Deleting(*until), Reason::Deleted),
-            // An asset that outlived its deletion is marked like a new one, because a run may rely on it again.
-            Some(Mark::Deleting(_)) | None => (Mark::Marked(now), Reason::Marked),
-        };
-        let decided: Vec<(Mark, Reason)> = unused.iter().map(decide).collect();
-        self.marks = earlier;
+        let earlier = self.marks.clone();
         self.marks.retain(|_, mark| mark.is_remembered(now));
-        let names = unused.iter().map(|name| (*name).to_owned());
-        self.marks.extend(names.zip(decided.iter().map(|(mark, _)| *mark)));
-        decided.into_iter().map(|(_, reason)| reason).collect()
+
+        let mut reasons = Vec::new();
+        for &name in unused {
+            let (mark, reason) = match earlier.get(name) {
+                Some(Mark::Marked(since)) if now.since(*since) >= WAITS_FOR => {
+                    (Mark::Marked(*since), Reason::Due)
+                }
+                Some(Mark::Marked(since)) => (Mark::Marked(*since), Reason::Marked),
+                Some(Mark::Deleting(until)) if *until > now => (Mark::Deleting(*until), Reason::Deleted),
+                // An asset that outlived its deletion is marked like a new one, because a run may rely on it again.
+                Some(Mark::Deleting(_)) | None => (Mark::Marked(now), Reason::Marked),
+            };
+            self.marks.insert(name.to_owned(), mark);
+            reasons.push(reason);
+        }
+        reasons
     }
 
-    /// Says that these assets are being deleted until a time.
+    /// Marks these assets as being deleted, with the deadline `until`.
     pub fn delete<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, until: Timestamp) {
         self.marks.extend(assets.into_iter().map(|name| (name.to_owned(), Mark::Deleting(until))));
     }
 
-    /// Takes the marks off assets on which a run relies, and returns those that it has to publish again.
+    /// Removes the marks from the assets that a run relies on, and returns the assets that it has to publish again.
     pub fn keep<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, now: Timestamp) -> PublishAgain {
         let mut again = PublishAgain::default();
         for name in assets {
@@ -123,6 +126,7 @@ impl Marks {
 }
 
 impl Mark {
+    /// Whether this is the mark of a current or recent deletion.
     fn is_remembered(self, now: Timestamp) -> bool {
         matches!(self, Self::Deleting(until) if until + REMEMBERED_FOR > now)
     }

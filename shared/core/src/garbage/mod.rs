@@ -1,7 +1,8 @@
-//! This module decides which assets in the storage of a region nobody uses any more.
+//! Decides which assets (files in S3 and images in ECR) of a region are no longer used, so that `cdkd-collect-garbage` can delete them.
 //!
-//! An asset goes in two steps. It is marked first, and deleted a day later if it is still unused. A run publishes assets
-//! before it holds a lock, so it takes the marks off those that it finds there and relies on.
+//! An asset is in use if a *document* (a state record, a saved template or a file of a running deploy) contains its hash. An unused
+//! asset is first *marked*, and is deleted a day later if it is still unused. A run publishes assets before it holds a lock, so it
+//! removes the marks from the existing assets that it relies on.
 //!
 //! - [`hashes`] finds the assets that a document names.
 //! - [`documents`] says which objects of the state bucket name assets, and remembers what was found in them.
@@ -35,7 +36,7 @@ pub struct StoredAsset {
     pub published: Timestamp,
 }
 
-/// Why an asset stays or goes.
+/// Why an asset is kept or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Reason {
@@ -43,7 +44,7 @@ pub enum Reason {
     InUse,
     /// The caller wants to keep it.
     Kept,
-    /// Its name has no hash, so nobody can tell whether a document means it.
+    /// Its name has no hash, so it is impossible to tell whether a document refers to it.
     NoHash,
     /// It was published too recently.
     Young,
@@ -58,7 +59,7 @@ pub enum Reason {
 #[derive(Clone, Copy, Debug)]
 pub struct Protection<'a> {
     pub used: &'a BTreeSet<ShortHash>,
-    /// Names of assets, or their beginnings. Those of images are tags.
+    /// Prefixes of the object keys and image tags to keep.
     pub keep: &'a [String],
     /// The age below which an asset is not touched.
     pub older_than: Duration,
@@ -74,6 +75,7 @@ impl Protection<'_> {
             let tag = name.rsplit_once(':').map_or("", |(_, tag)| tag);
             self.keep.iter().any(|kept| name.starts_with(kept) || tag.starts_with(kept))
         };
+
         if names().any(is_kept) {
             Some(Reason::Kept)
         } else if names().any(|name| hash_of(name).is_none()) {
@@ -95,7 +97,7 @@ pub struct Count {
     pub bytes: u64,
 }
 
-/// What a client reads of the response of `cdkd-collect-garbage`.
+/// The fields of the response of `cdkd-collect-garbage` that clients read.
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(default)]
 pub struct CollectionSummary {

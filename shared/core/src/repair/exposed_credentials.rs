@@ -1,5 +1,8 @@
-//! Repairs the attributes of custom resources that have credentials in plain text, or references in the keys of objects, where
-//! nothing resolves them.
+//! Repairs the recorded attributes of custom resources that version 0.1.0 has stored wrongly: credentials in plain text, and
+//! references to secrets in object keys, where nothing resolves them.
+//!
+//! A deploy or a scrub *conceals* such a credential: it moves the value to Secrets Manager, and records a reference instead. The
+//! resources that use the attribute get the same reference, so that the next plan does not see a change.
 
 use serde_json::{Map, Value};
 
@@ -14,59 +17,70 @@ use crate::state::{Change, Record, ResourceState};
 
 /// Returns the custom resources whose attributes have to be repaired.
 pub(crate) fn resources_to_repair(record: &Record) -> Vec<ResourceAddress> {
-    let needs_it =
+    let needs_repair =
         |state: &ResourceState| !state.exposed_credentials().is_empty() || !hidden_keys(state).is_empty();
     record
         .resource_states()
-        .filter(|(_, state)| needs_it(state))
+        .filter(|(_, state)| needs_repair(state))
         .map(|(address, _)| address.clone())
         .collect()
 }
 
-/// Says how templates use the credentials that a resource has in plain text, as far as the record shows that.
+/// Infers from the record how the template uses each plaintext credential of a resource: whether it is part of a resource name, and
+/// whether it is split into pieces.
 pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttribute> {
-    let found = record.resource_states().find(|(_, other)| other.is_same_resource(state));
-    let Some((address, _)) = found else { return Vec::new() };
+    let entry = record.resource_states().find(|(_, other)| other.is_same_resource(state));
+    let Some((address, _)) = entry else { return Vec::new() };
 
-    let users = record.resource_states().filter(|(_, user)| user.depends_on().any(|need| need == address));
-    let values: Value =
-        users.map(|(_, user)| user.properties().clone()).chain([record.outputs().into()]).collect();
+    // The credential may appear in the properties of dependent resources, and in the outputs.
+    let dependents = record.resource_states().filter(|(_, other)| depends_on(other, address));
+    let values: Value = dependents
+        .map(|(_, dependent)| dependent.properties().clone())
+        .chain([record.outputs().into()])
+        .collect();
 
-    let names: Value =
-        record.resource_states().map(|(_, user)| names_in(user.type_name(), user.properties())).collect();
+    let resource_names: Value =
+        record.resource_states().map(|(_, other)| names_in(other.type_name(), other.properties())).collect();
 
-    let describe = |(name, plain): (String, String)| {
-        let stands_alone = |part: &str| {
-            part.len() > 3 && strings(&values).any(|text| text.contains(part) && !text.contains(&plain))
+    let mut uses = Vec::new();
+    for (name, plain) in state.exposed_credentials() {
+        // A piece of the credential that appears without the rest shows that the template splits it.
+        let appears_alone = |piece: &str| {
+            piece.len() > 3 && strings(&values).any(|text| text.contains(piece) && !text.contains(&plain))
         };
-        let signs = plain.chars().filter(|sign| !sign.is_alphanumeric());
-        let is_split = plain.split(|sign: char| !sign.is_alphanumeric()).any(stands_alone);
-        let is_in_name = strings(&names).any(|text| text.contains(&plain));
-        UsedAttribute {
+        let is_split = plain.split(|character: char| !character.is_alphanumeric()).any(appears_alone);
+        let separators = plain.chars().filter(|character| !character.is_alphanumeric());
+        let is_in_name = strings(&resource_names).any(|text| text.contains(&plain));
+
+        uses.push(UsedAttribute {
             visibility: if is_in_name { Visibility::Plain } else { Visibility::Secret },
-            delimiters: signs.filter(|_| is_split).map(String::from).collect(),
+            delimiters: separators.filter(|_| is_split).map(String::from).collect(),
             ..state.used_attribute(address.logical_id(), &name)
-        }
-    };
-    state.exposed_credentials().into_iter().map(describe).collect()
+        });
+    }
+    uses
 }
 
-/// Returns the changes that give a resource its concealed attributes. Its users get the same references, and so count as unchanged.
+fn depends_on(state: &ResourceState, address: &ResourceAddress) -> bool {
+    state.depends_on().any(|dependency| dependency == address)
+}
+
+/// Returns the changes that record the concealed attributes of a resource, and put the same references into its dependents.
 pub fn with_concealed_attributes(
     before: &Record,
     address: &ResourceAddress,
     concealed: Map<String, Value>,
 ) -> Vec<Change> {
     let Some(mut state) = before.resource(address) else { return Vec::new() };
-    let mut earlier = Vec::new();
+    let mut plaintexts = Vec::new();
     edit_texts("", &mut state.attributes().into(), &mut |name, text| {
-        earlier.push((name.to_owned(), text.clone()));
+        plaintexts.push((name.to_owned(), text.clone()));
     });
     state.set_response_data(concealed);
 
     let attributes = Value::from(state.attributes());
     let mut conceal = |text: &mut String| {
-        for (name, plain) in &earlier {
+        for (name, plain) in &plaintexts {
             if let Some(Value::String(reference)) = schema::attribute("", &attributes, name) {
                 *text = replace_credential(text, plain, reference);
             }
@@ -74,20 +88,19 @@ pub fn with_concealed_attributes(
     };
 
     let mut changes = vec![put(address, state)];
-    for user in
-        all_recorded(before).into_iter().filter(|user| user.state.depends_on().any(|need| need == address))
-    {
-        let mut properties = user.state.properties().clone();
-        let mut repeated = Value::from(user.state.attributes());
+    for dependent in all_recorded(before).into_iter().filter(|other| depends_on(&other.state, address)) {
+        let mut properties = dependent.state.properties().clone();
+        let mut dependent_attributes = Value::from(dependent.state.attributes());
         edit_strings(&mut properties, &mut conceal);
-        edit_strings(&mut repeated, &mut conceal);
+        edit_strings(&mut dependent_attributes, &mut conceal);
 
-        let mut concealed = user.state.clone();
+        let mut concealed = dependent.state.clone();
         concealed.set_properties(properties);
-        concealed.set_attributes(repeated.as_object().cloned().unwrap_or_default());
-        changes.extend(user.becomes(concealed));
+        concealed.set_attributes(dependent_attributes.as_object().cloned().unwrap_or_default());
+        changes.extend(dependent.becomes(concealed));
     }
 
+    // The new references must not make a Lambda version or an API deployment look outdated.
     let mut after = before.clone();
     for change in &changes {
         change.apply(&mut after);

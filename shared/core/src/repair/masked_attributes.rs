@@ -1,4 +1,8 @@
-//! Repairs the attributes that were masked by chance, and that AWS can tell again.
+//! Repairs recorded attributes that version 0.1.0 has masked by mistake, by reading them from AWS again.
+//!
+//! That version replaced every occurrence of a secret's value with `***`. If a secret happened to contain `us-east-1`, an ARN became
+//! `arn:aws:sqs:***:…`. Before a plan, cdkd reads the *model* (the current properties) of each such resource, and restores the
+//! attributes that cannot contain a real secret.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +24,7 @@ pub fn resources_to_read(record: &Record) -> Vec<(&ResourceAddress, &ResourceSta
     record.resource_states().filter(|(_, state)| !readable_masked_attributes(state).is_empty()).collect()
 }
 
-/// Gives the record in memory the attributes that `models` show.
+/// Restores the masked attributes from `models`, in the record in memory.
 pub(super) fn unmask(stack: &mut UnplannedStack, models: &BTreeMap<ResourceAddress, Value>) {
     for (address, model) in models {
         let Some(mut state) = stack.record.view(address).cloned() else { continue };
@@ -33,7 +37,7 @@ pub(super) fn unmask(stack: &mut UnplannedStack, models: &BTreeMap<ResourceAddre
     }
 }
 
-/// Returns the masked attributes that AWS can tell again.
+/// Returns the names of the masked attributes that can be read from AWS again.
 pub(crate) fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
     let type_name = state.type_name();
     let can_be_read = || choose(Subject::Existing(state)).can_import() && !state.is_unfinished();
@@ -50,20 +54,24 @@ pub(crate) fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
     names
 }
 
-/// Gives a resource state those of its masked attributes back that cannot have a secret. This needs no plaintexts, so a plan can do it.
+/// Restores the masked attributes that cannot contain a secret. This does not read any secret, so a plan can do it.
 fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Account, region: &Region) {
     let has_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
-    let without_place = |text: &str| text.replace(account.as_str(), MASK).replace(region.as_str(), MASK);
+    let mask_account_and_region =
+        |text: &str| text.replace(account.as_str(), MASK).replace(region.as_str(), MASK);
 
     let mut attributes = state.attributes();
     for name in readable_masked_attributes(state) {
         let (Some(masked), Some(value)) = (attributes.get_mut(&name), model.get(&name)) else { continue };
-        let is_visible = |text: &str| {
+
+        // A text is safe if it is an ARN, is part of the physical id, or matches the recorded text except for account and region.
+        let is_safe = |text: &str| {
             is_arn(text)
                 || state.id().contains(text)
-                || json::strings(masked).any(|known| without_place(known) == without_place(text))
+                || json::strings(masked)
+                    .any(|recorded| mask_account_and_region(recorded) == mask_account_and_region(text))
         };
-        if !has_secrets || !value.is_number() && json::strings(value).all(is_visible) {
+        if !has_secrets || (!value.is_number() && json::strings(value).all(is_safe)) {
             masked.clone_from(value);
         }
     }

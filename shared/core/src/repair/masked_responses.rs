@@ -1,5 +1,8 @@
-//! Restores the attributes of handlers that an earlier scrub has masked by chance. Nobody can ask a handler again, but the
-//! properties and outputs that use an attribute still have its value, or a reference in the place of a part.
+//! Restores attributes of custom resources that the scrub of version 0.1.0 has masked by mistake.
+//!
+//! These attributes came from a handler's response, and cannot be read again. But the recorded properties and outputs that use an
+//! attribute still have its value, perhaps with a dynamic reference instead of the masked part. For example, if the attribute `Url` is
+//! `https://***.example.com` and an output with `Fn::GetAtt` of it is `https://prod.example.com`, the output has the original.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +21,7 @@ use crate::state::{Record, ResourceState};
 use crate::template::Template;
 use crate::value::Node;
 
-/// Restores the responses of a stack. Those without a secret go into the record in memory, and the apply does the rest.
+/// Restores the responses in a stack. Those without a secret are repaired in the record in memory. Applying the plan repairs the rest.
 pub(super) fn restore_all(stack: &mut UnplannedStack) {
     let addresses: Vec<ResourceAddress> = stack.record.addresses().cloned().collect();
 
@@ -34,7 +37,7 @@ pub(super) fn restore_all(stack: &mut UnplannedStack) {
     }
 }
 
-/// Finds out what the masks in the response of a resource stand for. If that has no secret, the healed state is returned too.
+/// Recovers the response of one resource. If the response contains no secret, the repaired resource state is returned too.
 fn restore(
     address: &ResourceAddress,
     record: &Record,
@@ -53,12 +56,13 @@ fn restore(
     Some((response, None))
 }
 
-/// A value on record, with the expression of the deployed template from which it was computed.
+/// A recorded value that may use an attribute, with the expression of the deployed template from which it was computed.
 struct Use<'u> {
     expression: &'u Value,
     recorded: &'u Value,
 }
 
+/// Returns the attributes of a resource with their masks resolved, or `None` if nothing could be restored.
 fn restored_attributes(
     address: &ResourceAddress,
     record: &Record,
@@ -70,15 +74,17 @@ fn restored_attributes(
     let (path, logical_id) = address.parts();
 
     let mut uses = Vec::new();
-    for (user, state) in
-        record.resource_states().filter(|(_, user)| user.depends_on().any(|need| need == address))
-    {
-        let resource = template.and_then(|template| template.resources.get(&user.logical_id()));
+    for (dependent, state) in record.resource_states() {
+        if !state.depends_on().any(|dependency| dependency == address) {
+            continue;
+        }
+        let resource = template.and_then(|template| template.resources.get(&dependent.logical_id()));
         uses.push(Use {
             expression: resource.map_or(&Value::Null, |resource| &resource.properties),
             recorded: state.properties(),
         });
     }
+
     let outputs = record.outputs();
     for (name, recorded) in &outputs {
         let output =
@@ -86,49 +92,54 @@ fn restored_attributes(
         uses.push(Use { expression: output.map_or(&Value::Null, |output| &output.value), recorded });
     }
 
-    let restore = |(name, value): (&String, &Value)| {
+    let restore_attribute = |(name, value): (&String, &Value)| {
         (name.clone(), restore_masks(value, Some(&json!({ "Fn::GetAtt": [logical_id, name] })), &uses))
     };
-    let restored = Node::Map(attributes.as_object()?.iter().map(restore).collect());
+    let restored = Node::Map(attributes.as_object()?.iter().map(restore_attribute).collect());
     (restored.preview() != *attributes).then_some(restored)
 }
 
-/// `reference` is the expression that returns the value. A part of a list or of an object has none.
+/// Restores the masked strings in a value. `reference` is the `Fn::GetAtt` that returns the value. An item of a list or an object
+/// has no such expression.
 fn restore_masks(value: &Value, reference: Option<&Value>, uses: &[Use<'_>]) -> Node {
     match value {
         Value::Array(items) => Node::List(items.iter().map(|item| restore_masks(item, None, uses)).collect()),
         Value::Object(members) => Node::Map(
             members.iter().map(|(key, member)| (key.clone(), restore_masks(member, None, uses))).collect(),
         ),
-        Value::String(text) if has_mask(text) => original(&Pattern::new(text), reference, uses)
-            .map_or_else(|| Node::literal(value), |text| Node::Text(stored_pieces(text))),
+        Value::String(text) if has_mask(text) => match original(&Pattern::new(text), reference, uses) {
+            Some(original_text) => Node::Text(stored_pieces(original_text)),
+            None => Node::literal(value),
+        },
         other => Node::literal(other),
     }
 }
 
+/// Returns the text that a masked pattern stands for, if the uses show exactly one candidate.
 fn original<'u>(pattern: &Pattern, reference: Option<&Value>, uses: &[Use<'u>]) -> Option<&'u str> {
-    let mut found: Vec<&str> = uses.iter().flat_map(|used| used.values_of(reference)).collect();
-    if found.is_empty() {
-        found = uses
+    let mut matches: Vec<&str> = uses.iter().flat_map(|used| used.values_of(reference)).collect();
+    if matches.is_empty() {
+        // No use can be traced to the expression, so search all recorded strings for the pattern.
+        matches = uses
             .iter()
             .flat_map(|used| json::strings(used.recorded))
             .flat_map(|text| pattern.find_in(text))
             .collect();
     }
-    found.retain(|text| pattern.matches(text) && !has_mask(text) && named_in(text).is_none());
+    matches.retain(|text| pattern.matches(text) && !has_mask(text) && named_in(text).is_none());
 
-    // A reference may have been rotated since, so a plain text is better. But a mask alone is also what `NoEcho` leaves, and then a
-    // plain text comes from an earlier response.
+    // Plain text is preferred, because the secret of a reference may have been rotated since. The exception is a value that is
+    // only a mask: `NoEcho` leaves that too, and plain text would then come from an earlier response.
     let (plain, rewritten): (BTreeSet<&str>, BTreeSet<&str>) =
-        found.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
+        matches.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
     let candidates = if plain.is_empty() || !pattern.has_text() { rewritten } else { plain };
-    candidates.first().copied().filter(|_| candidates.len() == 1)
+    if candidates.len() == 1 { candidates.first().copied() } else { None }
 }
 
 impl<'u> Use<'u> {
-    /// Returns what an expression has stood for, wherever it is alone or between literal texts.
+    /// Returns the recorded texts that `reference` has produced, wherever it stands alone or between literals in an `Fn::Join`.
     fn values_of(&self, reference: Option<&Value>) -> Vec<&'u str> {
-        let inner = |(expression, recorded)| Use { expression, recorded }.values_of(reference);
+        let values_in_child = |(expression, recorded)| Use { expression, recorded }.values_of(reference);
 
         match (self.expression, self.recorded) {
             (expression, Value::String(text)) if Some(expression) == reference => vec![text],
@@ -136,11 +147,13 @@ impl<'u> Use<'u> {
                 Vec::from_iter(joined_part(&expression["Fn::Join"], reference, text))
             }
             (Value::Array(expressions), Value::Array(items)) if expressions.len() == items.len() => {
-                expressions.iter().zip(items).flat_map(inner).collect()
+                expressions.iter().zip(items).flat_map(values_in_child).collect()
             }
-            (Value::Object(members), recorded) => {
-                members.iter().map(|(key, member)| (member, &recorded[key])).flat_map(inner).collect()
-            }
+            (Value::Object(members), recorded) => members
+                .iter()
+                .map(|(key, member)| (member, &recorded[key]))
+                .flat_map(values_in_child)
+                .collect(),
             _ => Vec::new(),
         }
     }

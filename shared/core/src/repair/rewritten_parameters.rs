@@ -1,6 +1,8 @@
-//! Repairs the previous values of parameters that a scrub has rewritten to references.
+//! Repairs recorded parameter values that the scrub of version 0.1.0 has rewritten by mistake.
 //!
-//! A condition compares the reference and not its value, so such a parameter could delete resources.
+//! A scrub removes leaked secrets from the state. If a parameter such as `Env=prod` happened to equal a secret, it became a reference
+//! to that secret. A deploy that reuses the previous value would then compare the reference instead of `prod` in its conditions, and
+//! could delete resources. So the deploy first recovers the original value.
 
 use serde_json::Value;
 
@@ -16,7 +18,7 @@ use crate::template::parse_document;
 /// Returns the record with the original values of its parameters, or `None` if there is nothing to repair.
 ///
 /// # Errors
-/// Returns `InvalidParameter` if a condition may depend on a value that nothing tells.
+/// Returns `InvalidParameter` if a condition may depend on a value that cannot be recovered.
 pub fn with_original_parameters(
     record: &Record,
     deployed: &Revision,
@@ -24,7 +26,7 @@ pub fn with_original_parameters(
 ) -> Result<Option<Record>> {
     let given = &inputs.config.parameters;
     let Some(mut deploy) = record.deploy() else { return Ok(None) };
-    if given.ignores_previous || given.restored.is_some() || !deploy.parameters.values().any(has_gaps) {
+    if given.ignores_previous || given.restored.is_some() || !deploy.parameters.values().any(is_rewritten) {
         return Ok(None);
     }
 
@@ -34,7 +36,7 @@ pub fn with_original_parameters(
         let is_declared_plain =
             inputs.template.parameters.get(name).is_some_and(|declared| !declared.no_echo);
         let is_given = given.run.contains_key(name) || given.manifest.contains_key(name);
-        if is_declared_plain && !is_given && has_gaps(value) {
+        if is_declared_plain && !is_given && is_rewritten(value) {
             *value = original_value(&inputs.template.stack, name, value, deployed, &template)?;
         }
     }
@@ -44,10 +46,12 @@ pub fn with_original_parameters(
     Ok(Some(healed))
 }
 
-fn has_gaps(value: &Value) -> bool {
+/// Whether a value contains a mask or a reference to a secret.
+fn is_rewritten(value: &Value) -> bool {
     json::strings(value).any(|text| Pattern::new(text).gaps() > 0)
 }
 
+/// Recovers the value of a parameter, or returns the recorded one. `template` is the template of the current deploy.
 fn original_value(
     stack: &str,
     name: &str,
@@ -55,12 +59,12 @@ fn original_value(
     deployed: &Revision,
     template: &Value,
 ) -> Result<Value> {
-    // That scrub has left short words in the revision.
-    if let Some(value) = deployed.parameters.get(name).filter(|value| !has_gaps(value)) {
+    // That scrub did not rewrite short words in the revision (the saved templates and parameters).
+    if let Some(value) = deployed.parameters.get(name).filter(|value| !is_rewritten(value)) {
         return Ok(value.clone());
     }
 
-    // It has rewritten the deployed template too, so the app shows what stood in the same place.
+    // It did rewrite the saved template. Where that has the same reference, the current template has the original text.
     let Some(before) = deployed.templates.get("") else { return Ok(recorded.clone()) };
     let sections = [
         (&before["Parameters"][name], &template["Parameters"][name]),
@@ -76,8 +80,9 @@ fn original_value(
         }
     }
 
-    let compares_it = |template: &Value| json::strings(&template["Conditions"]).any(|text| recorded == text);
-    if compares_it(before) && !compares_it(template) {
+    let compares_recorded =
+        |template: &Value| json::strings(&template["Conditions"]).any(|text| recorded == text);
+    if compares_recorded(before) && !compares_recorded(template) {
         let message = format!(
             "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \
                  value may have been masked as a secret"
