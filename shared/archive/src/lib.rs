@@ -1,4 +1,7 @@
 //! Creates zip archives that are the same, byte for byte, on every machine and at every time.
+//!
+//! cdkd zips cloud assemblies, assets and its own Lambda functions, and recognizes unchanged ones by their hashes. So entries are sorted,
+//! have a fixed date, and keep of their permissions only whether they are executable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,6 +41,7 @@ pub const FOLDER: u32 = 0o040_755;
 /// The files of a zip archive. They are sorted by name and have the oldest date that the format allows.
 #[derive(Debug, Default)]
 pub struct Archive {
+    /// The Unix mode and the content of each file, by its name.
     entries: BTreeMap<String, (u32, Vec<u8>)>,
 }
 
@@ -60,37 +64,39 @@ impl Archive {
     pub fn from_folder(folder: &Path) -> Result<Self> {
         let mut entries = BTreeMap::new();
         for (name, path) in paths_under(folder)? {
-            let content = fs::read(&path).map_err(at(&path))?;
+            let content = fs::read(&path).map_err(with_path(&path))?;
             entries.insert(name, (mode_of(&path)?, content));
         }
         Ok(Self { entries })
     }
 
-    /// Reads the files of a zip archive. Their names cannot lead out of a folder, and a link becomes a file.
+    /// Reads the files of a zip archive. Their names are normalized so that they cannot escape from a folder, and a link becomes a file.
     pub fn from_zip(zip: &[u8]) -> Result<Self> {
-        let read = || -> std::result::Result<Self, Box<dyn std::error::Error>> {
-            let archive = rawzip::ZipArchive::from_slice(zip)?;
-            let mut files = Self::default();
-            let mut entries = archive.entries();
-            while let Some(entry) = entries.next_entry()? {
-                if entry.is_dir() {
-                    continue;
-                }
-                let stored = archive.get_entry(entry.wayfinder())?;
-                let mut content = Vec::new();
-                let mut reader: Box<dyn io::Read> =
-                    if entry.compression_method() == CompressionMethod::DEFLATE {
-                        Box::new(stored.verifying_reader(flate2::bufread::DeflateDecoder::new(stored.data())))
-                    } else {
-                        Box::new(stored.verifying_reader(stored.data()))
-                    };
-                reader.read_to_end(&mut content)?;
-                let mode = if entry.mode().value() & 0o111 == 0 { 0o644 } else { 0o755 };
-                files.add(entry.file_path().try_normalize()?.as_ref(), mode, content);
+        Self::read_zip(zip).map_err(|error| Error(format!("the zip archive cannot be read: {error}")))
+    }
+
+    fn read_zip(zip: &[u8]) -> std::result::Result<Self, Box<dyn std::error::Error>> {
+        let archive = rawzip::ZipArchive::from_slice(zip)?;
+        let mut files = Self::default();
+        let mut entries = archive.entries();
+        while let Some(entry) = entries.next_entry()? {
+            if entry.is_dir() {
+                continue;
             }
-            Ok(files)
-        };
-        read().map_err(|error| Error(format!("the zip archive cannot be read: {error}")))
+
+            let stored = archive.get_entry(entry.wayfinder())?;
+            let mut content = Vec::new();
+            let mut reader: Box<dyn io::Read> = if entry.compression_method() == CompressionMethod::DEFLATE {
+                Box::new(stored.verifying_reader(flate2::bufread::DeflateDecoder::new(stored.data())))
+            } else {
+                Box::new(stored.verifying_reader(stored.data()))
+            };
+            reader.read_to_end(&mut content)?;
+
+            let mode = if entry.mode().value() & 0o111 == 0 { 0o644 } else { 0o755 };
+            files.add(entry.file_path().try_normalize()?.as_ref(), mode, content);
+        }
+        Ok(files)
     }
 
     /// Adds a file with a Unix mode, such as `0o755`.
@@ -108,9 +114,9 @@ impl Archive {
         for (name, (mode, content)) in &self.entries {
             let path = folder.join(name);
             if let Some(parent) = path.parent() {
-                fs::create_dir_all(parent).map_err(at(parent))?;
+                fs::create_dir_all(parent).map_err(with_path(parent))?;
             }
-            fs::write(&path, content).map_err(at(&path))?;
+            fs::write(&path, content).map_err(with_path(&path))?;
             set_mode(&path, *mode)?;
         }
         Ok(())
@@ -125,8 +131,8 @@ impl Archive {
     }
 }
 
-/// Writes an archive that begins at `offset` of a longer file. Each entry has a name, a mode, and something from which `write`
-/// writes its content, so that the contents need not be in memory.
+/// Writes an archive that begins at `offset` within a longer file. Each entry is a name, a Unix mode and a source. `write` streams the
+/// content of a source, so that the contents need not be in memory.
 pub fn zip_at<'n, T>(
     out: &mut dyn io::Write,
     offset: u64,
@@ -137,8 +143,9 @@ pub fn zip_at<'n, T>(
     let failed = |error: &dyn fmt::Display| Error(format!("zip: {error}"));
     let time = UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| failed(&"no such time"))?;
     let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(out);
+
     for (name, mode, content) in entries {
-        // The library would drop everything up to a colon as a drive letter, and make a backslash a slash.
+        // The library would treat everything up to a colon as a drive letter and drop it, and would turn a backslash into a slash.
         let path =
             if name.contains([':', '\\']) { EntryPath::verbatim(name.as_bytes()) } else { name.into() };
         if mode == FOLDER {
@@ -146,11 +153,12 @@ pub fn zip_at<'n, T>(
             folder.create().map_err(|error| failed(&error))?;
             continue;
         }
+
         let file = zip.new_file(path).compression_method(CompressionMethod::DEFLATE);
         let (mut entry, config) =
             file.last_modified(time).unix_permissions(mode).start().map_err(|error| failed(&error))?;
         let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::new(level)));
-        write(content, &mut writer).map_err(at(Path::new(name)))?;
+        write(content, &mut writer).map_err(with_path(Path::new(name)))?;
         let (encoder, written) = writer.finish().map_err(|error| failed(&error))?;
         encoder.finish().map_err(|error| failed(&error))?;
         entry.finish(written).map_err(|error| failed(&error))?;
@@ -158,13 +166,13 @@ pub fn zip_at<'n, T>(
     zip.finish().map_err(|error| failed(&error))?.flush().map_err(|error| failed(&error))
 }
 
-/// Reads all files below a folder. The keys are their paths in it.
+/// Reads all files below a folder. The keys are their paths relative to the folder.
 pub fn files_under(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
-    let read = |(name, path): (String, PathBuf)| Ok((name, fs::read(&path).map_err(at(&path))?));
+    let read = |(name, path): (String, PathBuf)| Ok((name, fs::read(&path).map_err(with_path(&path))?));
     paths_under(folder)?.into_iter().map(read).collect()
 }
 
-/// Whether a path in a cloud assembly is one of CDK's locks. They come and go, and are no part of its content.
+/// Whether a path in a cloud assembly is one of CDK's lock files. They come and go, and are not part of the assembly's content.
 pub fn is_assembly_lock(path: &str) -> bool {
     let Some(name) = path.strip_suffix(".lock") else { return false };
     let is_reader = name
@@ -173,13 +181,13 @@ pub fn is_assembly_lock(path: &str) -> bool {
     is_reader || name == "synth"
 }
 
-/// Returns the paths of all files below a folder, without [locks](is_assembly_lock). The keys are their paths in it, with `/`.
+/// Returns the paths of all files below a folder, without [locks](is_assembly_lock). The keys are the relative paths, with `/`.
 pub fn paths_under(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
     let mut paths = BTreeMap::new();
     let mut folders = vec![(String::new(), folder.to_path_buf())];
     while let Some((prefix, next)) = folders.pop() {
-        for entry in fs::read_dir(&next).map_err(at(&next))? {
-            let entry = entry.map_err(at(&next))?;
+        for entry in fs::read_dir(&next).map_err(with_path(&next))? {
+            let entry = entry.map_err(with_path(&next))?;
             let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
             let path = entry.path();
             if path.is_dir() {
@@ -197,12 +205,12 @@ pub fn paths_under(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
 /// # Errors
 /// Fails if the file does not exist.
 pub fn mode_of(path: &Path) -> Result<u32> {
-    let metadata = fs::metadata(path).map_err(at(path))?;
-    Ok(if may_be_run(&metadata) { 0o755 } else { 0o644 })
+    let metadata = fs::metadata(path).map_err(with_path(path))?;
+    Ok(if is_executable(&metadata) { 0o755 } else { 0o644 })
 }
 
 #[cfg(unix)]
-fn may_be_run(metadata: &fs::Metadata) -> bool {
+fn is_executable(metadata: &fs::Metadata) -> bool {
     use std::os::unix::fs::PermissionsExt as _;
     metadata.permissions().mode() & 0o111 != 0
 }
@@ -210,12 +218,12 @@ fn may_be_run(metadata: &fs::Metadata) -> bool {
 #[cfg(unix)]
 fn set_mode(path: &Path, mode: u32) -> Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
-    fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(at(path))
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(with_path(path))
 }
 
 /// Windows does not know which files are programs.
 #[cfg(not(unix))]
-fn may_be_run(_: &fs::Metadata) -> bool {
+fn is_executable(_: &fs::Metadata) -> bool {
     true
 }
 
@@ -225,7 +233,7 @@ fn set_mode(_: &Path, _: u32) -> Result<()> {
 }
 
 /// Adds the path to an error of the file system.
-fn at(path: &Path) -> impl FnOnce(io::Error) -> Error {
+fn with_path(path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |error| Error(format!("{}: {error}", path.display()))
 }
 

@@ -1,4 +1,7 @@
-//! What a handler is given.
+//! The context that every Lambda handler of cdkd gets with its event.
+//!
+//! The AWS clients and the settings live as long as the process. An [`Invocation`] adds the deadline of one event, and bundles the
+//! stores through which the handler reaches AWS.
 
 use cdkd_core::timestamp::Timestamp;
 use std::rc::Rc;
@@ -24,34 +27,48 @@ pub struct Invocation {
     /// The time at which Lambda ends this invocation.
     pub deadline: Timestamp,
     pub request_id: String,
+    /// The state records, locks and journals of stacks.
     pub state: StateBucket,
+    /// The listings of all stacks.
     pub catalog: CatalogStore,
+    /// The indexes of exports.
     pub index: IndexStore,
+    /// The documents that the steps of a run pass to each other.
     pub runs: RunsBucket,
     pub assets: AssetStorage,
     pub garbage: GarbageStore,
     pub cloudformation: CloudFormation,
+    /// The values that templates look up in the account.
     pub lookups: LookupService,
 }
 
 impl Invocation {
     pub fn new(aws: Rc<Aws>, settings: Rc<Settings>, deadline: Timestamp, request_id: String) -> Self {
-        let clients = || Rc::clone(&aws);
-        let shared = || Rc::clone(&settings);
-        let state = StateBucket { aws: clients(), settings: shared() };
-        let catalog = CatalogStore { aws: clients(), settings: shared(), state: state.clone() };
-        let runs = RunsBucket { aws: clients(), settings: shared(), read_ahead: Rc::default() };
+        let shared_aws = || Rc::clone(&aws);
+        let shared_settings = || Rc::clone(&settings);
+        let state = StateBucket { aws: shared_aws(), settings: shared_settings() };
+        let catalog = CatalogStore { aws: shared_aws(), settings: shared_settings(), state: state.clone() };
+        let runs = RunsBucket { aws: shared_aws(), settings: shared_settings(), read_ahead: Rc::default() };
         Self {
             index: IndexStore {
-                aws: clients(),
-                settings: shared(),
+                aws: shared_aws(),
+                settings: shared_settings(),
                 state: state.clone(),
                 catalog: catalog.clone(),
             },
-            assets: AssetStorage { aws: clients(), settings: shared() },
-            garbage: GarbageStore { aws: clients(), settings: shared(), state: state.clone(), deadline },
-            cloudformation: CloudFormation { aws: clients(), settings: shared(), runs: runs.clone() },
-            lookups: LookupService { aws: clients(), settings: shared() },
+            assets: AssetStorage { aws: shared_aws(), settings: shared_settings() },
+            garbage: GarbageStore {
+                aws: shared_aws(),
+                settings: shared_settings(),
+                state: state.clone(),
+                deadline,
+            },
+            cloudformation: CloudFormation {
+                aws: shared_aws(),
+                settings: shared_settings(),
+                runs: runs.clone(),
+            },
+            lookups: LookupService { aws: shared_aws(), settings: shared_settings() },
             aws,
             settings,
             deadline,
@@ -67,7 +84,7 @@ impl Invocation {
         Self::new(Rc::new(aws), Rc::new(settings), self.deadline, self.request_id.clone())
     }
 
-    /// Returns the time until the deadline, less a `margin` that is needed to end properly.
+    /// Returns the time until the deadline, minus a `margin` that the handler needs to finish cleanly.
     pub fn left(&self, margin: Duration) -> Duration {
         time_left(self.deadline, margin)
     }

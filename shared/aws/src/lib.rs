@@ -1,5 +1,5 @@
-//! This crate sends the requests to AWS that the domain in `cdkd_core` needs. Its functions use the types and
-//! errors of the domain.
+//! Sends the requests to AWS for cdkd's Lambda functions. `cdkd_core` makes the decisions without any I/O, and this crate carries them
+//! out, with the core's types and errors.
 //!
 //! Clients are created once per process from the environment ([`settings`]).
 //! The status codes of each service are translated into errors in one place.
@@ -7,7 +7,7 @@
 //! Methods that most functions call return a boxed future, because an `async fn` is compiled again in each crate that awaits it.
 //!
 //! A handler gets an `Invocation`, through which it reaches the state, the indexes, the documents of runs, assets and CloudFormation.
-//! `edge` connects it to Lambda, and `store::protocol::drive` carries out the effects that the protocol of the core asks for.
+//! `edge` connects it to Lambda, and `store::protocol::drive` makes the requests that the core's state machines ask for.
 
 pub mod assets;
 pub mod clients;
@@ -37,20 +37,20 @@ pub struct Aws {
     pub store: store::Store,
     /// The client for the region in which cdkd is installed.
     pub cloud_control: Rc<providers::cloud_control::CloudControl>,
-    /// The APIs of the services whose resources cdkd makes itself. Only `provision` has them.
+    /// The clients for resources that cdkd provisions without Cloud Control. Only the function `provision` has them.
     pub services: Option<Rc<providers::service_apis::ServiceApis>>,
     pub executions: clients::executions::Executions,
     /// The credentials of the roles that this process has assumed to read records.
     roles: RefCell<BTreeMap<RoleArn, references::through_role::Assumed>>,
     long_documents: store::run::LongDocuments,
-    /// The `ETag`s of the locks that the last scan has found to be those of executions. A scan need not read them again.
+    /// The `ETag`s of the locks that belong to cdkd's own executions, as of the last scan for consumers. The next scan need not read them.
     known_locks: RefCell<BTreeSet<String>>,
     /// The configuration for clients that only few functions need.
     config: SdkConfig,
 }
 
 impl Aws {
-    /// Creates clients that send their requests as `config` says. With `objects`, those for documents go there instead.
+    /// Creates the clients. If `objects` is given, it replaces S3 as the store for documents.
     pub fn new(config: SdkConfig, settings: &Settings, objects: Option<Rc<dyn ObjectApi>>) -> Self {
         let role = &settings.exec_role;
         Self {

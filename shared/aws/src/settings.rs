@@ -1,4 +1,7 @@
-//! Reads the environment variables of a function. No other module does so. `statemachine/contracts.md` lists them.
+//! Reads the settings of the installation from the environment variables of a Lambda function. No other module reads these variables.
+//!
+//! `infra/template.yaml` sets them, and `statemachine/contracts.md` lists them. Some are set only for the functions that need them, such
+//! as `provision`. The module also has a few helpers for time and randomness.
 
 use std::time::Duration;
 
@@ -19,18 +22,20 @@ pub struct Settings {
     pub account: Account,
     pub region: Region,
     pub state_bucket: String,
+    /// The prefix of the keys of state records in the state bucket.
     pub prefix: String,
+    /// The bucket for the documents that the steps of a run pass to each other.
     pub runs_bucket: String,
     /// Buckets of this installation that contain neither records nor documents of runs. Only `bootstrap` gets
     /// them.
     pub other_buckets: Vec<String>,
     /// The role with which Cloud Control acts.
     pub exec_role: Option<String>,
-    /// The ARNs, or patterns for them, of the roles that stacks may name instead. Only `read-assembly` and `provision` get them.
+    /// The ARNs or patterns of the roles that a stack may use instead of `exec_role`. Only `read-assembly` and `provision` get them.
     pub stack_roles: Vec<String>,
-    /// The names, or patterns for them, of the macros of the user that may run. Only `read-assembly` gets them.
+    /// The names or patterns of the user's macros that templates may use. Only `read-assembly` gets them.
     pub macros: Vec<String>,
-    /// Whether services are called directly where Cloud Control would wait. They always are for types that it
+    /// Whether cdkd calls services directly where that is faster than Cloud Control. It always does for types that Cloud Control
     /// does not support.
     pub service_calls: bool,
     /// How long it takes until all services know a new role or policy. Only `provision` gets it.
@@ -38,16 +43,15 @@ pub struct Settings {
     /// The CodeBuild project that builds container images, if the installation has one. Only `publish-assets`
     /// gets it.
     pub image_builder: Option<String>,
-    /// The names, or globs for them, of buckets and repositories of the user's own for assets. Only `rewrite-template` gets
-    /// them.
+    /// The names or globs of the user's own buckets and repositories for assets. Only `rewrite-template` gets them.
     pub own_asset_storage: Vec<String>,
-    /// The topic that is told of every run that has ended, if the installation has one. Only `save-state` gets it.
+    /// The topic that is notified when a run ends, if the installation has one. Only `save-state` gets it.
     pub notice_topic: Option<String>,
-    /// A run with more stacks works on them in waves.
+    /// A run with more stacks than this deploys them in batches (*waves*) of this size.
     pub stacks_per_wave: usize,
-    /// How many revisions a stack keeps. Only `save-state` gets it.
+    /// How many earlier templates (*revisions*) a stack keeps for rollbacks. Only `save-state` gets it.
     pub kept_revisions: usize,
-    /// Only `read-assembly` and `resolve` get the rules.
+    /// The administrator's rules for deploys, such as which stacks need a review. Only `read-assembly` and `resolve` get them.
     pub rules: Rules,
     /// The ARN of the key with which the state bucket encrypts its objects. Only `bootstrap` gets it.
     pub state_key: Option<String>,
@@ -61,15 +65,16 @@ pub fn variable(name: &str) -> Option<String> {
 impl Settings {
     /// Reads the settings. Fails if a variable is missing or malformed.
     pub fn load() -> Result<Self> {
-        let need = |name: &str| {
+        let required = |name: &str| {
             variable(name).ok_or_else(|| {
                 Error::new(Code::InternalError, format!("the environment variable `{name}` is not set in a Lambda function of cdkd"))
                     .hint("restore the variable in the function's configuration; cdkd's template `infra/template.yaml` has its value")
             })
         };
         let list = |name: &str| variable(name).map(|names| names.split(',').map(str::to_owned).collect());
-        let account: Account = need("CDKD_ACCOUNT")?.parse()?;
-        let region: Region = need("AWS_REGION")?.parse()?;
+
+        let account: Account = required("CDKD_ACCOUNT")?.parse()?;
+        let region: Region = required("AWS_REGION")?.parse()?;
         Ok(Self {
             state_bucket: variable("CDKD_STATE_BUCKET").unwrap_or_else(|| format!("cdkd-state-{account}")),
             prefix: variable("CDKD_STATE_PREFIX").unwrap_or_else(|| "cdkd".to_owned()),
@@ -102,7 +107,7 @@ impl Settings {
         })
     }
 
-    /// Returns the name of the bucket to which people and pipelines write.
+    /// Returns the name of the bucket to which users and pipelines upload cloud assemblies.
     pub fn uploads_bucket(&self) -> String {
         format!("cdkd-uploads-{}-{}", self.account, self.region)
     }
@@ -112,7 +117,8 @@ impl Settings {
         (*region != self.region).then(|| format!("cdkd-responses-{}-{region}", self.account))
     }
 
-    /// Returns what decides about the providers for a stack. Both the installation and a deploy can switch service calls off.
+    /// Returns the facts that decide through which API the resources of a stack are provisioned. Both the installation and a deploy can
+    /// switch off direct calls to services.
     pub fn routing(&self, key: &RecordKey, config: Option<&RunConfig>) -> Routing {
         let is_wanted =
             config.and_then(|config| config.deploy().ok()).is_none_or(|deploy| deploy.options.service_calls);
@@ -146,8 +152,7 @@ pub fn nonce() -> Result<String> {
     random().map(hex::encode)
 }
 
-/// Returns a random part of `span`, at least half of it. Retries that wait for different times do not collide
-/// again.
+/// Returns a random duration between half of `span` and all of it, so that concurrent retries do not collide again.
 pub fn jitter(span: Duration) -> Duration {
     let byte = random().map_or(255, |bytes| bytes[0]);
     span.mul_f64(0.5 + f64::from(byte) / 510.0)

@@ -1,5 +1,6 @@
-//! The clock and the random bytes of a function. A simulation replaces them for its thread, so that time is virtual and a seed
-//! decides everything.
+//! The only source of time and randomness for cdkd's Lambda functions.
+//!
+//! The simulation tests [`replace`] both for their thread. Time is then virtual, and a run can be reproduced from its seed.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -22,7 +23,7 @@ thread_local! {
     static REPLACEMENT: RefCell<Option<Rc<dyn System>>> = const { RefCell::new(None) };
 }
 
-/// Lets this thread use another system from now on, or the real one again.
+/// Makes this thread use another clock and source of randomness from now on, or the real ones again for `None`.
 pub fn replace(system: Option<Rc<dyn System>>) {
     REPLACEMENT.set(system);
 }
@@ -59,11 +60,11 @@ pub fn sleep(span: Duration) -> Pending<'static, ()> {
     }
 }
 
-/// The error of work that was given up.
+/// The error of a future that has exceeded its [`timeout`].
 #[derive(Debug)]
 pub struct TimedOut;
 
-/// Returns what the work yields, unless it takes longer than `limit` from now.
+/// Returns the result of `work`, unless it takes longer than `limit` from now.
 pub fn timeout<T>(
     limit: Duration,
     work: impl Future<Output = T>,

@@ -1,6 +1,7 @@
-//! Runs several tasks at a time.
+//! Runs futures concurrently with a limit, for example to read hundreds of S3 objects, eight at a time.
 //!
-//! The combinators of `futures` are compiled again for each kind of task. Here all tasks are boxed, so that one copy serves them.
+//! The combinators of `futures` are compiled again for each type of future, which slows the build and enlarges the functions. Here all
+//! tasks are boxed, so that one copy serves them.
 
 use std::cell::{Cell, RefCell};
 
@@ -16,8 +17,8 @@ pub async fn concurrently<F: Future>(limit: usize, tasks: impl IntoIterator<Item
     run_while(limit, &mut tasks.into_iter(), |_| true).await
 }
 
-/// Does the same as [`concurrently`], but starts no more tasks once one has failed. Those that have started run to their end, so
-/// no request is dropped on its way. Returns the error of the first task, in their order, that has failed.
+/// Like [`concurrently`], but starts no more tasks once one has failed. Tasks that have started run to their end, so
+/// no request is cancelled halfway. Returns the first error in the order of the tasks.
 pub async fn try_concurrently<T, E>(
     limit: usize,
     tasks: impl IntoIterator<Item: Future<Output = Result<T, E>>>,
@@ -25,27 +26,36 @@ pub async fn try_concurrently<T, E>(
     run_while(limit, &mut tasks.into_iter(), Result::is_ok).await.into_iter().collect()
 }
 
+/// Starts tasks until one has a result that `should_continue` rejects. Returns the results of all tasks that were started.
 async fn run_while<F: Future>(
     limit: usize,
     tasks: &mut impl Iterator<Item = F>,
-    goes_on: fn(&F::Output) -> bool,
+    should_continue: fn(&F::Output) -> bool,
 ) -> Vec<F::Output> {
     let results = &RefCell::new(Vec::new());
     let stopped = &Cell::new(false);
-    let mut next = || {
-        let task = if stopped.get() { None } else { tasks.next() }?;
-        let at = results.borrow().len();
+
+    let mut next_task = || {
+        if stopped.get() {
+            return None;
+        }
+        let task = tasks.next()?;
+
+        // The slot is reserved now, so that the results keep the order of the tasks.
+        let slot = results.borrow().len();
         results.borrow_mut().push(None);
-        let keep = move |result| {
-            stopped.set(stopped.get() || !goes_on(&result));
-            results.borrow_mut()[at] = Some(result);
+        let store_result = move |result| {
+            stopped.set(stopped.get() || !should_continue(&result));
+            results.borrow_mut()[slot] = Some(result);
         };
-        Some(task.map(keep).boxed_local())
+        Some(task.map(store_result).boxed_local())
     };
-    drive(limit, &mut next).await;
+
+    drive(limit, &mut next_task).await;
     results.take().into_iter().map_while(|result| result).collect()
 }
 
+/// Runs the boxed tasks. This is the part that is compiled only once.
 fn drive<'a, 'task>(
     limit: usize,
     next: &'a mut dyn FnMut() -> Option<LocalBoxFuture<'task, ()>>,

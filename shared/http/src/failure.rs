@@ -1,4 +1,7 @@
-//! Translates the errors of the SDK into those of the domain.
+//! The common form of a failed request to AWS, whether it was sent by an SDK crate or by this crate.
+//!
+//! Callers ask a [`Failure`] whether the request was throttled or denied, and whether it may have taken effect anyway. If they have no
+//! better explanation, [`Failure::into_error`] turns it into an error for the user.
 
 use aws_smithy_runtime_api::client::orchestrator::HttpResponse;
 use aws_smithy_runtime_api::client::result::SdkError;
@@ -14,7 +17,7 @@ pub struct Failure {
     /// The error code of the service, such as `NoSuchKey`.
     pub code: String,
     pub message: String,
-    /// Whether an earlier try of the request may have had an effect, which no response has told.
+    /// Whether an earlier try of the request got no response or a server error, and so may have taken effect.
     pub follows_lost_response: bool,
 }
 
@@ -24,7 +27,7 @@ impl Failure {
         Self { status: Some(status), ..Self::unanswered(code, message) }
     }
 
-    /// Creates the failure of a request that has got no response.
+    /// Creates the failure of a request that got no response.
     pub fn unanswered(code: &str, message: impl Into<String>) -> Self {
         Self { status: None, code: code.to_owned(), message: message.into(), follows_lost_response: false }
     }
@@ -58,8 +61,8 @@ impl Failure {
         Self::new(200, "", "the response does not have the documented form")
     }
 
-    /// Returns the failure of a request whose earlier try may have had an effect. A refusal for lack of a permission or a quota says
-    /// nothing about that effect, so it stays unknown.
+    /// Notes that an earlier try of the request may have taken effect. A refusal for lack of a permission or a quota says
+    /// nothing about that earlier try, so the outcome is then unknown.
     pub(crate) fn after_lost_response(self) -> Self {
         let leaves_effect_unknown = self.denied()
             || !self.throttled() && ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));
@@ -68,8 +71,8 @@ impl Failure {
         if leaves_effect_unknown { failure.for_change() } else { failure }
     }
 
-    /// Returns what a failure means for a request that changes a resource. After a lost response, no refusal proves that nothing has
-    /// changed, so the request counts as unanswered.
+    /// Interprets the failure for a request that changes a resource. After a lost response, a refusal does not prove that nothing has
+    /// changed, so the request is treated as unanswered.
     #[must_use]
     pub fn for_change(self) -> Self {
         if !self.follows_lost_response || self.unknown() {
@@ -111,6 +114,7 @@ impl Failure {
             _ => self.message.clone(),
         };
         let message = format!("could not {doing}: {reason}");
+
         if self.throttled() {
             Error::new(Code::Throttled, message)
         } else if self.unknown() {

@@ -1,4 +1,6 @@
-//! Invokes a function of Lambda, or reads its settings.
+//! Invokes Lambda functions and reads their configuration, without the SDK crate of Lambda.
+//!
+//! Lambda deactivates a function that has been idle for weeks, and refuses invocations while it reactivates it. [`invoke`] waits for that.
 //!
 //! Source: AWS Lambda API Reference, `Invoke`.
 
@@ -12,9 +14,9 @@ use serde_json::Value;
 
 use crate::{Failure, Request, ServiceResponse, endpoint, json_error, send};
 
-/// The pause before a function is invoked again that Lambda is reactivating.
+/// The pause between invocations of a function that Lambda is reactivating.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often that is done.
+/// The maximum number of these invocations.
 const TRIES: u32 = 300;
 
 /// Invokes a function. If Lambda has to reactivate it first, this waits for up to five minutes.
@@ -44,7 +46,7 @@ pub async fn invoke(
     }
 }
 
-/// Reads a resource of the Lambda API. The path may have a query.
+/// Sends a `GET` request to the Lambda API. The path may have a query string.
 pub async fn get(config: &SdkConfig, region: &Region, path: String) -> Result<Value, Failure> {
     let endpoint = endpoint(config, "lambda", region);
     let request = Request { method: "GET", endpoint, path, headers: Vec::new(), body: String::new() };

@@ -1,7 +1,7 @@
-//! This crate sends requests to AWS for which no SDK crate is used, with the connections, time limits and retries of the SDK.
+//! Signs and sends requests to AWS services without their SDK crates, but with the connections, timeouts and retries of the SDK's runtime.
 //!
-//! The SDK crate of a service takes up to four minutes to build and makes every program larger. This is for services of
-//! which only a few operations are called.
+//! The SDK crate of a service takes up to four minutes to build and makes every program larger. That is too much for a service of
+//! which cdkd calls only a few operations. [`json`] and [`form`] speak the two common protocols, and [`send`] sends any request.
 
 mod failure;
 pub mod lambda;
@@ -50,8 +50,9 @@ pub struct Request {
 impl Request {
     /// Creates a request without headers and without a body.
     pub fn new(method: &'static str, url: &str) -> Self {
-        let host = url.find("://").map_or(0, |scheme| scheme + 3);
-        let (endpoint, path) = url.split_at(url[host..].find('/').map_or(url.len(), |slash| host + slash));
+        let host_start = url.find("://").map_or(0, |scheme_end| scheme_end + 3);
+        let path_start = url[host_start..].find('/').map_or(url.len(), |slash| host_start + slash);
+        let (endpoint, path) = url.split_at(path_start);
         let endpoint = endpoint.to_owned();
         let path = path.to_owned();
         Self { method, endpoint, path, headers: Vec::new(), body: String::new() }
@@ -84,13 +85,14 @@ impl ServiceResponse {
     }
 }
 
-/// Whether an operation only reads, so that a response without a result is broken. Others may have no output.
+/// Whether an operation is a read, whose response must have a result. Other operations may have no output.
 pub fn needs_result(operation: &str) -> bool {
     let action = operation.rsplit('.').next().unwrap_or(operation);
     ["BatchGet", "Describe", "Get", "List"].iter().any(|verb| action.starts_with(verb))
 }
 
-/// Notes whether a try of a request may have had an effect that no response has told.
+/// Notes whether any try of a request got no response or a server error, and so may have taken effect. It is a retry classifier only
+/// because the SDK calls those after each try.
 #[derive(Clone, Debug, Default)]
 struct LostResponses(Arc<AtomicBool>);
 
@@ -109,13 +111,13 @@ impl ClassifyRetry for LostResponses {
 
 /// Sends a request, and repeats it if it was throttled or not answered.
 ///
-/// The request is signed for `service`, if there is one. `refusal` reads the code and the message of an error from the body
+/// The request is signed for `service`, if there is one. `parse_error` reads the code and the message of an error from the body
 /// of the response.
 pub async fn send(
     config: &SdkConfig,
     service: Option<&'static str>,
     request: Request,
-    refusal: fn(&[u8]) -> ErrorMetadata,
+    parse_error: fn(&[u8]) -> ErrorMetadata,
 ) -> Result<ServiceResponse, Failure> {
     let lost = LostResponses::default();
     let mut operation = Operation::builder()
@@ -146,16 +148,7 @@ pub async fn send(
                     body: body.to_vec(),
                 })
             } else {
-                let error = refusal(body);
-                let code = response.headers().get("x-amzn-errortype").unwrap_or_default();
-                // Services with the protocol REST-JSON, such as Lambda, have the code here, with more behind it.
-                let code =
-                    code.split(':').next().and_then(|code| code.rsplit('#').next()).unwrap_or_default();
-                Err(OrchestratorError::operation(if error.code().is_none_or(str::is_empty) {
-                    ErrorMetadata::builder().code(code).message(error.message().unwrap_or_default()).build()
-                } else {
-                    error
-                }))
+                Err(OrchestratorError::operation(with_code_from_header(parse_error(body), response)))
             }
         });
 
@@ -182,9 +175,21 @@ pub async fn send(
     })
 }
 
+/// Adds the error code from the response's headers, if the body had none.
+fn with_code_from_header(error: ErrorMetadata, response: &HttpResponse) -> ErrorMetadata {
+    if error.code().is_some_and(|code| !code.is_empty()) {
+        return error;
+    }
+
+    // Services with the protocol REST-JSON, such as Lambda, send a header of the form `namespace#Code:details`.
+    let header = response.headers().get("x-amzn-errortype").unwrap_or_default();
+    let code = header.split(':').next().and_then(|code| code.rsplit('#').next()).unwrap_or_default();
+    ErrorMetadata::builder().code(code).message(error.message().unwrap_or_default()).build()
+}
+
 /// Returns a configuration that signs for a region. A host refuses a signature for any other region than its own.
 fn for_region<'c>(config: &'c SdkConfig, region: &Region) -> Cow<'c, SdkConfig> {
-    if config.region().is_some_and(|own| own.as_ref() == region.as_str()) {
+    if config.region().is_some_and(|current| current.as_ref() == region.as_str()) {
         return Cow::Borrowed(config);
     }
     Cow::Owned(config.to_builder().region(aws_config::Region::new(region.to_string())).build())
@@ -290,15 +295,15 @@ fn signature(config: &SdkConfig, service: &'static str) -> StaticRuntimePlugin {
         signing_options,
         ..SigV4OperationSigningConfig::default()
     });
-    let mut parts = RuntimeComponentsBuilder::new("signature")
+    let mut components = RuntimeComponentsBuilder::new("signature")
         .with_auth_scheme(SigV4AuthScheme::new())
         .with_auth_scheme_option_resolver(Some(StaticAuthSchemeOptionResolver::new(vec![SCHEME_ID])))
         .with_identity_cache(config.identity_cache())
         .with_time_source(config.time_source());
     if let Some(credentials) = config.credentials_provider() {
-        parts.set_identity_resolver(SCHEME_ID, credentials);
+        components.set_identity_resolver(SCHEME_ID, credentials);
     }
-    StaticRuntimePlugin::new().with_config(layer.freeze()).with_runtime_components(parts)
+    StaticRuntimePlugin::new().with_config(layer.freeze()).with_runtime_components(components)
 }
 
 #[cfg(test)]

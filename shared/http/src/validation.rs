@@ -1,4 +1,7 @@
-//! Finds out why the validation of CloudFormation has refused an operation. The status of the stack or the change set only says that it has.
+//! Finds out why CloudFormation's pre-deployment validation has refused a template.
+//!
+//! The status reason of the stack or change set only says to call `DescribeEvents`. [`explain`] does that, so that cdkd's error message
+//! can name the actual problems.
 //!
 //! Source: AWS CloudFormation User Guide, "Validate stack deployments".
 
@@ -7,22 +10,23 @@ use cdkd_core::name::Region;
 use serde_json::Value;
 
 /// How many errors a message names.
-const MOST_ERRORS: usize = 10;
+const MAX_ERRORS: usize = 10;
 
 /// An operation that has failed.
 #[derive(Clone, Copy)]
 pub struct FailedOperation<'a> {
     pub region: &'a Region,
-    /// The name of the stack, or its id if it may be deleted.
+    /// The name of the stack, or its id if the stack may have been deleted.
     pub stack: &'a str,
     pub change_set: Option<&'a str>,
 }
 
-/// Returns the errors of the validation if `reason` only points to them, and otherwise `reason`.
+/// Returns the validation errors if `reason` only refers to `DescribeEvents`. Otherwise returns `reason` itself.
 pub async fn explain(config: &SdkConfig, operation: FailedOperation<'_>, reason: String) -> String {
     if !reason.contains("DescribeEvents") {
         return reason;
     }
+
     let form = form_urlencoded::Serializer::new(String::new())
         .append_pair("Action", "DescribeEvents")
         .append_pair("Version", "2010-05-15")
@@ -30,6 +34,7 @@ pub async fn explain(config: &SdkConfig, operation: FailedOperation<'_>, reason:
         .append_pair("Filters.FailedEvents", "true")
         .extend_pairs(operation.change_set.map(|name| ("ChangeSetName", name)))
         .finish();
+
     let response = crate::form(config, operation.region, "cloudformation", form).await;
     match response.and_then(|response| response.xml()) {
         Ok(response) => describe(&response["DescribeEventsResult"]["OperationEvents"]).unwrap_or(reason),
@@ -42,14 +47,15 @@ pub async fn explain(config: &SdkConfig, operation: FailedOperation<'_>, reason:
     }
 }
 
-/// Describes the errors of the latest operation that has any. A check in the mode `WARN` has refused nothing.
+/// Describes the errors of the latest operation that has any. Findings in the mode `WARN` are ignored, because they refuse nothing.
 fn describe(events: &Value) -> Option<String> {
     let is_error =
         |event: &&Value| event["EventType"] == "VALIDATION_ERROR" && event["ValidationFailureMode"] != "WARN";
     let errors: Vec<&Value> = events.as_array()?.iter().filter(is_error).collect();
+
     let latest = errors.iter().max_by_key(|event| event["Timestamp"].as_str())?;
-    let of_latest = errors.iter().filter(|event| event["OperationId"] == latest["OperationId"]);
-    let lines: Vec<String> = of_latest.take(MOST_ERRORS).map(|event| describe_error(event)).collect();
+    let latest_errors = errors.iter().filter(|event| event["OperationId"] == latest["OperationId"]);
+    let lines: Vec<String> = latest_errors.take(MAX_ERRORS).map(|event| describe_error(event)).collect();
     Some(format!("{}: {}", cdkd_core::protocol::stack_status::VALIDATION_FAILED, lines.join("; ")))
 }
 

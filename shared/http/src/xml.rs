@@ -1,58 +1,70 @@
-//! Reads the XML with which services answer, and writes that of requests to S3.
+//! Converts between XML and JSON values for the AWS services that use XML, such as S3, EC2, IAM and CloudFormation.
+//!
+//! The rest of cdkd then handles all responses alike. For example, `<R><Ids><member>a</member></Ids></R>` becomes `{"Ids": ["a"]}`.
 
 use roxmltree::{Document, Node};
 use serde_json::{Map, Value};
 
-/// Why a text is not the XML that a service answers with.
+/// The error for a response that is not well-formed XML.
 pub type Unreadable = roxmltree::Error;
 
-/// Returns what the root element contains: texts, objects, and lists, whose items are called `member`,
-/// `item`, `entry`, `Tag` or `HostedZone`.
+/// The names of the elements that AWS uses for the items of lists.
+const LIST_ITEMS: [&str; 5] = ["HostedZone", "Tag", "entry", "item", "member"];
+
+/// Returns the content of the root element. An element becomes a string if it has no children, an array if all of its children are
+/// list items (such as `member`), and an object otherwise.
 pub fn read(text: &[u8]) -> Result<Value, Unreadable> {
-    // A text that is not UTF-8 becomes one that is no XML either.
+    // Invalid UTF-8 is treated as an empty text, which then fails to parse.
     let text = std::str::from_utf8(text).unwrap_or_default();
-    Ok(value(Document::parse(text)?.root_element()))
+    Ok(element_to_json(Document::parse(text)?.root_element()))
 }
 
-fn value(node: Node<'_, '_>) -> Value {
+fn element_to_json(node: Node<'_, '_>) -> Value {
     let children: Vec<Node<'_, '_>> = node.children().filter(Node::is_element).collect();
     if children.is_empty() {
         return Value::from(node.text().unwrap_or_default());
     }
-    if children
-        .iter()
-        .all(|child| ["HostedZone", "Tag", "entry", "item", "member"].contains(&child.tag_name().name()))
-    {
-        return children.into_iter().map(value).collect();
+    if children.iter().all(|child| LIST_ITEMS.contains(&child.tag_name().name())) {
+        return children.into_iter().map(element_to_json).collect();
     }
-    let fields = children.into_iter().map(|child| (child.tag_name().name().to_owned(), value(child)));
+
+    let fields =
+        children.into_iter().map(|child| (child.tag_name().name().to_owned(), element_to_json(child)));
     Value::Object(fields.collect::<Map<_, _>>())
 }
 
-/// Returns an element of a request to S3 with this name and content.
+/// Returns the root element of a request to S3, with this name and content.
 pub fn write(name: &str, value: &Value) -> String {
     let namespace = "http://s3.amazonaws.com/doc/2006-03-01/";
-    let inner = inside(value);
+    let inner = content_of(value);
     format!("<{name} xmlns=\"{namespace}\">{inner}</{name}>")
 }
 
-fn inside(value: &Value) -> String {
+fn element(name: &str, value: &Value) -> String {
+    format!("<{name}>{}</{name}>", content_of(value))
+}
+
+fn content_of(value: &Value) -> String {
     let fields = match value {
         Value::Object(fields) => fields,
         Value::String(text) => return text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"),
         other => return other.to_string(),
     };
-    let element = |name: &str, value: &Value| format!("<{name}>{}</{name}>", inside(value));
-    let field = |(name, value): (&String, &Value)| match value.as_array() {
-        // Rules stand side by side, without an element around them.
-        Some(items) if name == "Rules" => items.iter().map(|item| element("Rule", item)).collect(),
-        Some(items) => {
-            let items: String = items.iter().map(|item| element("Tag", item)).collect();
-            format!("<{name}>{items}</{name}>")
+
+    let mut xml = Vec::new();
+    for (name, value) in fields {
+        match value.as_array() {
+            // S3 has no element around a list of rules.
+            Some(rules) if name == "Rules" => xml.extend(rules.iter().map(|rule| element("Rule", rule))),
+            // The only other lists that cdkd sends are tags.
+            Some(tags) => {
+                let items: String = tags.iter().map(|tag| element("Tag", tag)).collect();
+                xml.push(format!("<{name}>{items}</{name}>"));
+            }
+            None => xml.push(element(name, value)),
         }
-        None => element(name, value),
-    };
-    fields.iter().map(field).collect()
+    }
+    xml.concat()
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! The asset storage of a region: reads and writes its marker, and checks whether the storage exists.
+//! Finds and checks the *asset storage* of a region: the S3 bucket and the ECR repository to which cdkd publishes assets.
+//!
+//! `cdkd-bootstrap` creates the storage, and then writes a *marker* with its names to the state bucket. A region without a marker
+//! has no storage of cdkd's own, and uses that of `cdk bootstrap`.
 
 use std::rc::Rc;
 
@@ -13,7 +16,7 @@ use crate::settings::Settings;
 use crate::store::buckets::Bucket;
 use crate::store::{Condition, Written};
 
-/// The parts of a region's storage that cdkd has made, and may delete or clean.
+/// The parts of a region's storage that cdkd has created, and so may delete or clean.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MadeStorage {
     pub bucket: bool,
@@ -40,7 +43,7 @@ impl AssetStorage {
         found.map(|object| Marker::parse(&object.body, region)).transpose()
     }
 
-    /// Whether somebody has said that a region stays with the storage of `cdk bootstrap`. If S3 does not tell, nobody has.
+    /// Whether the user has chosen to keep the storage of `cdk bootstrap` in a region. Returns `false` if the request fails.
     pub async fn is_opted_out(&self, region: &Region) -> bool {
         matches!(
             self.aws.store.get(&self.settings.state_bucket, &marker::opt_out_key(region)).await,
@@ -48,7 +51,7 @@ impl AssetStorage {
         )
     }
 
-    /// Notes that a region stays with the storage of `cdk bootstrap`.
+    /// Records that a region keeps the storage of `cdk bootstrap`.
     pub async fn opt_out(&self, region: &Region) -> Result<()> {
         let key = marker::opt_out_key(region);
         self.aws.store.put(&self.settings.state_bucket, &key, Vec::new(), Condition::Always).await.map(drop)
@@ -66,6 +69,7 @@ impl AssetStorage {
         {
             return Ok(());
         }
+
         Err(Error::new(
             Code::StateConflict,
             format!("another bootstrap set up different asset storage for {region} at the same time"),
@@ -77,7 +81,7 @@ impl AssetStorage {
     }
 
     /// Finds out which parts cdkd has created (requirement U2). Storage with a default name was created by cdkd, or by the
-    /// command line tool of that name. Storage with another name has a tag if cdkd has created it.
+    /// npm tool of the same name. Storage with another name has a tag if cdkd has created it.
     pub async fn made_storage(&self, region: &Region, storage: &Storage) -> Result<MadeStorage> {
         let default = marker::default_storage(&self.settings.account, region);
         let bucket = self.bucket(&storage.bucket, region);
@@ -89,7 +93,7 @@ impl AssetStorage {
     }
 
     /// Checks that the storage of a marker exists and belongs to this account (requirements A14, A24). If not, the
-    /// run fails. Assets never go to other storage silently. The repository counts only if there are images.
+    /// run fails, because assets must never go to other storage silently. The repository is checked only if there are images.
     ///
     /// Fails with `AssetStorageMissing`, and with `BucketUnavailable` if the bucket belongs to another
     /// account.
@@ -98,16 +102,18 @@ impl AssetStorage {
         let repository = Repository::new(self, &storage.repository, region);
         let has_repository = async { if has_images { repository.exists().await } else { Ok(true) } };
         let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), has_repository)?;
-        let gone: Vec<String> = [
-            (!has_bucket).then(|| format!("bucket `{}`", storage.bucket)),
-            (!has_repository).then(|| format!("repository `{}`", storage.repository)),
-        ]
-        .into_iter()
-        .flatten()
-        .collect();
+
+        let mut gone = Vec::new();
+        if !has_bucket {
+            gone.push(format!("bucket `{}`", storage.bucket));
+        }
+        if !has_repository {
+            gone.push(format!("repository `{}`", storage.repository));
+        }
         if gone.is_empty() {
             return Ok(());
         }
+
         Err(Error::new(
             Code::AssetStorageMissing,
             format!("assets of {region} are published to {}, which no longer exists", gone.join(" and ")),

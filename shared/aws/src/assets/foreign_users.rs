@@ -1,4 +1,7 @@
-//! Finds the stacks of CloudFormation that use asset storage of cdkd, as they do after `cdkdctl release`.
+//! Finds the CloudFormation stacks that use assets in cdkd's bucket or repository.
+//!
+//! A stack that `cdkdctl release` has handed back to CloudFormation still refers to these assets, although cdkd has no record of it.
+//! They must not be deleted.
 //!
 //! Source: AWS CloudFormation API Reference, `DescribeStacks` and `GetTemplate`.
 
@@ -19,9 +22,9 @@ use crate::tasks::try_concurrently;
 const IN_FLIGHT: usize = 4;
 
 impl CloudFormation {
-    /// Returns the stacks whose templates or parameters name the storage, each with the hashes in them.
+    /// Returns the names of the stacks whose templates or parameters mention the storage, each with the asset hashes in them.
     ///
-    /// Fails if CloudFormation does not tell, because any stack may be a user then.
+    /// Fails if a request to CloudFormation fails, because any stack could then be using the storage.
     pub async fn users_of(
         &self,
         region: &Region,
@@ -31,23 +34,27 @@ impl CloudFormation {
         let doing = &format!("find the CloudFormation stacks in {region} that use assets");
         let stacks = client.describe_stacks().into_paginator().items().send().try_collect().await;
         let stacks = stacks.map_err(|error| Failure::from_sdk(&error).into_error(doing))?;
+
         let read = |stack: Stack| async move {
-            let found = client.get_template().set_stack_name(stack.stack_id.clone()).send().await;
-            let mut text = match found.map_err(|error| Failure::from_sdk(&error)) {
-                Ok(found) => found.template_body.unwrap_or_default(),
+            let response = client.get_template().set_stack_name(stack.stack_id.clone()).send().await;
+            let mut text = match response.map_err(|error| Failure::from_sdk(&error)) {
+                Ok(response) => response.template_body.unwrap_or_default(),
                 Err(failure) if is_missing(&failure) => return Ok(None),
                 Err(failure) => return Err(failure.into_error(doing)),
             };
-            text.extend(
-                stack
-                    .parameters()
-                    .iter()
-                    .filter_map(|parameter| parameter.parameter_value())
-                    .flat_map(|value| [" ", value]),
-            );
-            let uses = text.contains(&storage.bucket) || text.contains(&storage.repository);
-            Ok(if uses { stack.stack_name.map(|name| (name, hashes_in(text.as_bytes()))) } else { None })
+            for value in stack.parameters().iter().filter_map(|parameter| parameter.parameter_value()) {
+                text.push(' ');
+                text.push_str(value);
+            }
+
+            let uses_storage = text.contains(&storage.bucket) || text.contains(&storage.repository);
+            Ok(if uses_storage {
+                stack.stack_name.map(|name| (name, hashes_in(text.as_bytes())))
+            } else {
+                None
+            })
         };
+
         Ok(try_concurrently(IN_FLIGHT, stacks.into_iter().map(read)).await?.into_iter().flatten().collect())
     }
 }

@@ -1,4 +1,8 @@
-//! Finds out which assets are in use, and changes the marks of those that are not. See [`cdkd_core::garbage`].
+//! The S3 requests of the garbage collection of assets. [`cdkd_core::garbage`] makes the decisions.
+//!
+//! An asset is in use if its hash appears in a *document*: a state record, a saved template, a journal, or a file of a running deploy.
+//! An unused asset gets a *mark*, and is deleted a day later. The collection reads the documents and sets the marks, and deploys remove
+//! the marks of the assets that they need.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -25,7 +29,24 @@ use crate::tasks::try_concurrently;
 /// How many documents are read at the same time.
 const IN_FLIGHT: usize = 128;
 /// How many kilobytes of documents are in memory at the same time.
-const KILOBYTES: u32 = 32_000;
+const MAX_KILOBYTES_IN_MEMORY: u32 = 32_000;
+
+/// Where a run keeps its documents.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RunFolder {
+    bucket: String,
+    folder: String,
+}
+
+/// What was found at the key of a listed lock.
+enum LockHolder {
+    /// The lock was removed after the listing.
+    Gone,
+    /// A run that may need assets.
+    Run(Run),
+    /// The lock has expired, or its run needs no assets.
+    Irrelevant,
+}
 
 /// Knows which assets are in use, and keeps the marks of the others.
 #[derive(Clone)]
@@ -37,7 +58,7 @@ pub struct GarbageStore {
 }
 
 impl GarbageStore {
-    /// Takes the marks off assets on which a run relies, so that they are not deleted. This costs one read if none is
+    /// Removes the marks from the assets on which a run relies, so that they are not deleted. This costs one read if none is
     /// marked.
     ///
     /// A run calls this before it publishes, with all assets that it needs, whether or not they are there already. The
@@ -75,13 +96,15 @@ impl GarbageStore {
     /// Returns the hashes of all assets that are in use: those in records, revisions and journals, and in the documents
     /// of runs in progress.
     ///
-    /// Returns `None` if the time until the deadline, less the `margin`, does not suffice. The next call then continues,
-    /// because it does not read again what has not changed.
+    /// Returns `None` if the time runs out, which is `margin` before the deadline. The next call then continues where this one
+    /// stopped, because the hashes of unchanged documents are cached.
     ///
     /// Fails if a document cannot be read or parsed, and with `StackLocked` if another tool is running.
     pub async fn used_hashes(&self, margin: Duration) -> Result<Option<BTreeSet<ShortHash>>> {
         let store = &self.aws.store;
         let bucket = &self.settings.state_bucket;
+
+        // The listing is repeated if a run ends in the meantime.
         let (listed, runs) = loop {
             let listed = store.list(bucket, "").await?;
             if let Some(runs) = self.runs_at_work(&listed).await? {
@@ -91,22 +114,29 @@ impl GarbageStore {
                 return Ok(None);
             }
         };
+
         let earlier = store.get(bucket, documents::READ).await?;
-        let mut read = earlier.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
+        let mut cache = earlier.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
         let is_document =
             |object: &&Listed| StateObject::from_key(&object.key) == Some(StateObject::Document);
-        read.retain(&listed.iter().filter(is_document).map(|object| object.key.as_str()).collect());
-        let unread: Vec<&Listed> =
-            listed.iter().filter(is_document).filter(|object| !read.has(&object.key, &object.etag)).collect();
-        let outcome = self.read_documents(bucket, &unread, &mut read, margin).await;
+        cache.retain(&listed.iter().filter(is_document).map(|object| object.key.as_str()).collect());
+        let unread: Vec<&Listed> = listed
+            .iter()
+            .filter(is_document)
+            .filter(|object| !cache.has(&object.key, &object.etag))
+            .collect();
+
+        // The cache is saved even after an error, so that the progress is not lost.
+        let outcome = self.read_documents(bucket, &unread, &mut cache, margin).await;
         if !unread.is_empty() {
-            self.state.change_derived(documents::READ, async |_| Ok(Some(read.to_bytes()))).await?;
+            self.state.change_derived(documents::READ, async |_| Ok(Some(cache.to_bytes()))).await?;
         }
         if !outcome? {
             return Ok(None);
         }
-        let mut used = read.hashes();
-        for (bucket, folder) in runs {
+
+        let mut used = cache.hashes();
+        for RunFolder { bucket, folder } in runs {
             let listed = store.list(&bucket, &folder).await?;
             let mut read = ReadDocuments::default();
             if !self.read_documents(&bucket, &listed.iter().collect::<Vec<_>>(), &mut read, margin).await? {
@@ -117,30 +147,42 @@ impl GarbageStore {
         Ok(Some(used))
     }
 
-    /// Returns the buckets and folders with the documents of the runs that hold a lock or wait for one. Returns `None` if a run has ended
-    /// since the listing. Then its records may have changed too.
-    async fn runs_at_work(&self, listed: &[Listed]) -> Result<Option<BTreeSet<(String, String)>>> {
-        let locks = listed.iter().filter_map(|object| match StateObject::from_key(&object.key) {
-            Some(StateObject::Lock(key)) => Some((&object.key, key)),
-            _ => None,
-        });
-        let runs = locks.map(|(object_key, key)| async move { self.run_with_lock(object_key, &key).await });
-        let runs = try_concurrently(IN_FLIGHT, runs).await?;
-        let runs: Option<Vec<Option<Run>>> = runs.into_iter().collect();
-        let waiting = listed.iter().filter_map(|object| match StateObject::from_key(&object.key) {
-            Some(StateObject::Waiting(run)) => Some(run),
-            _ => None,
-        });
-        let documents = |run: Run| (self.runs_bucket(&run), run.document(""));
-        Ok(runs.map(|runs| runs.into_iter().flatten().chain(waiting).map(documents).collect()))
+    /// Returns the folders with the documents of the runs that hold a lock or wait for one.
+    ///
+    /// Returns `None` if a run has ended since the listing, because its records may then have changed too.
+    async fn runs_at_work(&self, listed: &[Listed]) -> Result<Option<BTreeSet<RunFolder>>> {
+        let mut locks = Vec::new();
+        let mut runs = Vec::new();
+        for object in listed {
+            match StateObject::from_key(&object.key) {
+                Some(StateObject::Lock(key)) => locks.push((&object.key, key)),
+                Some(StateObject::Waiting(run)) => runs.push(run),
+                Some(StateObject::Document) | None => {}
+            }
+        }
+
+        let reads = locks
+            .into_iter()
+            .map(|(object_key, key)| async move { self.lock_holder(object_key, &key).await });
+        for holder in try_concurrently(IN_FLIGHT, reads).await? {
+            match holder {
+                LockHolder::Gone => return Ok(None),
+                LockHolder::Run(run) => runs.push(run),
+                LockHolder::Irrelevant => {}
+            }
+        }
+
+        let folders =
+            runs.iter().map(|run| RunFolder { bucket: self.runs_bucket(run), folder: run.document("") });
+        Ok(Some(folders.collect()))
     }
 
-    /// Returns the run that holds a lock, if it uses assets, or `None` if the lock is gone.
-    async fn run_with_lock(&self, object_key: &str, key: &RecordKey) -> Result<Option<Option<Run>>> {
+    async fn lock_holder(&self, object_key: &str, key: &RecordKey) -> Result<LockHolder> {
         let Some(object) = self.aws.store.get(&self.settings.state_bucket, object_key).await? else {
-            return Ok(None);
+            return Ok(LockHolder::Gone);
         };
-        run_at_work(&Lock::parse(&object.body, key)?, key, settings::now()).map(Some)
+        let run = run_at_work(&Lock::parse(&object.body, key)?, key, settings::now())?;
+        Ok(run.map_or(LockHolder::Irrelevant, LockHolder::Run))
     }
 
     /// Returns the bucket with the documents of a run. Installations in several regions may share the state bucket, but each
@@ -154,7 +196,7 @@ impl GarbageStore {
         }
     }
 
-    /// Reads documents, and adds the hashes that they contain to `read`. Returns whether the time has sufficed for all.
+    /// Reads documents, and adds the hashes that they contain to `read`. Returns whether there was time to read all of them.
     ///
     /// After an error, `read` has the documents that were read before it.
     async fn read_documents(
@@ -164,17 +206,18 @@ impl GarbageStore {
         read: &mut ReadDocuments,
         margin: Duration,
     ) -> Result<bool> {
-        let memory = Semaphore::new(KILOBYTES as usize);
+        let memory = Semaphore::new(MAX_KILOBYTES_IN_MEMORY as usize);
         let in_time = listed.iter().take_while(|_| !time_left(self.deadline, margin).is_zero());
         let reads = in_time.map(|object| async {
             let size = u32::try_from(object.size.div_ceil(1 << 10)).unwrap_or(u32::MAX);
             // The semaphore is never closed.
-            let _memory = memory.acquire_many(size.clamp(1, KILOBYTES)).await;
+            let _memory = memory.acquire_many(size.clamp(1, MAX_KILOBYTES_IN_MEMORY)).await;
             // A document that is gone belonged to a stack that is destroyed, or to a run that has ended.
             let found = self.aws.store.get(bucket, &object.key).await?;
             let hashes = found.map(|found| Ok((found.etag, hashes_in_document(&object.key, &found.body)?)));
             Ok((&object.key, hashes.transpose()?))
         });
+
         let mut reads = std::pin::pin!(futures::stream::iter(reads).buffer_unordered(IN_FLIGHT));
         let mut done = 0;
         while let Some((key, hashes)) = reads.try_next().await? {

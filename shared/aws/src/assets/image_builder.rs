@@ -1,5 +1,6 @@
-//! Builds container images in the account: starts and observes the builds of the CodeBuild project in
-//! `infra/template.yaml`.
+//! Builds the Docker image assets of an app in AWS, so that the user needs no Docker.
+//!
+//! `publish-assets` uses this module to start and poll builds of the installation's CodeBuild project (see `infra/template.yaml`).
 //!
 //! Sources: AWS CodeBuild API Reference; Amazon CloudWatch Logs API Reference.
 
@@ -16,7 +17,7 @@ use crate::{Invocation, clients};
 const IMAGE: &str = "CDKD_IMAGE";
 const EXECUTION: &str = "CDKD_EXECUTION";
 /// How many lines of a log are read.
-const LINES: usize = 40;
+const LOG_LINES: usize = 40;
 
 /// The environment of a build on an ARM processor. The project itself has one for x86.
 const ARM: [(&str, &str); 2] = [
@@ -83,9 +84,9 @@ impl ImageBuilder {
 
     /// Returns the latest builds, at most a hundred.
     pub async fn latest(&self) -> Result<Vec<Build>> {
-        // The newest come first. With `sortOrder`, CodeBuild refuses a project that has had more than a hundred.
-        let listed = json!({"projectName": self.project});
-        let ids = self.call("ListBuildsForProject", &listed).await?["ids"].take();
+        // The newest come first by default. CodeBuild refuses `sortOrder` for a project with more than a hundred builds.
+        let input = json!({"projectName": self.project});
+        let ids = self.call("ListBuildsForProject", &input).await?["ids"].take();
         if ids.as_array().is_none_or(Vec::is_empty) {
             return Ok(Vec::new());
         }
@@ -108,6 +109,7 @@ impl ImageBuilder {
         let secrets =
             image.input.secrets.iter().map(|(name, secret)| variable(name, "SECRETS_MANAGER", secret));
         let variables = plain.iter().map(|(name, value)| variable(name, "PLAINTEXT", value)).chain(secrets);
+
         let token =
             cdkd_core::digest::Digest::compute(format!("{} {}", image.execution, image.reference).as_bytes());
         let mut input = json!({
@@ -122,6 +124,7 @@ impl ImageBuilder {
                 input[name] = json!(value);
             }
         }
+
         Ok(Build::read(&self.call("StartBuild", &input).await?["build"]))
     }
 
@@ -131,12 +134,11 @@ impl ImageBuilder {
         Ok(Build::read(&response["builds"][0]))
     }
 
-    /// Returns the last lines of a build's log. There are none if the log cannot be read, because the reason of the
-    /// failure is more important.
+    /// Returns the last lines of a build's log. If the log cannot be read, returns none, so that this does not hide the failure of
+    /// the build.
     pub async fn last_lines(&self, build: &Build) -> Vec<String> {
         let Some((group, stream)) = &build.log else { return Vec::new() };
-        let input =
-            json!({"logGroupName": group, "logStreamName": stream, "limit": LINES, "startFromHead": false});
+        let input = json!({"logGroupName": group, "logStreamName": stream, "limit": LOG_LINES, "startFromHead": false});
         let response =
             http::json(&self.config, &self.region, "logs", "Logs_20140328.GetLogEvents", &input).await;
         let events = response.unwrap_or_default()["events"].take();
@@ -153,6 +155,7 @@ impl Build {
             let found = variables.into_iter().flatten().find(|variable| variable["name"] == name);
             found.map(|variable| text(&variable["value"])).unwrap_or_default()
         };
+
         let status = match build["buildStatus"].as_str() {
             Some("SUCCEEDED") => BuildStatus::Succeeded,
             None | Some("IN_PROGRESS") => BuildStatus::Running,
@@ -165,6 +168,7 @@ impl Build {
                 BuildStatus::Failed(why.unwrap_or(status).to_owned())
             }
         };
+
         let logs = &build["logs"];
         Self {
             id: text(&build["id"]),

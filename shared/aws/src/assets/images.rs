@@ -1,7 +1,7 @@
-//! Reads and writes container images in the registry of a region.
+//! Reads and writes container images in ECR, so that `publish-assets` can publish and copy images without Docker.
 //!
-//! Layers are uploaded in parts with the API of Amazon ECR. The registry protocol of OCI is only used for what the API
-//! cannot do: to let a repository share a layer of another one.
+//! An image consists of *layers* and a *manifest* that lists them. Layers are uploaded in parts with the API of ECR. The OCI registry
+//! protocol is used only for what that API cannot do: letting a repository share a layer of another one.
 //!
 //! Sources: Amazon ECR API Reference; Amazon ECR User Guide, "Blob mounting"; OCI Distribution Specification.
 
@@ -32,13 +32,13 @@ use crate::clients::failure::{Failure, Refusal, SdkResult};
 use crate::{Invocation, clients};
 
 /// The size of a part of a layer, in bytes. ECR needs at least 5 MiB, and larger parts need more memory.
-const PART: usize = 5 << 20;
+const PART_SIZE: usize = 5 << 20;
 /// How many parts a layer may have.
 const MAX_PARTS: u64 = 4_200;
 /// How many images or layers one request may name.
 const PAGE: usize = 100;
-/// All forms of manifests. Without them ECR converts manifests, which changes their digests.
-const MANIFESTS: [&str; 4] = [
+/// All media types of manifests. Unless a request accepts all of them, ECR converts manifests, which changes their digests.
+const MANIFEST_TYPES: [&str; 4] = [
     "application/vnd.oci.image.manifest.v1+json",
     "application/vnd.oci.image.index.v1+json",
     "application/vnd.docker.distribution.manifest.v2+json",
@@ -55,7 +55,7 @@ pub struct ImageRegistry {
     account: String,
     /// The endpoint of the registry protocol, and the value of the header `Authorization`.
     access: OnceCell<(String, String)>,
-    /// Whether layers can be shared between repositories. This is assumed until the registry does not do it.
+    /// Whether layers can be shared between repositories. This is assumed until an attempt fails.
     shares_layers: Cell<bool>,
 }
 
@@ -67,7 +67,7 @@ pub struct StoredManifest {
     pub text: String,
 }
 
-/// A layer of the registry, which can be read at an address that is valid for some time.
+/// A layer in the registry, with a presigned URL to download it.
 pub struct StoredLayer<'a> {
     registry: &'a ImageRegistry,
     url: String,
@@ -90,7 +90,7 @@ impl ImageRegistry {
         }
     }
 
-    /// Returns the manifests that the repository has under these tags or digests. Others are left out.
+    /// Returns the manifests that the repository has under these tags or digests. Missing ones are left out.
     pub async fn manifests(
         &self,
         repository: &str,
@@ -111,10 +111,11 @@ impl ImageRegistry {
                 .registry_id(&self.account)
                 .repository_name(repository)
                 .set_image_ids(Some(wanted.collect()))
-                .set_accepted_media_types(Some(MANIFESTS.map(str::to_owned).to_vec()))
+                .set_accepted_media_types(Some(MANIFEST_TYPES.map(str::to_owned).to_vec()))
                 .send()
                 .await;
             let response = check(response, "ecr:BatchGetImage", "read images of", repository)?;
+
             let unreadable = response
                 .failures()
                 .iter()
@@ -126,6 +127,7 @@ impl ImageRegistry {
                     format!("could not read an image of the repository `{repository}`: {why}"),
                 )));
             }
+
             for image in response.images.unwrap_or_default() {
                 let (Some(id), Some(text)) = (image.image_id, image.image_manifest) else { continue };
                 let digest = id.image_digest.unwrap_or_default();
@@ -139,7 +141,7 @@ impl ImageRegistry {
         Ok(found)
     }
 
-    /// Returns those of the layers that the repository has.
+    /// Returns the digests of those layers that the repository already has.
     pub async fn layers(&self, repository: &str, digests: &[&str]) -> Result<BTreeSet<String>> {
         let mut found = BTreeSet::new();
         for digests in digests.chunks(PAGE) {
@@ -183,8 +185,8 @@ impl ImageRegistry {
             Err(failure) if !matches!(failure.status, Some(400..=404)) => {
                 Err(refusal(failure, "ecr:InitiateLayerUpload", "share a layer with", to))
             }
-            // The registry has begun an upload instead, which it forgets because it gets no bytes. Or it has refused:
-            // without the permission to read the source, or an upload for it, the bytes may still be copied.
+            // Either the registry has begun an ordinary upload instead, which expires unused. Or it has refused, for lack of a
+            // permission on the source. In both cases the caller can still copy the bytes.
             _ => {
                 self.shares_layers.set(false);
                 Ok(false)
@@ -192,6 +194,7 @@ impl ImageRegistry {
         }
     }
 
+    /// Logs in to the registry. Returns its endpoint and the value for the header `Authorization`.
     async fn access(&self) -> Result<(String, String)> {
         let response = self.ecr.get_authorization_token().send().await.map_err(|error| {
             Refusal::Other(
@@ -218,14 +221,14 @@ impl ImageRegistry {
         let request = self.ecr.initiate_layer_upload().registry_id(&self.account).repository_name(repository);
         let response =
             check(request.send().await, "ecr:InitiateLayerUpload", "upload a layer to", repository)?;
-        let needed = usize::try_from(size.div_ceil(MAX_PARTS)).unwrap_or(usize::MAX);
+        let min_part_size = usize::try_from(size.div_ceil(MAX_PARTS)).unwrap_or(usize::MAX);
         Ok(LayerUpload {
             registry: self,
             repository,
             id: response.upload_id.unwrap_or_default(),
-            part: needed.max(PART),
+            part_size: min_part_size.max(PART_SIZE),
             buffer: Vec::new(),
-            on_its_way: None,
+            in_flight: None,
             digest: Sha256::new(),
             size: 0,
         })
@@ -252,14 +255,14 @@ impl ImageRegistry {
             .image_manifest(manifest)
             .send()
             .await;
-        let own = || digest(manifest.as_bytes());
+        let own_digest = || digest(manifest.as_bytes());
         match put {
-            Ok(_) => Ok(own()),
+            Ok(_) => Ok(own_digest()),
             Err(error) => match (error.as_service_error(), tag) {
-                (Some(PutImageError::ImageAlreadyExistsException(_)), _) => Ok(own()),
+                (Some(PutImageError::ImageAlreadyExistsException(_)), _) => Ok(own_digest()),
                 (Some(PutImageError::ImageTagAlreadyExistsException(_)), Some(tag)) => {
                     let found = self.manifests(repository, &[tag]).await?;
-                    Ok(found.get(tag).map_or_else(own, |manifest| manifest.digest.clone()))
+                    Ok(found.get(tag).map_or_else(own_digest, |manifest| manifest.digest.clone()))
                 }
                 _ => Err(refusal(Failure::from_sdk(&error), "ecr:PutImage", "write an image to", repository)),
             },
@@ -272,7 +275,7 @@ impl StoredLayer<'_> {
     pub async fn read(&self, range: Range<u64>) -> Result<Vec<u8>> {
         let range = format!("bytes={}-{}", range.start, range.end.saturating_sub(1));
         let request = Request { headers: vec![("range", range)], ..Request::new("GET", &self.url) };
-        // The address has a signature, which must not be in an error.
+        // The error body is ignored, because it may repeat the presigned URL.
         let response =
             http::send(&self.registry.config, None, request, |_| ErrorMetadata::builder().build()).await;
         response.map(|response| response.body).map_err(|failure| {
@@ -286,17 +289,17 @@ impl StoredLayer<'_> {
     }
 }
 
-/// An upload of a layer, whose content arrives bit by bit. The layer exists once [`finish`](Self::finish) has succeeded.
+/// A streaming upload of a layer. The layer exists once [`finish`](Self::finish) has succeeded.
 /// ECR forgets an upload that is not finished.
 pub struct LayerUpload<'a> {
     registry: &'a ImageRegistry,
     repository: &'a str,
     id: String,
     /// The size of a part in bytes.
-    part: usize,
+    part_size: usize,
     buffer: Vec<u8>,
     /// The part that is being uploaded while the next one is filled. ECR takes the parts of a layer only in order.
-    on_its_way: Option<JoinHandle<Result<()>>>,
+    in_flight: Option<JoinHandle<Result<()>>>,
     digest: Sha256,
     /// How many bytes have been written.
     size: u64,
@@ -306,11 +309,11 @@ impl LayerUpload<'_> {
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         self.digest.update(bytes);
         while !bytes.is_empty() {
-            let (now, later) = bytes.split_at(bytes.len().min(self.part - self.buffer.len()));
-            self.buffer.extend_from_slice(now);
-            self.size += now.len() as u64;
-            bytes = later;
-            if self.buffer.len() == self.part {
+            let (fitting, rest) = bytes.split_at(bytes.len().min(self.part_size - self.buffer.len()));
+            self.buffer.extend_from_slice(fitting);
+            self.size += fitting.len() as u64;
+            bytes = rest;
+            if self.buffer.len() == self.part_size {
                 self.send().await?;
             }
         }
@@ -343,6 +346,7 @@ impl LayerUpload<'_> {
         }
     }
 
+    /// Waits for the previous part, and starts to upload the buffer in the background.
     async fn send(&mut self) -> Result<()> {
         self.wait().await?;
         let full = std::mem::take(&mut self.buffer);
@@ -359,7 +363,7 @@ impl LayerUpload<'_> {
             .part_last_byte(last)
             .layer_part_blob(Blob::new(full));
         let repository = self.repository.to_owned();
-        self.on_its_way = Some(tokio::spawn(async move {
+        self.in_flight = Some(tokio::spawn(async move {
             let Err(error) = request.send().await else { return Ok(()) };
             // The response to an earlier attempt was lost: ECR has the part, and expects the next one.
             if let Some(UploadLayerPartError::InvalidLayerPartException(why)) = error.as_service_error()
@@ -372,8 +376,9 @@ impl LayerUpload<'_> {
         Ok(())
     }
 
+    /// Waits until the part in flight is uploaded.
     async fn wait(&mut self) -> Result<()> {
-        match self.on_its_way.take() {
+        match self.in_flight.take() {
             None => Ok(()),
             Some(part) => part.await.unwrap_or_else(|error| {
                 let message =
@@ -443,7 +448,7 @@ mod tests {
         for (responses, expected) in table {
             let (config, script) = scripted(responses.clone());
             let registry = ImageRegistry::with_config(config, &"eu-west-1".parse().unwrap(), "123456789012");
-            let found = registry.put("images", Some("t"), MANIFESTS[0], manifest).await;
+            let found = registry.put("images", Some("t"), MANIFEST_TYPES[0], manifest).await;
             assert_eq!(found.ok().as_deref(), Some(expected));
             assert_eq!(script.asked.lock().unwrap().len(), responses.len());
         }

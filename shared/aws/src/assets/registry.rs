@@ -1,4 +1,7 @@
-//! The repository for the container images of a region.
+//! Manages the ECR repository in which cdkd stores the Docker image assets of a region.
+//!
+//! The bootstrap creates and deletes the repository, and the garbage collection lists and deletes its images. `images.rs` publishes
+//! images to it.
 //!
 //! Source: Amazon ECR API Reference.
 
@@ -53,7 +56,7 @@ impl<'a> Repository<'a> {
         response.map_err(|error| self.failed(Failure::from_sdk(&error), doing))
     }
 
-    /// Does the same as [`Self::check`], but returns `None` if the request has failed with this code.
+    /// Like [`Self::check`], but returns `None` if the request has failed with this code.
     fn optional<T>(
         &self,
         response: SdkResult<T, impl ProvideErrorMetadata>,
@@ -79,10 +82,10 @@ impl<'a> Repository<'a> {
         Ok(tags.iter().flatten().any(|tag| (tag.key(), tag.value()) == MADE_BY))
     }
 
-    /// Creates the repository, and returns whether it did not exist before. An existing one stays as it is,
-    /// but `force` makes its tags immutable.
+    /// Creates the repository unless it exists, and returns whether this call has created it. With `force`, the tags of an existing
+    /// repository are made immutable.
     ///
-    /// Image tags can be immutable, because each is a hash of what it names.
+    /// Image tags can be immutable, because each is a hash of the image's source.
     pub async fn ensure(&self, force: bool) -> Result<bool> {
         let encryption = EncryptionConfiguration::builder().encryption_type(EncryptionType::Aes256).build();
         let encryption = encryption.map_err(|error| {
@@ -91,6 +94,7 @@ impl<'a> Repository<'a> {
                 format!("cdkd could not build the encryption setting for its ECR repository: {error}"),
             )
         })?;
+
         let (key, value) = MADE_BY;
         let tag = Tag::builder().key(key).value(value).build();
         let tag = tag.map_err(|error| {
@@ -99,6 +103,7 @@ impl<'a> Repository<'a> {
                 format!("cdkd could not build the tag for its ECR repository: {error}"),
             )
         })?;
+
         if !self.exists().await? {
             let made = self
                 .ecr
@@ -116,6 +121,7 @@ impl<'a> Repository<'a> {
             }
             return self.let_services_pull().await.and(Ok(true));
         }
+
         self.let_services_pull().await?;
         if force {
             let request =
@@ -130,11 +136,12 @@ impl<'a> Repository<'a> {
     /// a caller with the permission to do so (AWS Lambda Developer Guide, "Amazon ECR permissions").
     /// A policy that the repository has already stays as it is.
     async fn let_services_pull(&self) -> Result<()> {
-        let known = self.ecr.get_repository_policy().registry_id(self.account).repository_name(self.name);
-        let known = known.send().await;
-        if self.optional(known, "RepositoryPolicyNotFoundException", "read the policy of")?.is_some() {
+        let existing = self.ecr.get_repository_policy().registry_id(self.account).repository_name(self.name);
+        let existing = existing.send().await;
+        if self.optional(existing, "RepositoryPolicyNotFoundException", "read the policy of")?.is_some() {
             return Ok(());
         }
+
         let Self { partition, region, .. } = self;
         let statement = |service: &str, resources: &str| {
             let source = format!("arn:{partition}:{service}:{region}:{}:{resources}", self.account);
@@ -145,6 +152,7 @@ impl<'a> Repository<'a> {
                 "Condition": { "StringLike": { "aws:SourceArn": source } },
             })
         };
+
         let statements = [statement("lambda", "function:*"), statement("emr-serverless", "/applications/*")];
         let policy = json!({ "Version": "2012-10-17", "Statement": statements });
         let set = self.ecr.set_repository_policy().registry_id(self.account).repository_name(self.name);
@@ -164,7 +172,7 @@ impl<'a> Repository<'a> {
         self.optional(request.force(true).send().await, NOT_FOUND, "delete").map(drop)
     }
 
-    /// Lists all images, with the parts of image indexes.
+    /// Lists all images. For a multi-platform image (an *index*), this includes the digests of the images that it lists.
     pub async fn images(&self) -> Result<Vec<Image>> {
         let mut images = Vec::new();
         let mut indexes = Vec::new();
@@ -197,6 +205,7 @@ impl<'a> Repository<'a> {
                 break;
             }
         }
+
         let mut contents = BTreeMap::new();
         for page in indexes.chunks(PAGE) {
             self.read_indexes(page, &mut contents).await?;
@@ -244,7 +253,7 @@ impl<'a> Repository<'a> {
     /// last one is deleted. Returns the names of images that stay because an image index contains them.
     pub async fn delete_images(&self, names: &[&str]) -> Result<Vec<String>> {
         let mut refused = Vec::new();
-        // An index mostly has a tag, and its parts have none. So the parts come after it.
+        // An image cannot be deleted while an index lists it. Indexes mostly have tags and their images do not, so tagged ones go first.
         let (tagged, untagged): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| !name.contains('@'));
         for page in tagged.chunks(PAGE).chain(untagged.chunks(PAGE)) {
             let ids = page.iter().map(|name| {

@@ -1,4 +1,7 @@
-//! Reads a zip of an uploaded assembly in ranges.
+//! Reads single files from the zip of a cloud assembly in S3, without downloading the whole zip.
+//!
+//! An assembly can have gigabytes of assets, while most functions need only a template. A zip has its directory at the end, so this
+//! module first reads the *tail* of the object, and then fetches each file with a range request.
 
 use std::borrow::Cow;
 
@@ -15,18 +18,19 @@ pub struct UploadedZip<'a> {
     bucket: String,
     pub object: ZipObject,
     pub directory: ZipIndex,
-    /// The end of the object, where the directory is. A small zip is all in it.
+    /// The end of the object, which contains the directory. For a small zip, this is the whole object.
     tail: Vec<u8>,
-    /// Where the tail begins.
+    /// The offset of the tail in the object.
     offset: u64,
 }
 
 impl<'a> UploadedZip<'a> {
-    /// Opens the version that is there now. Returns `None` if there is none.
+    /// Opens the current version of the object. Returns `None` if it does not exist.
     pub async fn find(invocation: &'a Invocation, bucket: &str, key: &str) -> Result<Option<Self>> {
         let store = &invocation.aws.store;
         let found = match store.tail(bucket, key, TAIL).await? {
             Some(found) => Some(found),
+            // A range request also finds nothing in an empty object.
             None => store.find(bucket, key).await?.map(|empty| (Vec::new(), empty.etag, 0)),
         };
         let Some((tail, etag, size)) = found else { return Ok(None) };
@@ -35,9 +39,10 @@ impl<'a> UploadedZip<'a> {
             .map(Some)
     }
 
+    /// Opens a version of the object that an earlier step has found.
     pub async fn open(invocation: &'a Invocation, bucket: &str, object: ZipObject) -> Result<Self> {
         let tail =
-            range(invocation, bucket, &object, object.size.saturating_sub(TAIL), TAIL.min(object.size))
+            read_range(invocation, bucket, &object, object.size.saturating_sub(TAIL), TAIL.min(object.size))
                 .await?;
         Self::with_tail(invocation, bucket, object, tail).await
     }
@@ -49,10 +54,11 @@ impl<'a> UploadedZip<'a> {
         mut tail: Vec<u8>,
     ) -> Result<Self> {
         let mut offset = object.size.saturating_sub(TAIL);
-        let place = locate_end(&tail, object.size)?;
-        if !place.within(tail.len() as u64) {
-            offset = place.offset;
-            tail = range(invocation, bucket, &object, offset, place.len).await?;
+        let directory_range = locate_end(&tail, object.size)?;
+        // A large directory may begin before the tail.
+        if !directory_range.within(tail.len() as u64) {
+            offset = directory_range.offset;
+            tail = read_range(invocation, bucket, &object, offset, directory_range.len).await?;
         }
         let directory = read_directory(&tail, object.size)?;
         Ok(Self { invocation, bucket: bucket.to_owned(), object, directory, tail, offset })
@@ -64,17 +70,19 @@ impl<'a> UploadedZip<'a> {
         let (offset, length) = self.directory.entry_range(entry);
         let bytes = match self.in_tail(offset, length) {
             Some(bytes) => Cow::Borrowed(bytes),
-            None => Cow::Owned(range(self.invocation, &self.bucket, &self.object, offset, length).await?),
+            None => {
+                Cow::Owned(read_range(self.invocation, &self.bucket, &self.object, offset, length).await?)
+            }
         };
         inflate(entry, &bytes).map(Some)
     }
 
-    /// Returns the other zips of the assembly.
+    /// Returns the list of further zips, if the assembly was uploaded in several parts.
     pub async fn parts(&self) -> Result<Parts> {
         self.document(parts::LIST).await?.map_or_else(|| Ok(Parts::default()), |list| Parts::parse(&list))
     }
 
-    /// Returns the bytes of the zip if it is so small that all have been read.
+    /// Returns the bytes of the zip, if it is so small that the tail contains all of them.
     pub fn whole(&self) -> Option<Vec<u8>> {
         (self.object.size <= TAIL).then(|| self.tail.clone())
     }
@@ -85,8 +93,8 @@ impl<'a> UploadedZip<'a> {
     }
 }
 
-/// Reads so many bytes of an uploaded object from an offset. Returns fewer only if the object ends earlier.
-async fn range(
+/// Reads `length` bytes of an uploaded object from `offset`. Returns fewer only if the object ends earlier.
+async fn read_range(
     invocation: &Invocation,
     bucket: &str,
     object: &ZipObject,

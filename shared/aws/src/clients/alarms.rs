@@ -1,4 +1,5 @@
-//! Asks CloudWatch about the alarms that a deploy watches.
+//! Checks the CloudWatch alarms that a deploy watches. They work like the rollback triggers of CloudFormation: a deploy does not
+//! succeed if one of them is in the state `ALARM`.
 //!
 //! Source: Amazon CloudWatch API Reference, `DescribeAlarms` and `DescribeAlarmHistory`.
 
@@ -15,30 +16,37 @@ use crate::{Invocation, clients};
 /// How many alarms are asked about at once. CloudWatch takes 9 calls of `DescribeAlarms` per second.
 const AT_ONCE: usize = 3;
 
-/// Returns the first alarm that is missing or in the state `ALARM`, or has been so after the time `since`.
+/// Returns the first alarm that is missing, is in the state `ALARM`, or has entered that state after the time `since`.
 pub async fn first_problem(
     invocation: &Invocation,
     triggers: &RollbackTriggers,
     since: Option<Timestamp>,
 ) -> Result<Option<AlarmProblem>> {
-    let looks = triggers.alarm_arns.iter().map(|arn| look(invocation, arn, since));
-    Ok(try_concurrently(AT_ONCE, looks).await?.into_iter().flatten().next())
+    let checks = triggers.alarm_arns.iter().map(|arn| check_alarm(invocation, arn, since));
+    Ok(try_concurrently(AT_ONCE, checks).await?.into_iter().flatten().next())
 }
 
-async fn look(invocation: &Invocation, arn: &str, since: Option<Timestamp>) -> Result<Option<AlarmProblem>> {
+async fn check_alarm(
+    invocation: &Invocation,
+    arn: &str,
+    since: Option<Timestamp>,
+) -> Result<Option<AlarmProblem>> {
     let missing = Some(AlarmProblem::Missing(arn.to_owned()));
     let Some((region, name)) = alarm_of(arn) else { return Ok(missing) };
+
     let types = ["MetricAlarm", "CompositeAlarm"];
-    let found =
+    let response =
         call(invocation, &region, "DescribeAlarms", &json!({ "AlarmNames": [name], "AlarmTypes": types }))
             .await?;
     let mut alarms =
-        ["MetricAlarms", "CompositeAlarms"].iter().filter_map(|list| found[list].as_array()).flatten();
+        ["MetricAlarms", "CompositeAlarms"].iter().filter_map(|list| response[list].as_array()).flatten();
     // An alarm of another account may have the same name.
     let Some(alarm) = alarms.find(|alarm| alarm["AlarmArn"] == arn) else { return Ok(missing) };
     if alarm["StateValue"] == "ALARM" {
         return Ok(Some(AlarmProblem::Alarm(name.to_owned())));
     }
+
+    // The alarm may have fired and recovered between two checks.
     let Some(since) = since else { return Ok(None) };
     let mut input = json!({ "AlarmName": name, "AlarmTypes": types, "HistoryItemType": "StateUpdate", "StartDate": since.as_secs() });
     loop {

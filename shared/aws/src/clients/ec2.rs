@@ -1,5 +1,7 @@
-//! Sends `Describe` actions to Amazon EC2 without its SDK crate, which takes almost four minutes to build.
-//! This module writes the requests and parses the responses. The SDK signs and sends them.
+//! Sends `Describe` actions to Amazon EC2, for example to look up availability zones or the identifiers of adopted resources.
+//!
+//! The SDK crate of EC2 takes almost four minutes to build. So this module writes the requests and parses the XML responses itself,
+//! and the SDK's runtime only signs and sends them.
 //!
 //! Sources: Amazon EC2 API Reference, "Query requests" and the `Describe` actions.
 
@@ -16,8 +18,8 @@ use crate::clients;
 /// The texts of an element's children, by the names of the children.
 pub(crate) type Fields = BTreeMap<String, String>;
 
-/// Sends a `Describe` action, and reads all pages of the response. Returns the elements at `path`. `parameters`
-/// are those of the action, such as filters.
+/// Sends a `Describe` action, and reads all pages of the response. Returns the XML elements at `path`, such as `["vpcSet", "item"]`.
+/// `parameters` are those of the action, such as filters.
 ///
 /// Fails if EC2 refuses the request, and with `ServiceUnavailable` if it does not answer or the response cannot
 /// be parsed.
@@ -34,6 +36,7 @@ pub(crate) async fn describe(
             format!("the response of EC2 to {action} in {region} does not have the documented form: {why}");
         Error::new(Code::ServiceUnavailable, message)
     };
+
     let mut found = Vec::new();
     let mut token = String::new();
     loop {
@@ -45,6 +48,7 @@ pub(crate) async fn describe(
         let response = cdkd_http::form(&config, region, "ec2", form.finish()).await;
         let response = response
             .map_err(|failure| failure.into_error(&format!("call the EC2 action {action} in {region}")))?;
+
         found.extend(elements(&response.body, path).map_err(|error| unreadable(&error))?);
         let root = elements(&response.body, &[]).map_err(|error| unreadable(&error))?.pop();
         match root.and_then(|mut root| root.remove("nextToken")).filter(|next| !next.is_empty()) {
@@ -59,7 +63,7 @@ pub(crate) async fn describe(
 fn elements(xml: &[u8], path: &[&str]) -> Result<Vec<Fields>, Unreadable> {
     fn collect(value: &Value, path: &[&str], found: &mut Vec<Fields>) {
         if let Value::Array(items) = value {
-            // The name of the items is the next one in the path.
+            // `xml::read` has turned the items into an array, so their name in the path is skipped.
             let path = path.get(1..).unwrap_or_default();
             for item in items {
                 collect(item, path, found);
@@ -73,6 +77,7 @@ fn elements(xml: &[u8], path: &[&str]) -> Result<Vec<Fields>, Unreadable> {
             found.push(fields.collect());
         }
     }
+
     let mut found = Vec::new();
     collect(&xml::read(xml)?, path, &mut found);
     Ok(found)

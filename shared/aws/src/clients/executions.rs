@@ -1,4 +1,7 @@
-//! Asks Step Functions whether an execution is still running, starts one, and lets one of its tasks go on.
+//! The requests to Step Functions. Each run of cdkd is an execution of a state machine.
+//!
+//! cdkd asks whether an execution has ended before it takes over that execution's lock. It also starts executions, and resumes tasks
+//! that wait for a task token.
 
 use aws_config::SdkConfig;
 use cdkd_core::arn::Arn;
@@ -12,7 +15,7 @@ use serde_json::{Value, json};
 use crate::clients;
 use crate::clients::failure::Failure;
 
-/// A client of Step Functions that asks in the region of each execution.
+/// A client of Step Functions that sends each request to the region of the execution.
 pub struct Executions {
     config: SdkConfig,
 }
@@ -22,12 +25,12 @@ impl Executions {
         Self { config: config.clone() }
     }
 
-    /// Returns whether an execution is still running, as far as Step Functions tells.
+    /// Returns whether an execution is still running, or `Unknown` if Step Functions does not know it or denies the request.
     ///
     /// Fails if the request is throttled or not answered.
     pub async fn liveness(&self, arn: &str) -> Result<Liveness> {
         Ok(match self.describe(arn).await? {
-            Some(execution) if is_end(&execution.status) => Liveness::Ended,
+            Some(execution) if is_final_status(&execution.status) => Liveness::Ended,
             Some(_) => Liveness::Running,
             None => Liveness::Unknown,
         })
@@ -38,16 +41,16 @@ impl Executions {
     ///
     /// Fails as [`Self::liveness`].
     pub async fn ended(&self, arn: &str) -> Result<Option<EndedExecution>> {
-        Ok(self.describe(arn).await?.filter(|execution| is_end(&execution.status)))
+        Ok(self.describe(arn).await?.filter(|execution| is_final_status(&execution.status)))
     }
 
-    /// Returns who has started an execution, if Step Functions tells.
+    /// Returns what the input of an execution claims about who has started it, if the input can be read.
     pub async fn claims(&self, arn: &str) -> Option<Claims> {
         let input = self.describe(arn).await.ok()??.input?;
         Some(Claims::from_input(&input.parse().ok()?))
     }
 
-    /// Starts the execution that will have this ARN. It does no harm if that has been started before.
+    /// Starts the execution that will have this ARN. Succeeds if it has been started before.
     pub async fn start(&self, region: &Region, arn: &str, input: &Value) -> Result<()> {
         let Some((machine, name)) = arn.rsplit_once(':') else {
             return Err(Error::new(Code::InternalError, format!("`{arn}` is not the ARN of an execution")));
@@ -64,7 +67,7 @@ impl Executions {
         }
     }
 
-    /// Ends a task that waits for its token with this output. It does no harm if the task has ended already.
+    /// Completes a task that waits for its token, with this output. Succeeds if the task has ended already.
     pub async fn resume(&self, region: &Region, token: &str, output: &Value) -> Result<()> {
         let config = clients::retrying(&self.config, region);
         let input = json!({ "taskToken": token, "output": output.to_string() });
@@ -78,8 +81,7 @@ impl Executions {
         }
     }
 
-    /// Describes an execution, in the region of its ARN. Returns `None` if Step Functions refuses to tell of
-    /// it.
+    /// Describes an execution, which may also be running. Returns `None` if Step Functions does not know it or denies the request.
     async fn describe(&self, arn: &str) -> Result<Option<EndedExecution>> {
         let Some(region) = region_of(arn).and_then(|region| region.parse().ok()) else { return Ok(None) };
         let config = clients::retrying(&self.config, &region);
@@ -101,7 +103,7 @@ pub(crate) fn region_of(arn: &str) -> Option<&str> {
     Arn::parse(arn).map(|arn| arn.region).filter(|region| !region.is_empty())
 }
 
-fn is_end(status: &str) -> bool {
+fn is_final_status(status: &str) -> bool {
     matches!(status, "SUCCEEDED" | "FAILED" | "TIMED_OUT" | "ABORTED")
 }
 
@@ -112,10 +114,10 @@ mod tests {
     #[test]
     fn l12_four_words_prove_an_execution_dead_and_its_own_region_is_asked() {
         for status in ["SUCCEEDED", "FAILED", "TIMED_OUT", "ABORTED"] {
-            assert!(is_end(status), "{status}");
+            assert!(is_final_status(status), "{status}");
         }
         for status in ["RUNNING", "PENDING_REDRIVE", "", "succeeded", "SOMETHING_NEW"] {
-            assert!(!is_end(status), "{status}");
+            assert!(!is_final_status(status), "{status}");
         }
         assert_eq!(
             region_of("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:e"),

@@ -1,5 +1,6 @@
-//! Configurations for the clients of services that only few functions call. Each client is created where it
-//! is used, so that no function waits for one that it does not need.
+//! Small clients for the AWS services that only a few functions call, and the retry settings that all clients share.
+//!
+//! Each client is created where it is used, so that no function spends startup time on a client that it does not need.
 
 pub mod alarms;
 pub(crate) mod ec2;

@@ -1,4 +1,4 @@
-//! Reads quotas of the account.
+//! Reads the account's quota of concurrent Lambda executions, which cdkd's functions share with all other functions in the region.
 //!
 //! Source: AWS Lambda API Reference, `GetAccountSettings`.
 
@@ -6,7 +6,7 @@ use cdkd_http::{self as http, Request};
 
 use crate::{Invocation, clients};
 
-/// Returns how many concurrent executions the functions without reserved ones share, or `None` if Lambda does not tell.
+/// Returns the concurrency that is shared by the functions without reserved concurrency, or `None` if the request fails.
 pub async fn unreserved_concurrency(invocation: &Invocation) -> Option<u64> {
     let region = &invocation.settings.region;
     let config = clients::retrying(&invocation.aws.config, region);

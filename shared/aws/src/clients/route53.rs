@@ -1,4 +1,8 @@
-//! Lists hosted zones (Amazon Route 53 API Reference, `ListHostedZones`).
+//! Lists the hosted zones of the account, for template parameters of the type `AWS::Route53::HostedZone::Id`.
+//!
+//! This is the only request to Route 53, so it is written by hand instead of adding the SDK crate.
+//!
+//! Source: Amazon Route 53 API Reference, `ListHostedZones`.
 
 use aws_config::SdkConfig;
 use cdkd_core::name::Region;
@@ -7,7 +11,7 @@ use cdkd_http::{Failure, Request};
 /// Returns the only endpoint of Route 53 in a partition, and the region for signatures. Source: botocore's `endpoints.json`.
 fn endpoint(region: &Region) -> (String, Region) {
     let partition = region.partition();
-    let (host, home) = match partition.name {
+    let (host, signing_region) = match partition.name {
         "aws" => ("route53", "us-east-1"),
         "aws-cn" => ("route53", "cn-northwest-1"),
         "aws-us-gov" => ("route53.us-gov", "us-gov-west-1"),
@@ -17,13 +21,17 @@ fn endpoint(region: &Region) -> (String, Region) {
         "aws-iso-f" => ("route53", "us-isof-south-1"),
         _ => ("route53", region.as_str()),
     };
-    (format!("https://{host}.{}", partition.url_suffix), home.parse().unwrap_or_else(|_| region.clone()))
+    (
+        format!("https://{host}.{}", partition.url_suffix),
+        signing_region.parse().unwrap_or_else(|_| region.clone()),
+    )
 }
 
 /// Returns the ids of all hosted zones, without the `/hostedzone/` in front of them.
 pub(crate) async fn hosted_zones(config: &SdkConfig, region: &Region) -> Result<Vec<String>, Failure> {
-    let (host, home) = endpoint(region);
-    let config = super::retrying(config, &home);
+    let (host, signing_region) = endpoint(region);
+    let config = super::retrying(config, &signing_region);
+
     let mut ids = Vec::new();
     let mut query = String::new();
     loop {
@@ -35,11 +43,13 @@ pub(crate) async fn hosted_zones(config: &SdkConfig, region: &Region) -> Result<
             body: String::new(),
         };
         let page = cdkd_http::send(&config, Some("route53"), request, cdkd_http::query_error).await?.xml()?;
+
         for zone in page.get("HostedZones").ok_or_else(Failure::unreadable)?.as_array().into_iter().flatten()
         {
             let id = zone["Id"].as_str().ok_or_else(Failure::unreadable)?;
             ids.push(id.trim_start_matches("/hostedzone/").to_owned());
         }
+
         let Some(marker) = page["NextMarker"].as_str() else {
             return Ok(ids);
         };

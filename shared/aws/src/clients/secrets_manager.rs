@@ -1,4 +1,6 @@
-//! The few actions of Secrets Manager that cdkd needs.
+//! A minimal client for Secrets Manager, written by hand to avoid the build time and the size of the SDK crate.
+//!
+//! cdkd uses it to resolve dynamic references, to search the state for leaked secrets, and to store secret attributes of resources.
 //!
 //! Source: AWS Secrets Manager API Reference.
 
@@ -10,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::failure::Failure;
 
-/// The value of a secret. It has no `Debug`.
+/// The value of a secret. It does not implement `Debug`, so that it cannot be logged.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct SecretValue {
@@ -63,7 +65,7 @@ impl SecretsManager {
         serde_json::from_value(output).map_err(|_| Failure::unreadable())
     }
 
-    /// Returns the value of a stage or a version, or else the current one.
+    /// Returns the value of a secret with this stage or version. Without either, returns the current value.
     pub async fn value(
         &self,
         id: &str,

@@ -1,4 +1,6 @@
-//! Calls Parameter Store. The SDK crate of Systems Manager takes longer to build than any other, and only six actions are needed.
+//! A minimal client for SSM Parameter Store, from which cdkd resolves dynamic references and template parameters.
+//!
+//! It is written by hand, because the SDK crate of Systems Manager takes longer to build than any other, and only six actions are needed.
 
 use aws_config::SdkConfig;
 use cdkd_core::name::Region;
@@ -29,7 +31,7 @@ impl Parameter {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Found {
+struct GetParameterResponse {
     parameter: Parameter,
 }
 
@@ -59,9 +61,9 @@ impl ParameterStore {
     }
 
     pub async fn get(&self, name: &str, decrypt: bool) -> Result<Parameter, Failure> {
-        let found: Found =
+        let response: GetParameterResponse =
             self.call("GetParameter", &json!({ "Name": name, "WithDecryption": decrypt })).await?;
-        Ok(found.parameter)
+        Ok(response.parameter)
     }
 
     /// Returns the parameters on all pages of an action.

@@ -1,4 +1,8 @@
-//! Keeps the lists of a large run out of its payloads. See [`cdkd_core::run::queue::waves`].
+//! Keeps the stack lists of a large run out of the payloads of Step Functions, which are limited in size.
+//!
+//! A large run deploys its stacks in *waves*, a limited number at a time. The full lists are in a [`WaveQueue`], a document in S3.
+//! [`with_wave_queue`] wraps a handler so that it need not know this: it adds the lists to the payload, and moves them from the response
+//! back into the queue. See [`cdkd_core::run::queue::waves`].
 
 use cdkd_core::Result;
 use cdkd_core::digest::Digest;
@@ -11,35 +15,40 @@ use serde_json::{Value, json};
 use super::parse_payload;
 use crate::Invocation;
 
-/// Calls the handler of a step with the complete payload, and returns as much of its response as the state machine may get.
+/// Calls the handler of a step with the complete payload, and returns its response without the lists that belong in the queue.
 pub async fn with_wave_queue(
     mut payload: Value,
     invocation: Invocation,
     handler: fn(Value, Invocation) -> Pending<'static, Result<Value>>,
 ) -> Result<Value> {
+    // A step for a single stack has no lists.
     if payload.get("stack").is_some() {
         return handler(payload, invocation).await;
     }
-    let given = Run::deserialize(&payload["run"]).ok();
-    let found = match &given {
-        // An abort has to unlock the stacks whatever has become of the documents, and finds its stacks by itself.
-        Some(run) if payload["action"] == "abort" => read(&invocation, run).await.unwrap_or_default(),
-        Some(run) => read(&invocation, run).await?,
+
+    let run_of_payload = Run::deserialize(&payload["run"]).ok();
+    let stored_queue = match &run_of_payload {
+        // An abort must unlock the stacks even if the queue cannot be read. It can find its stacks without the queue.
+        Some(run) if payload["action"] == "abort" => read_queue(&invocation, run).await.unwrap_or_default(),
+        Some(run) => read_queue(&invocation, run).await?,
         None => None,
     };
-    if let Some(queue) = &found {
+    if let Some(queue) = &stored_queue {
         queue.complete(&mut payload);
     }
+
     let mut response = handler(payload, invocation.clone()).await?;
-    let Some(run) = Run::deserialize(&response["run"]).ok().or(given) else { return Ok(response) };
-    let queue = match &found {
-        Some(found) => Some(found.clone()),
+    let Some(run) = Run::deserialize(&response["run"]).ok().or(run_of_payload) else { return Ok(response) };
+
+    let queue = match &stored_queue {
+        Some(queue) => Some(queue.clone()),
         None => WaveQueue::from_response(&run.execution, &response, invocation.settings.stacks_per_wave)?,
     };
     let Some(mut queue) = queue else { return Ok(response) };
+
     queue.absorb(&mut response)?;
-    if found.as_ref() != Some(&queue) {
-        response["run"] = json!(write(&invocation, run, &queue).await?);
+    if stored_queue.as_ref() != Some(&queue) {
+        response["run"] = json!(write_queue(&invocation, run, &queue).await?);
     }
     Ok(response)
 }
@@ -63,27 +72,32 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
     let WavePayload { run, phase, results, watch, holds_back } = parse_payload(payload, "save-state")?;
     let mut queue: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;
     queue.note(results)?;
+
     let per_wave = invocation.settings.stacks_per_wave;
     let (phase, mut items) =
         if watch { (phase, queue.next_wave_of(phase, per_wave)) } else { queue.next_wave(phase, per_wave) };
+
     if watch && items.is_empty() {
-        let run = write(invocation, run, &queue).await?;
+        let run = write_queue(invocation, run, &queue).await?;
         return Ok(json!({ "run": run, "phase": phase, "items": [], "watch": true }));
     }
+
     for item in &mut items {
         item.cleaned &= !holds_back;
     }
-    Ok(json!({ "run": write(invocation, run, &queue).await?, "phase": phase, "items": items }))
+    Ok(json!({ "run": write_queue(invocation, run, &queue).await?, "phase": phase, "items": items }))
 }
 
-async fn read(invocation: &Invocation, run: &Run) -> Result<Option<WaveQueue>> {
+/// Reads the queue of a run. A small run has none.
+async fn read_queue(invocation: &Invocation, run: &Run) -> Result<Option<WaveQueue>> {
     if !run.documents.contains_key(WaveQueue::NAME) {
         return Ok(None);
     }
     invocation.runs.documents(run).read_by_digest().await.map(Some)
 }
 
-async fn write(invocation: &Invocation, run: Run, queue: &WaveQueue) -> Result<Run> {
+/// Stores a new version of the queue, and returns the run with the digest of that version.
+async fn write_queue(invocation: &Invocation, run: Run, queue: &WaveQueue) -> Result<Run> {
     let part = Digest::compute(&queue.encode()).to_string();
     let digest = invocation.runs.documents(&run).write_part(&part, queue).await?;
     Ok(run.with_document(WaveQueue::NAME, digest))

@@ -1,5 +1,7 @@
-//! Connects a function to Lambda. It passes each event to the handler, and returns the result or a typed
-//! error.
+//! The entry point of cdkd's Lambda functions. The `main` of each function passes its handler to [`run`].
+//!
+//! This module sets up logging and the AWS clients, passes each event to the handler, and reports an error in the form that the state
+//! machines catch: the name of its code, and its details as JSON.
 
 pub mod batches;
 pub mod large_runs;
@@ -61,11 +63,13 @@ impl CaughtError {
         if cause["code"].is_string() {
             return Error::from_cause(&cause);
         }
+
         let message = cause["errorMessage"].as_str().unwrap_or(&self.cause);
         let inner: Value = serde_json::from_str(message).unwrap_or_default();
         if inner["code"].is_string() {
             return Error::from_cause(&inner);
         }
+
         Error::new(Code::InternalError, format!("a step of cdkd's state machine failed with {}", self.error))
             .hint("completed changes are saved in the state: start the run again. If it fails again, open the execution in the Step \
                 Functions console, which links the failed step to its logs")
@@ -133,14 +137,17 @@ fn serve(
     })
 }
 
-/// The number of characters that a function says of its error. Step Functions keeps 32,768 of them, and this text is escaped
-/// once more in there (Step Functions API Reference, `LambdaFunctionFailedEventDetails`).
-const CAUSE: usize = 16_000;
+/// The maximum length of an error's cause, in characters. Step Functions keeps 32,768 characters, but the text is escaped
+/// once more before that limit applies (Step Functions API Reference, `LambdaFunctionFailedEventDetails`).
+const MAX_CAUSE_LENGTH: usize = 16_000;
 
-/// Logs an error, and returns it as Lambda takes it.
+/// Logs an error, and converts it to the form that Lambda expects.
 fn diagnostic(error: &Error) -> Diagnostic {
     tracing::warn!(code = error.code().name(), message = error.message(), "failed");
-    Diagnostic { error_type: error.code().name().to_owned(), error_message: finish::cause(error, &[], CAUSE) }
+    Diagnostic {
+        error_type: error.code().name().to_owned(),
+        error_message: finish::cause(error, &[], MAX_CAUSE_LENGTH),
+    }
 }
 
 /// Makes the function write warnings and errors as JSON lines to its log group. At lower levels the SDK and

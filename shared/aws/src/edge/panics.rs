@@ -1,7 +1,7 @@
-//! Turns a panic into the error `InternalError` of its invocation.
+//! Reports a panic to Lambda as an `InternalError` of the current invocation, so that the user gets a message and a hint.
 //!
-//! Functions are built without unwinding, which makes them smaller and quicker to build. So the error goes to Lambda from the
-//! place of the panic, and the process ends. Lambda starts another one for the next event.
+//! Functions are built without unwinding, which makes them smaller and quicker to build. So the panic hook itself sends the error to
+//! Lambda's runtime API, and ends the process. Lambda starts another process for the next event.
 //!
 //! Source: AWS Lambda Developer Guide, "Using the Lambda runtime API for custom runtimes".
 
@@ -49,6 +49,7 @@ fn report(error: &Error) -> io::Result<()> {
     let Some((request, api)) = request.zip(settings::variable("AWS_LAMBDA_RUNTIME_API")) else {
         return Ok(());
     };
+
     let body = serde_json::to_string(&diagnostic(error))?;
     let mut lambda = TcpStream::connect(&api)?;
     lambda.set_read_timeout(Some(REPORT_TIMEOUT))?;
@@ -58,6 +59,7 @@ fn report(error: &Error) -> io::Result<()> {
         body.len()
     );
     lambda.write_all(message.as_bytes())?;
+    // The first byte of the response shows that Lambda has received the error.
     lambda.read_exact(&mut [0])
 }
 

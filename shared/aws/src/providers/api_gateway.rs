@@ -1,4 +1,7 @@
-//! Sends requests to both versions of API Gateway, with the protocol REST-JSON.
+//! Sends requests to both versions of API Gateway (REST APIs and HTTP APIs), without their large SDK crates.
+//!
+//! The core describes a request by its action and its parameters, with the names of the service's API model. This module turns that
+//! into the REST-JSON wire format, such as `DELETE /v2/apis/{apiId}/routes/{routeId}`, and converts the response back.
 
 use aws_config::SdkConfig;
 use cdkd_core::name::Region;
@@ -51,8 +54,8 @@ pub(super) async fn send(
 
     match http::send(config, Some("apigateway"), wire, http::json_error).await {
         Ok(_) if is_delete => Ok(Value::Null),
-        Ok(response) => Ok(in_form_of_model(request.service, response.json()?)),
-        // A quota has the same status as a rate, but no repeat gets past it.
+        Ok(response) => Ok(with_model_names(request.service, response.json()?)),
+        // An exceeded quota has the same HTTP status as throttling, but retrying does not help.
         Err(failure) if failure.code == "LimitExceededException" && failure.status == Some(429) => {
             Err(Failure::new(400, &failure.code, failure.message))
         }
@@ -62,27 +65,28 @@ pub(super) async fn send(
 
 fn serialize(request: &ServiceRequest, endpoint: String) -> Result<Request, Failure> {
     let invalid = |message: String| Failure::new(400, "BadRequestException", message);
-    let Some((_, method, below)) = ACTIONS.iter().find(|(action, ..)| *action == request.action) else {
+    let Some((_, method, path_template)) = ACTIONS.iter().find(|(action, ..)| *action == request.action)
+    else {
         return Err(invalid(format!("cdkd does not know how to send `{}` to API Gateway", request.action)));
     };
     let api = if request.service == Service::ApiGateway { "restapis/{restApiId}" } else { "v2/apis/{apiId}" };
 
-    // Only the model of version 2 has capitals, which its requests lack.
+    // The API model of version 2 capitalizes the parameters, but its requests do not.
     let mut parameters = with_initials(&request.input, str::make_ascii_lowercase);
     let mut path = String::new();
-    for part in api.split('/').chain(below.split('/')) {
+    for part in api.split('/').chain(path_template.split('/')) {
         path.push('/');
         let Some(name) = part.strip_prefix('{').and_then(|name| name.strip_suffix('}')) else {
             path.push_str(part);
             continue;
         };
         let value = parameters.shift_remove(name).unwrap_or_default();
-        // With an empty part, the path would name something else.
+        // With an empty segment, the path would refer to another resource.
         let value = value.as_str().filter(|value| !value.is_empty());
         path.push_str(&escape(value.ok_or_else(|| invalid(format!("`{name}` is missing")))?));
     }
 
-    // The method of the integration has the name that the method itself has in the path.
+    // In the body of an integration, its method is called `httpMethod`. Until here, that name was taken by the path parameter.
     if let Some(verb) = parameters.shift_remove("integrationHttpMethod") {
         parameters.insert("httpMethod".to_owned(), verb);
     }
@@ -113,8 +117,8 @@ fn escape(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// Gives the fields of a response, and those of its items, the names that they have in the model of the service.
-fn in_form_of_model(service: Service, mut response: Value) -> Value {
+/// Renames the fields of a response, and those of its items, to their names in the API model.
+fn with_model_names(service: Service, mut response: Value) -> Value {
     if service == Service::ApiGateway {
         if let Some(items) = response.get_mut("item").map(Value::take) {
             response["items"] = items;

@@ -1,4 +1,7 @@
-//! Lets the calls of one invocation to a service wait for their turn.
+//! Limits the rate at which one invocation calls each AWS service, to avoid throttling.
+//!
+//! Callers await [`CallRates::wait_for_turn`] before a call, and report with [`CallRates::note`] whether it was throttled. The core's
+//! [`CallRate`] adapts the rate to these reports.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,46 +17,52 @@ use crate::{settings, system};
 /// The rates of calls, by the service that receives them.
 #[derive(Default)]
 pub struct CallRates {
-    /// The most calls a second that each service gets, if there is such a limit.
-    most: Option<f64>,
-    by_service: RefCell<BTreeMap<String, Rc<Line>>>,
+    /// The maximum number of calls per second to each service, if there is such a limit.
+    max_per_second: Option<f64>,
+    by_service: RefCell<BTreeMap<String, Rc<Queue>>>,
 }
 
 /// The calls that wait for one service.
-struct Line {
+struct Queue {
     rate: RefCell<CallRate>,
-    /// Only the first in line looks at the rate, so the others keep their order.
-    first: Mutex<()>,
+    /// Only the call at the head of the queue checks the rate, so the calls keep their order.
+    head: Mutex<()>,
 }
 
 impl CallRates {
-    /// Limits the calls to each service, so that others can call it too.
-    pub fn with_most(most: Option<f64>) -> Self {
-        Self { most, by_service: RefCell::default() }
+    /// Limits the calls to each service, to leave some of its quota to other callers.
+    pub fn with_most(max_per_second: Option<f64>) -> Self {
+        Self { max_per_second, by_service: RefCell::default() }
     }
 
-    fn line(&self, service: &str) -> Rc<Line> {
-        let new =
-            || Rc::new(Line { rate: RefCell::new(CallRate::with_most(self.most)), first: Mutex::default() });
+    fn queue(&self, service: &str) -> Rc<Queue> {
+        let new = || {
+            Rc::new(Queue {
+                rate: RefCell::new(CallRate::with_most(self.max_per_second)),
+                head: Mutex::default(),
+            })
+        };
         Rc::clone(self.by_service.borrow_mut().entry(service.to_owned()).or_insert_with(new))
     }
 
-    /// Waits until a service may get a further call, but not longer than `left`.
-    pub async fn wait_for_turn(&self, service: &str, left: Duration) {
-        let line = self.line(service);
+    /// Waits until the service may get another call, but no longer than `time_left`.
+    pub async fn wait_for_turn(&self, service: &str, time_left: Duration) {
+        let queue = self.queue(service);
         let turn = async {
-            let _first = line.first.lock().await;
+            let _head = queue.head.lock().await;
             loop {
-                let wait = line.rate.borrow_mut().take_turn(settings::now());
+                let wait = queue.rate.borrow_mut().take_turn(settings::now());
                 let Some(wait) = wait else { break };
                 system::sleep(wait).await;
             }
         };
-        let _is_late = system::timeout(left, turn).await;
+
+        // When the time is up, the caller notices that itself.
+        let _timed_out = system::timeout(time_left, turn).await;
     }
 
     /// Notes whether a service has throttled a call that was made at the time `sent`.
     pub fn note(&self, service: &str, sent: Timestamp, throttled: bool) {
-        self.line(service).rate.borrow_mut().answered(sent, settings::now(), throttled);
+        self.queue(service).rate.borrow_mut().answered(sent, settings::now(), throttled);
     }
 }

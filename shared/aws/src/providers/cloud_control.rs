@@ -1,4 +1,5 @@
-//! Sends requests to Cloud Control, which handles the resources of all types that it supports.
+//! Creates, reads, updates and deletes resources through the AWS Cloud Control API, which cdkd uses for most resource types.
+//! Responses are converted to the core's [`Progress`] and [`Refused`]. A *model* is the JSON of a resource's properties.
 //!
 //! Requests that change something are sent only once. The caller decides whether to repeat them, because a
 //! create without a response may have succeeded. Source: Cloud Control API Reference, `ProgressEvent`.
@@ -26,6 +27,7 @@ use crate::system::from_sdk;
 
 /// The client of Cloud Control in one region. Cloud Control acts with the role `cdkd-exec`.
 pub struct CloudControl {
+    /// The client without retries.
     once: Client,
     pub(super) retrying: Client,
     pub(super) role: Option<String>,
@@ -41,7 +43,7 @@ impl CloudControl {
     /// Returns the client for the region of a stack, which may not be the region in which cdkd is installed.
     #[must_use]
     pub fn for_region(self: &Rc<Self>, region: &Region) -> Rc<Self> {
-        if self.config.region().is_some_and(|own| own.as_ref() == region.as_str()) {
+        if self.config.region().is_some_and(|current| current.as_ref() == region.as_str()) {
             return Rc::clone(self);
         }
         let region = aws_config::Region::new(region.to_string());
@@ -77,7 +79,7 @@ impl CloudControl {
             .once
             .update_resource()
             .type_name(type_name)
-            .identifier(in_request(type_name, identifier))
+            .identifier(request_identifier(type_name, identifier))
             .patch_document(patch.reveal())
             .client_token(client_token)
             .set_role_arn(self.role.clone())
@@ -98,7 +100,12 @@ impl CloudControl {
     ) -> ProviderResult<Progress> {
         let identifier = &self.revealed(type_name, identifier).await?;
         let request = self.once.delete_resource().type_name(type_name).set_role_arn(self.role.clone());
-        match request.identifier(in_request(type_name, identifier)).client_token(client_token).send().await {
+        match request
+            .identifier(request_identifier(type_name, identifier))
+            .client_token(client_token)
+            .send()
+            .await
+        {
             Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => Err(refused_for(Failure::from_sdk(&error), "delete", type_name, identifier)),
         }
@@ -137,19 +144,20 @@ impl CloudControl {
             .max_results(100)
             .into_paginator()
             .send();
+
         let mut newest: Option<(Timestamp, ProgressEvent)> = None;
         while let Some(page) = pages.next().await {
             let page = page.map_err(|error| {
                 refused(&Failure::from_sdk(&error), "list the delete requests of Cloud Control")
             })?;
             for event in page.resource_request_status_summaries.unwrap_or_default() {
-                let at = event.event_time.and_then(from_sdk).unwrap_or(Timestamp::MAX);
+                let event_time = event.event_time.and_then(from_sdk).unwrap_or(Timestamp::MAX);
                 let is_same = |other: &str| concealed(type_name, other) == concealed(type_name, identifier);
-                let fits = event.type_name.as_deref() == Some(type_name)
+                let is_match = event.type_name.as_deref() == Some(type_name)
                     && event.identifier.as_deref().is_some_and(is_same)
-                    && at >= since;
-                if fits && newest.as_ref().is_none_or(|(known, _)| at > *known) {
-                    newest = Some((at, event));
+                    && event_time >= since;
+                if is_match && newest.as_ref().is_none_or(|(newest_time, _)| event_time > *newest_time) {
+                    newest = Some((event_time, event));
                 }
             }
         }
@@ -166,9 +174,10 @@ impl CloudControl {
             Err(refused) if refused.code == "ResourceNotFoundException" => return Ok(None),
             revealed => revealed?,
         };
+
         let request = self.retrying.get_resource().type_name(type_name).set_role_arn(self.role.clone());
         let response = match request
-            .identifier(in_request(type_name, &revealed))
+            .identifier(request_identifier(type_name, &revealed))
             .send()
             .await
             .map_err(|error| Failure::from_sdk(&error))
@@ -177,8 +186,9 @@ impl CloudControl {
             Err(failure) if failure.code == "ResourceNotFoundException" => return Ok(None),
             Err(failure) => return Err(refused_for(failure, "read", type_name, &revealed)),
         };
+
         let properties = response.resource_description.and_then(|description| description.properties);
-        // A resource whose model cannot be parsed exists all the same.
+        // A model that cannot be parsed is an error. It must not look like a missing resource.
         properties.map(|properties| model(&properties)).transpose().map_err(|message| {
             let text = format!("could not read `{identifier}` of type {type_name}: {message}");
             let code = "UnreadableModel".to_owned();
@@ -234,6 +244,7 @@ fn model(text: &str) -> Result<Value, String> {
     })
 }
 
+/// Converts a failed request into the core's error type. `doing` completes the message "could not …".
 #[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
 pub(crate) fn refused(failure: &Failure, doing: &str) -> Box<Refused> {
     Box::new(Refused {
@@ -245,9 +256,9 @@ pub(crate) fn refused(failure: &Failure, doing: &str) -> Box<Refused> {
     })
 }
 
-/// A vertical bar separates the parts of an identifier, so one that has it within a part is written as JSON (AWS Cloud Control API User
-/// Guide, "Identifying resources").
-fn in_request(type_name: &ResourceType, identifier: &str) -> String {
+/// Returns an identifier in the form for a request. A vertical bar separates the parts of a compound identifier, so a single-part
+/// identifier that contains one is written as JSON (AWS Cloud Control API User Guide, "Identifying resources").
+fn request_identifier(type_name: &ResourceType, identifier: &str) -> String {
     let schema = identifier.contains('|').then(|| schema::lookup(type_name)).flatten().unwrap_or_default();
     match schema.primary_identifier.as_slice() {
         [only] => serde_json::json!({ only.top(): identifier }).to_string(),

@@ -1,5 +1,8 @@
-//! Invokes the handlers of custom resources, which write their responses to the runs bucket. In another region they write to a
-//! bucket there, if `bootstrap` has made one, because a VPC without a way out reaches only the S3 of its own region.
+//! Invokes the handlers of custom resources as CloudFormation does, and reads their responses.
+//!
+//! A handler uploads its response to a presigned URL of the *runs bucket*, where runs keep their documents. For a stack in another
+//! region, the URL points to a bucket in that region if `bootstrap` has created one, because a handler in a VPC without internet access
+//! reaches only the S3 of its own region.
 //!
 //! A response stays at `answers/{run}/{client token}` until its outcome is in the journal, and is then deleted
 //! (requirement S20).
@@ -38,10 +41,11 @@ use crate::{Invocation, clients};
 const RESPONSES: &str = "answers/";
 /// The maximum size of a response in bytes (AWS CloudFormation User Guide, "Custom resource response
 /// objects").
-const LIMIT: usize = 4096;
+const MAX_RESPONSE_BYTES: usize = 4096;
 /// The maximum length of a physical id in characters.
-const LONGEST_ID: usize = 1024;
-/// A request to a handler. In the journal it takes the place of a request token of Cloud Control, in the form
+const MAX_ID_LENGTH: usize = 1024;
+
+/// Says where and until when a handler's response is expected. The journal stores it as the request token of the call, in the form
 /// `answer:{operation}:{deadline}:{key}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Ticket {
@@ -86,6 +90,7 @@ fn response_key(run: &Run, client_token: &str) -> String {
 /// The response of a handler.
 #[derive(Debug, PartialEq)]
 struct HandlerResponse {
+    /// The reason, if the status is `FAILED`.
     fault: Option<String>,
     physical_id: Option<PhysicalId>,
     no_echo: bool,
@@ -94,15 +99,16 @@ struct HandlerResponse {
 
 /// Parses the response of a handler. The error says in words what is wrong with it.
 fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, String> {
-    if body.len() > LIMIT {
+    if body.len() > MAX_RESPONSE_BYTES {
         return Err(format!(
-            "the custom resource's response has more than {LIMIT} bytes, which is the limit"
+            "the custom resource's response has more than {MAX_RESPONSE_BYTES} bytes, which is the limit"
         ));
     }
     let mut document = json::read(body).map_err(|fault| match fault {
         Fault::TooDeep => json::too_deep("the custom resource's response"),
         Fault::NotJson { .. } => "the custom resource's response is not a JSON document".to_owned(),
     })?;
+
     let text = |field: &str| document[field].as_str().map(str::to_owned).filter(|text| !text.is_empty());
     let fault = match document["Status"].as_str() {
         Some("SUCCESS") => None,
@@ -123,27 +129,30 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
             return Err("the `Data` of the custom resource's response is not an object".to_owned());
         }
     };
+
     if fault.is_none() && operation == Operation::Create && physical_id.is_none() {
         return Err("the custom resource's response has no `PhysicalResourceId`".to_owned());
     }
-    if physical_id.as_ref().is_some_and(|id| id.chars().count() > LONGEST_ID) {
+    if physical_id.as_ref().is_some_and(|id| id.chars().count() > MAX_ID_LENGTH) {
         return Err(format!(
-            "the `PhysicalResourceId` of the custom resource's response has more than {LONGEST_ID} characters"
+            "the `PhysicalResourceId` of the custom resource's response has more than {MAX_ID_LENGTH} characters"
         ));
     }
     Ok(HandlerResponse { fault, physical_id: physical_id.map(Into::into), no_echo, data })
 }
 
-/// The handlers of custom resources, and what they have answered.
-pub struct Handlers<'a>(&'a Invocation);
+/// Sends requests to the handlers of custom resources, and reads their responses.
+pub struct Handlers<'a> {
+    invocation: &'a Invocation,
+}
 
 impl<'i> Handlers<'i> {
     pub const fn new(invocation: &'i Invocation) -> Self {
-        Self(invocation)
+        Self { invocation }
     }
 
-    /// Sends a call to the handler of a custom resource, unless the handler has answered it already. The
-    /// intent must be stored before. `stack_id` is the id of the stack that has the resource.
+    /// Sends a call to the handler of a custom resource, unless the handler has answered it already. The call's
+    /// intent must be in the journal before. `stack_id` is the id of the stack that has the resource.
     ///
     /// If the handler cannot be invoked, this is returned as a response and not as an error.
     pub async fn ask(
@@ -155,12 +164,13 @@ impl<'i> Handlers<'i> {
         region: &Region,
     ) -> Result<ProviderResult<Progress>> {
         let key =
-            self.folder_in(region).await?.unwrap_or_default() + &response_key(run, &intent.client_token);
+            self.region_prefix(region).await?.unwrap_or_default() + &response_key(run, &intent.client_token);
         let node = Node::from_document(&intent.body)?;
         let (bucket, object) = self.locate(&key);
-        let url = response_url(&self.0.aws.store.client(&bucket).await?, &bucket, object).await?;
+        let url = response_url(&self.invocation.aws.store.client(&bucket).await?, &bucket, object).await?;
 
         let (_, logical_id) = intent.address.parts();
+        // The `ServiceToken` and the timeout may come from secrets, so they are read while the secrets are resolved.
         let mut handler = Err(Error::new(Code::InternalError, "a custom resource request has no properties"));
         let event = secrets.body(&node, &intent.versions, |body| {
             let properties = &body["ResourceProperties"];
@@ -190,40 +200,43 @@ impl<'i> Handlers<'i> {
             Ok(handler) => handler,
             Err(error) => return Ok(Err(not_asked(error))),
         };
-        // The time counts from this request, because a run that has died may have stored the intent days ago.
+        // The timeout starts with this request, because a run that has died may have stored the intent days ago.
         let deadline = settings::now() + Duration::from_secs(seconds);
         let ticket = Ticket { operation: intent.operation, deadline, key };
 
         // The handler may have been asked before and may have answered since. Then it is not invoked a second
         // time.
-        let known = self.read_handler_response(&ticket).await?;
-        if known.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
-            return Ok(known);
+        let progress_so_far = self.read_handler_response(&ticket).await?;
+        if progress_so_far.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
+            return Ok(progress_so_far);
         }
 
         let response = self.invoke(&token, &event).await;
         Ok(match response {
-            Ok(()) => known,
-            Err(failure) => Err(refused(&not_there(failure), &format!("ask `{token}`"))),
+            Ok(()) => progress_so_far,
+            Err(failure) => Err(refused(&distinguish_missing_handler(failure), &format!("ask `{token}`"))),
         })
     }
 
-    /// Returns what stands before the keys of responses in a region, if that has a bucket for them.
-    async fn folder_in(&self, region: &Region) -> Result<Option<String>> {
-        let Some(name) = self.0.settings.responses_bucket(region) else { return Ok(None) };
-        Ok(Bucket::for_responses(self.0, &name, region).is_own().await?.then(|| format!("{region}/")))
+    /// Returns the prefix `{region}/` for response keys, if the region has its own bucket for responses.
+    async fn region_prefix(&self, region: &Region) -> Result<Option<String>> {
+        let Some(name) = self.invocation.settings.responses_bucket(region) else { return Ok(None) };
+        Ok(Bucket::for_responses(self.invocation, &name, region)
+            .is_own()
+            .await?
+            .then(|| format!("{region}/")))
     }
 
     /// Returns the bucket of a response, and its key there.
     fn locate<'k>(&self, key: &'k str) -> (String, &'k str) {
-        let elsewhere = if key.starts_with(RESPONSES) {
+        let in_other_region = if key.starts_with(RESPONSES) {
             None
         } else {
             key.split_once('/').and_then(|(region, rest)| {
-                Some((self.0.settings.responses_bucket(&region.parse().ok()?)?, rest))
+                Some((self.invocation.settings.responses_bucket(&region.parse().ok()?)?, rest))
             })
         };
-        elsewhere.unwrap_or_else(|| (self.0.settings.runs_bucket.clone(), key))
+        in_other_region.unwrap_or_else(|| (self.invocation.settings.runs_bucket.clone(), key))
     }
 
     /// Checks whether a handler has answered.
@@ -241,33 +254,36 @@ impl<'i> Handlers<'i> {
         let progress = |status: Status, identifier: Option<PhysicalId>, model: Option<Value>| {
             Ok(Progress { request_token: ticket.to_text(), status, identifier, model, retry_after: None })
         };
-        // A failed create may have left something without naming it. It is then deleted under a physical id
-        // that cdkd makes up.
-        let nameless = || {
+
+        // A failed create may have left a resource without reporting its id. cdkd then sends the delete with a made-up physical id.
+        let placeholder_id = || {
             let name = ticket.call().get(..16).unwrap_or_default();
             (ticket.operation == Operation::Create).then(|| PhysicalId::from(format!("cdkd-{name}")))
         };
         let failed = |code: &str, message: String| Status::Failed { code: code.to_owned(), message };
+
         // One byte more than allowed is enough to see that a response is too long.
-        let most = LIMIT as u64 + 1;
+        let read_limit = MAX_RESPONSE_BYTES as u64 + 1;
         let (bucket, key) = self.locate(&ticket.key);
-        let Some(body) = self.0.aws.store.range(&bucket, key, 0, most).await? else {
+        let Some(body) = self.invocation.aws.store.range(&bucket, key, 0, read_limit).await? else {
             let status = custom::status_without_response(ticket.deadline, settings::now());
-            let identifier = if status == Status::InProgress { None } else { nameless() };
+            let identifier = if status == Status::InProgress { None } else { placeholder_id() };
             return Ok(progress(status, identifier, None));
         };
+
         let body = Zeroizing::new(body);
         let response = match parse_response(&body, ticket.operation) {
             Ok(response) => response,
-            Err(why) => return Ok(progress(failed("HandlerFailed", why), nameless(), None)),
+            Err(why) => return Ok(progress(failed("HandlerFailed", why), placeholder_id(), None)),
         };
         if let Some(fault) = response.fault {
             return Ok(progress(
                 failed("HandlerFailed", fault),
-                response.physical_id.or_else(nameless),
+                response.physical_id.or_else(placeholder_id),
                 None,
             ));
         }
+
         let mut data = Value::Object(response.data);
         if response.no_echo && data.as_object().is_some_and(|data| !data.is_empty()) {
             data[NO_ECHO] = json!(true);
@@ -278,7 +294,7 @@ impl<'i> Handlers<'i> {
     /// Deletes all versions of a response whose outcome is in the journal.
     pub async fn forget_response(&self, key: &str) -> Result<()> {
         let (bucket, key) = self.locate(key);
-        self.0.aws.store.purge(&bucket, key, false).await
+        self.invocation.aws.store.purge(&bucket, key, false).await
     }
 
     /// Lists the keys of the responses of a run that still exist. `regions` are those of its stacks.
@@ -286,12 +302,12 @@ impl<'i> Handlers<'i> {
         let mut folders = vec![String::new()];
         let mut keys = Vec::new();
         for region in regions {
-            folders.extend(self.folder_in(region).await?);
+            folders.extend(self.region_prefix(region).await?);
         }
         for folder in folders {
             let prefix = format!("{folder}{}", response_key(run, ""));
             let (bucket, prefix) = self.locate(&prefix);
-            let listed = self.0.aws.store.list(&bucket, prefix).await?;
+            let listed = self.invocation.aws.store.list(&bucket, prefix).await?;
             keys.extend(listed.iter().map(|object| format!("{folder}{}", object.key)));
         }
         Ok(keys)
@@ -304,7 +320,7 @@ impl<'i> Handlers<'i> {
             return Err(Failure::new(400, "HandlerNotAsked", format!("`{handler}` names no region")));
         };
 
-        let config = clients::once(&self.0.aws.config, &region);
+        let config = clients::once(&self.invocation.aws.config, &region);
         if arn.is_some_and(|arn| arn.service == "sns") {
             let form = form_urlencoded::Serializer::new(String::new())
                 .append_pair("Action", "Publish")
@@ -338,7 +354,7 @@ async fn response_url(client: &aws_sdk_s3::Client, bucket: &str, key: &str) -> R
     })
 }
 
-/// Returns the id of a request in the form that CloudFormation uses. Some handlers make names of it that may not be longer.
+/// Returns a request id in the UUID form that CloudFormation uses. Some handlers build resource names from it, so it must not be longer.
 fn request_id(client_token: &str) -> String {
     let digits = |from: usize, to: usize| client_token.get(from..to).unwrap_or_default();
     [digits(0, 8), digits(8, 12), digits(12, 16), digits(16, 20), digits(20, 32)].join("-")
@@ -354,10 +370,11 @@ fn request_type(operation: Operation) -> &'static str {
 
 /// Replaces the error code if a handler does not exist. Otherwise a delete would take the code to mean that
 /// the resource is gone.
-fn not_there(failure: Failure) -> Failure {
+fn distinguish_missing_handler(failure: Failure) -> Failure {
     if failure.status == Some(404) { Failure { code: "HandlerNotAsked".into(), ..failure } } else { failure }
 }
 
+/// Returns the error for a handler that could not be invoked.
 #[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
 fn not_asked(error: Error) -> Box<Refused> {
     let code = "HandlerNotAsked".to_owned();
@@ -505,7 +522,7 @@ mod tests {
     #[test]
     fn a_handler_that_is_not_there_has_deleted_nothing() {
         let failure = |status: u16| Failure::new(status, "C", "m");
-        assert_eq!(not_there(failure(404)).code, "HandlerNotAsked");
-        assert_eq!(not_there(failure(429)).code, "C");
+        assert_eq!(distinguish_missing_handler(failure(404)).code, "HandlerNotAsked");
+        assert_eq!(distinguish_missing_handler(failure(429)).code, "C");
     }
 }

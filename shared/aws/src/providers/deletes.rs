@@ -1,4 +1,7 @@
-//! Lets services delete resources, where Cloud Control cannot. See [`cdkd_core::services::deletes`].
+//! Deletes resources through their service's own API where Cloud Control cannot, for example to take a final snapshot of a database.
+//!
+//! [`cdkd_core::services::deletes`] builds the requests: [`begin`] starts the delete, [`poll_request`] asks for its progress, and some
+//! types need a last request, [`end`], such as deleting a volume once its snapshot is complete. This module sends them.
 
 use std::time::Duration;
 
@@ -14,17 +17,16 @@ use crate::providers::cloud_control::refused;
 use crate::providers::service_apis::ServiceApis;
 use crate::settings;
 
-/// What takes the place of a request token of Cloud Control: `delete|{time}|{type}|{snapshot}|{identifier}`.
+/// The prefix of the request tokens of these deletes: `delete|{time}|{type}|{snapshot}|{identifier}`.
 const TOKEN: &str = "delete|";
 
 /// How long to wait before the next poll of a resource. A database takes minutes.
 const NEXT_POLL: Duration = Duration::from_secs(2);
-/// After which time a resource that is not being deleted will not be any more.
+/// If the service has not started to delete the resource after this time, the delete has failed.
 const DELETE_START_TIMEOUT: Duration = Duration::from_mins(5);
 
 impl ServiceApis {
-    /// Begins to delete a resource. `snapshot` is the name of a last snapshot that is taken before, and `options` are further
-    /// parameters.
+    /// Begins to delete a resource. `snapshot` is the name of the final snapshot to take, and `options` are further parameters.
     pub async fn begin_delete(
         &self,
         region: &Region,
@@ -36,15 +38,16 @@ impl ServiceApis {
         match self.ask(&begin(type_name, identifier, snapshot, options), region).await {
             Ok(response) => {
                 // EC2 gives a snapshot an id.
-                let id = response["snapshotId"].as_str().unwrap_or_default();
-                let progress = under_way(type_name, id, identifier);
-                let is_all = poll_request(type_name, identifier, id).is_none();
-                Ok(if is_all { Progress { status: Status::Success, ..progress } } else { progress })
+                let snapshot_id = response["snapshotId"].as_str().unwrap_or_default();
+                let progress = in_progress(type_name, snapshot_id, identifier);
+                let is_finished = poll_request(type_name, identifier, snapshot_id).is_none();
+                Ok(if is_finished { Progress { status: Status::Success, ..progress } } else { progress })
             }
             Err(failure) if is_missing(&failure.code) => {
-                Ok(Progress { status: Status::Success, ..under_way(type_name, "", identifier) })
+                Ok(Progress { status: Status::Success, ..in_progress(type_name, "", identifier) })
             }
             Err(failure) => {
+                // The request may have failed because an earlier try has already begun the delete.
                 let begun = self.find_delete(region, type_name, identifier).await?;
                 let doing = format!("delete a resource of type {type_name}");
                 begun.ok_or_else(|| refused(&failure.for_change(), &doing))
@@ -63,13 +66,13 @@ impl ServiceApis {
         let request =
             if end(type_name, identifier).is_none() { poll_request(type_name, identifier, "") } else { None };
         let Some(request) = request else { return Ok(None) };
-        let found =
+        let description =
             self.respond(&request, region, &format!("describe a resource of type {type_name}")).await?;
-        let is_begun = state(type_name, &found) == State::UnderWay;
-        Ok(is_begun.then(|| under_way(type_name, "", identifier)))
+        let is_begun = state(type_name, &description) == State::UnderWay;
+        Ok(is_begun.then(|| in_progress(type_name, "", identifier)))
     }
 
-    /// Finds out how far a delete is.
+    /// Polls the status of a delete.
     pub async fn follow_delete(&self, region: &Region, request_token: &str) -> ProviderResult<Progress> {
         let mut parts = request_token.splitn(5, '|').skip(1);
         let mut part = || parts.next().unwrap_or_default();
@@ -78,13 +81,15 @@ impl ServiceApis {
         let snapshot = part();
         let identifier = part();
         let since = Timestamp::from_millis(since.parse().unwrap_or_default());
+
         let doing = format!("delete a resource of type {type_name}");
         let failed = |message: String| Status::Failed { code: "GeneralServiceException".to_owned(), message };
-        let found = match poll_request(type_name, identifier, snapshot) {
+        let current = match poll_request(type_name, identifier, snapshot) {
             Some(request) => state(type_name, &self.respond(&request, region, &doing).await?),
             None => State::Done,
         };
-        let status = match found {
+
+        let status = match current {
             State::Done => match end(type_name, identifier) {
                 Some(request) => match self.respond(&request, region, &doing).await? {
                     Err(refusal) if !is_missing(&refusal.code) => failed(refusal.message),
@@ -97,11 +102,11 @@ impl ServiceApis {
             )),
             State::UnderWay | State::Other(_) => Status::InProgress,
         };
-        let progress = under_way(&type_name.into(), snapshot, &identifier.into());
+        let progress = in_progress(&type_name.into(), snapshot, &identifier.into());
         Ok(Progress { request_token: request_token.to_owned(), status, ..progress })
     }
 
-    /// Sends a request. Fails only if it may help to send it again.
+    /// Sends a request. The outer error is a transient failure, and the inner error is a refusal by the service.
     async fn respond(
         &self,
         request: &ServiceRequest,
@@ -116,7 +121,7 @@ impl ServiceApis {
     }
 }
 
-fn under_way(type_name: &ResourceType, snapshot: &str, identifier: &PhysicalId) -> Progress {
+fn in_progress(type_name: &ResourceType, snapshot: &str, identifier: &PhysicalId) -> Progress {
     let now = settings::now();
     Progress {
         request_token: format!("{TOKEN}{}|{type_name}|{snapshot}|{identifier}", now.as_millis()),

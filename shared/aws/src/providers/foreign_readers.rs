@@ -1,4 +1,8 @@
-//! Searches the templates of CloudFormation in all regions for [reads of outputs](cdkd_core::references::foreign_readers).
+//! Finds the CloudFormation stacks of the account that [read outputs](cdkd_core::references::foreign_readers) of other stacks with
+//! `Fn::GetStackOutput`.
+//!
+//! CloudFormation has no API that lists these readers, so cdkd searches the templates in all regions. A region or a template that
+//! cannot be read is reported as a *gap* in the result.
 //!
 //! Sources: AWS CloudFormation API Reference, `DescribeStacks` and `GetTemplate`; Amazon EC2 API Reference, `DescribeRegions`.
 
@@ -12,7 +16,7 @@ use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{RecordKey, Region};
 use cdkd_core::references::foreign_readers::{ForeignRead, ForeignStack, ReaderSearch, is_denied_region};
 
-use super::adoption::{HIDDEN, parsed};
+use super::adoption::{HIDDEN, parse_template};
 use crate::clients::failure::Failure;
 use crate::clients::{self, ec2};
 use crate::references::cloudformation::{CloudFormation, is_missing};
@@ -21,13 +25,13 @@ use crate::tasks::{UNLIMITED, concurrently};
 
 /// How many templates of one region are read at the same time.
 const IN_FLIGHT: usize = 4;
-/// The stacks with these statuses have no resources, and will get none from their templates.
-const EMPTY: [StackStatus; 3] =
+/// Stacks with these statuses have no resources, and their templates are not in effect.
+const EMPTY_STATUSES: [StackStatus; 3] =
     [StackStatus::DeleteComplete, StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
 
 impl CloudFormation {
-    /// Returns what the stacks of the account read, except those with the ARNs in `ignored`. The region `home` is searched even if
-    /// the others cannot be listed. What cannot be read within the time `limit` is a gap in the result, and no error.
+    /// Returns the outputs that the stacks of the account read, except for the stacks whose ARNs are in `ignored`. The region `home` is
+    /// searched even if the other regions cannot be listed. Whatever cannot be read within `limit` is a gap, and not an error.
     pub fn search_readers<'f>(
         &'f self,
         home: &'f Region,
@@ -43,13 +47,14 @@ impl CloudFormation {
                 Ok(Err(error)) => search.gaps.push(error.message().to_owned()),
                 Err(_) => search.gaps.push("EC2 has not listed the regions in time".to_owned()),
             }
-            let left = limit.saturating_sub(system::since(began));
+
+            let time_left = limit.saturating_sub(system::since(began));
             let searches = regions.iter().map(|region| async move {
-                let found = system::timeout(left, self.search_region(region, home, ignored)).await;
-                found.unwrap_or_else(|_| gap(format!("no time was left to read the templates in {region}")))
+                let result = system::timeout(time_left, self.search_region(region, home, ignored)).await;
+                result.unwrap_or_else(|_| gap(format!("no time was left to read the templates in {region}")))
             });
-            for found in concurrently(UNLIMITED, searches).await {
-                search.extend(found);
+            for result in concurrently(UNLIMITED, searches).await {
+                search.extend(result);
             }
             search
         })
@@ -71,19 +76,21 @@ impl CloudFormation {
                 return gap(format!("the stacks in {region} cannot be listed ({})", failure.code));
             }
         };
-        let counts = |stack: &&Stack| {
+
+        let is_searched = |stack: &&Stack| {
             let is_ignored = ignored.iter().any(|id| stack.stack_id() == Some(id));
-            !is_ignored && stack.stack_status().is_none_or(|status| !EMPTY.contains(status))
+            !is_ignored && stack.stack_status().is_none_or(|status| !EMPTY_STATUSES.contains(status))
         };
-        let reads = stacks.iter().filter(counts).map(|stack| async move {
+        let reads = stacks.iter().filter(is_searched).map(|stack| async move {
             self.reads_of(client, region, stack).await.map_err(|why| {
                 let name = stack.stack_name().unwrap_or_default();
                 format!("the template of {name} ({region}) cannot be read ({why})")
             })
         });
+
         let mut search = ReaderSearch::default();
-        for found in concurrently(IN_FLIGHT, reads).await {
-            match found {
+        for result in concurrently(IN_FLIGHT, reads).await {
+            match result {
                 Ok(reads) => search.reads.extend(reads),
                 Err(gap) => search.gaps.push(gap),
             }
@@ -91,7 +98,7 @@ impl CloudFormation {
         search
     }
 
-    /// Returns the reads of one stack, or why they are not known.
+    /// Returns the outputs that one stack reads, or the reason for a gap.
     async fn reads_of(
         &self,
         client: &Client,
@@ -108,13 +115,14 @@ impl CloudFormation {
         if !ForeignStack::may_read(&text) {
             return Ok(Vec::new());
         }
+
         let key = RecordKey::parse(stack.stack_name().unwrap_or_default(), region.as_str());
         let reader = ForeignStack {
             account: &self.settings.account,
             key: key.map_err(|error| error.message().to_owned())?,
             // The error of the parser may quote the template.
-            template: parsed(text).map_err(|_| "cdkd cannot parse it")?,
-            parameters: stack.parameters().iter().filter_map(visible).collect(),
+            template: parse_template(text).map_err(|_| "cdkd cannot parse it")?,
+            parameters: stack.parameters().iter().filter_map(visible_parameter).collect(),
         };
         Ok(reader.reads())
     }
@@ -125,7 +133,7 @@ fn gap(reason: String) -> ReaderSearch {
 }
 
 /// Returns the name and the value of a parameter, unless CloudFormation hides the value.
-fn visible(parameter: &Parameter) -> Option<(String, String)> {
+fn visible_parameter(parameter: &Parameter) -> Option<(String, String)> {
     let value =
         parameter.resolved_value().or(parameter.parameter_value()).filter(|value| *value != HIDDEN)?;
     Some((parameter.parameter_key()?.to_owned(), value.to_owned()))

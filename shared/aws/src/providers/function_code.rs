@@ -1,4 +1,6 @@
-//! Reads what Cloud Control does not return of a Lambda function: its code, and the variables of its versions.
+//! Reads the details of a Lambda function that Cloud Control does not return: its code, and the environment variables of its versions.
+//!
+//! Drift detection uses this to compare the deployed code with the asset from which the function was deployed.
 //!
 //! Source: AWS Lambda API Reference, `GetFunction`.
 
@@ -21,7 +23,7 @@ pub struct FunctionCode<'a> {
     pub region: &'a Region,
 }
 
-/// What has become of reading an asset.
+/// The result of hashing an asset.
 pub enum AssetHash {
     Known(CodeHash),
     Missing,
@@ -29,7 +31,7 @@ pub enum AssetHash {
 }
 
 impl FunctionCode<'_> {
-    /// Returns the response of `GetFunction` for a function or a version. It has the plaintexts of the variables.
+    /// Returns the response of `GetFunction` for a function or a version. Its environment variables may contain secrets in plain text.
     pub async fn describe(&self, name: &str) -> Result<Value> {
         let encoded: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
         let config = clients::retrying(&self.aws.config, self.region);
@@ -51,7 +53,7 @@ impl FunctionCode<'_> {
         }
     }
 
-    /// Returns the hash that Lambda has for a function with this asset, unless it cannot be read `until` then.
+    /// Computes the hash that Lambda would report for a function with this asset. Gives up at the time `until`.
     pub async fn hash_asset(&self, bucket: &str, key: &str, until: Timestamp) -> Result<AssetHash> {
         let mut hash = Sha256::new();
         let mut offset = 0;

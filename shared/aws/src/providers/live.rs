@@ -1,4 +1,7 @@
-//! Reads resources as AWS has them, each in the way that its type needs.
+//! Reads the current properties (the *model*) of deployed resources, for drift detection, imports and plans.
+//!
+//! Most types are read through Cloud Control. This module hides the exceptions: types that only their service's own API can read, and
+//! EventBridge schedules outside of the default group.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -46,7 +49,7 @@ impl LiveResources<'_> {
         }
     }
 
-    /// Reads one of many resources. It waits for its turn, and is read again while AWS throttles the requests.
+    /// Like [`Self::read`], for one of many resources. It respects the rate limit, and retries while AWS throttles the requests.
     pub async fn read_at_rate(
         &self,
         invocation: &Invocation,
@@ -77,7 +80,7 @@ impl Aws {
         self.services.clone().unwrap_or_else(|| self.own_service_apis())
     }
 
-    /// Returns the APIs of services, which get the requests of the function's own role.
+    /// Returns the APIs with the function's own role.
     pub fn own_service_apis(&self) -> Rc<ServiceApis> {
         ServiceApis::with_own_role(&self.config)
     }

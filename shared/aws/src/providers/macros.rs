@@ -1,4 +1,7 @@
-//! Lets CloudFormation run the macros of a template, in a change set of an empty stack that is never executed.
+//! Expands the macros (transforms) of a template, such as `AWS::Serverless-2016-10-31`, which only CloudFormation can run.
+//!
+//! cdkd creates a change set for an empty stack, reads the processed template, and deletes the stack without executing the change set.
+//! Values that are not known yet are sent as placeholders. The results are cached in the runs bucket, where runs keep their documents.
 //!
 //! Source: AWS CloudFormation API Reference, `CreateChangeSet` and `GetTemplate`.
 
@@ -18,35 +21,40 @@ use super::templates;
 use crate::Invocation;
 use crate::clients::failure::Failure;
 
-/// How the names of the empty stacks begin. The functions may create and delete no others.
-const STACKS: &str = "cdkd-macros-";
-/// The folder of the runs bucket with an object `{region}/{name}` for each of these stacks that may exist. It has the ARN of the execution.
+/// The prefix of the names of the empty stacks. The functions' IAM permissions cover no other stacks.
+const STACK_PREFIX: &str = "cdkd-macros-";
+/// The folder of the runs bucket that has an object `{region}/{name}` for each empty stack that may exist. The object contains the ARN
+/// of the execution, so that [`sweep`] can delete the stack after that has ended.
 const MARKERS: &str = "macros/";
 /// The time that is kept free at the end of an invocation.
 const MARGIN: Duration = Duration::from_secs(3);
 
-/// Returns a template of the stack `key` without its macros. An earlier result counts if its [digest](Expansion::digest) for the run
-/// `first` is the same: that is this run, or the one that has made its plan.
+/// Returns a template of the stack `key` with its macros expanded.
+///
+/// `planning_run` is the run that has made the plan: this run, or an earlier one if a saved plan is deployed. A result of that run is
+/// reused if it has the same [digest](Expansion::digest).
 ///
 /// # Errors
 /// Returns `InvalidTemplate` if a macro fails, and `ServiceUnavailable` if the next invocation has to go on.
 pub async fn expand(
     invocation: &Invocation,
     run: &Run,
-    first: &str,
+    planning_run: &str,
     key: &RecordKey,
     expansion: &Expansion,
 ) -> Result<Vec<u8>> {
     let runner = MacroRunner { invocation, run, key, form: Form::Deployable, margin: MARGIN };
-    let result = runner.run(first, expansion);
+    let result = runner.run(planning_run, expansion);
     let Some(counterpart) = expansion.counterpart() else { return result.await };
-    // Neither is dropped if the other fails, because each has an empty stack to delete.
-    let (result, of_counterpart) = futures::join!(result, runner.run(first, &counterpart));
+
+    // A second expansion with other placeholders shows whether a macro computes something from them. Both run to their end even if
+    // one fails, because each has an empty stack to delete.
+    let (result, counterpart_result) = futures::join!(result, runner.run(planning_run, &counterpart));
     let result = result?;
-    let of_counterpart = of_counterpart?;
-    if expansion.differ(&result, &of_counterpart) {
-        let repeated = runner.run(&format!("{first} again"), expansion).await?;
-        expansion.check_independence(&result, &repeated, &of_counterpart)?;
+    let counterpart_result = counterpart_result?;
+    if expansion.differ(&result, &counterpart_result) {
+        let repeated = runner.run(&format!("{planning_run} again"), expansion).await?;
+        expansion.check_independence(&result, &repeated, &counterpart_result)?;
     }
     Ok(result)
 }
@@ -62,20 +70,22 @@ pub async fn confirm(
     confirmation: &Confirmation<'_>,
     margin: Duration,
 ) -> Result<()> {
-    // The request may come from a revision that is older than the list.
+    // The template may have been saved before the list of allowed macros was changed.
     check_allowed(confirmation.with_placeholders, &invocation.settings.macros)?;
+
     let runner = MacroRunner { invocation, run, key, form: Form::Processed, margin };
-    let (from_placeholders, of_values) = futures::join!(
+    let (from_placeholders, from_values) = futures::join!(
         runner.run(&run.execution, confirmation.with_placeholders),
         runner.run(&run.execution, &confirmation.with_values),
     );
     let from_placeholders = from_placeholders?;
-    let of_values = of_values?;
-    if confirmation.agree(&from_placeholders, &of_values) {
+    let from_values = from_values?;
+    if confirmation.agree(&from_placeholders, &from_values) {
         return Ok(());
     }
+
     let repeated = runner.run(&format!("{} again", run.execution), confirmation.with_placeholders).await?;
-    confirmation.check(&from_placeholders, &repeated, &of_values)
+    confirmation.check(&from_placeholders, &repeated, &from_values)
 }
 
 /// The form in which the result of macros is needed.
@@ -83,7 +93,7 @@ pub async fn confirm(
 enum Form {
     /// The placeholders are references again.
     Deployable,
-    /// The template is as CloudFormation has returned it, without the name of the empty stack.
+    /// The template is as CloudFormation has returned it, except that the name and id of the empty stack are normalized.
     Processed,
 }
 
@@ -108,11 +118,16 @@ impl MacroRunner<'_> {
         let expand = async {
             let unique = Digest::compute(format!("{} {object_key}", run.execution).as_bytes()).to_string();
             // The capital letter shows whether a macro has changed the case of the name.
-            let stack =
-                EmptyStack { invocation, region: key.region.clone(), name: format!("{STACKS}X{unique:.32}") };
+            let stack = EmptyStack {
+                invocation,
+                region: key.region.clone(),
+                name: format!("{STACK_PREFIX}X{unique:.32}"),
+            };
             let source = run.stack_document(key, &format!("templates/{}.json", stack.name));
+
             invocation.runs.write_text(&stack.marker(), run.execution.clone()).await?;
             let processed = stack.process(expansion, &source, margin).await;
+            // After a retryable error, the next invocation continues with the same stack.
             if !processed.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable)
                 && let Err(error) = stack.delete().await
             {
@@ -122,12 +137,14 @@ impl MacroRunner<'_> {
                     cdkd deletes it later"
                 );
             }
+
             let (template, stack_id) = processed?;
             match form {
                 Form::Deployable => expansion.finish(&template, &stack.name, &stack_id),
-                Form::Processed => {
-                    Ok(template.replace(&stack_id, STACKS).replace(&stack.name, STACKS).into_bytes())
-                }
+                Form::Processed => Ok(template
+                    .replace(&stack_id, STACK_PREFIX)
+                    .replace(&stack.name, STACK_PREFIX)
+                    .into_bytes()),
             }
         };
         templates::once(invocation, &object_key, Box::pin(expand)).await
@@ -145,23 +162,21 @@ pub async fn sweep(invocation: &Invocation) -> Result<()> {
         else {
             continue;
         };
-        let Some(found) = invocation.aws.store.get(&invocation.settings.runs_bucket, &marker.key).await?
+        let Some(object) = invocation.aws.store.get(&invocation.settings.runs_bucket, &marker.key).await?
         else {
             continue;
         };
-        let execution = String::from_utf8_lossy(&found.body);
-        if name.starts_with(STACKS) && invocation.aws.executions.ended(&execution).await?.is_some() {
-            errors.extend(
-                EmptyStack { invocation, region: region.parse()?, name: name.to_owned() }
-                    .delete()
-                    .await
-                    .err(),
-            );
+
+        let execution = String::from_utf8_lossy(&object.body);
+        if name.starts_with(STACK_PREFIX) && invocation.aws.executions.ended(&execution).await?.is_some() {
+            let stack = EmptyStack { invocation, region: region.parse()?, name: name.to_owned() };
+            errors.extend(stack.delete().await.err());
         }
     }
     Error::first(errors)
 }
 
+/// The CloudFormation stack that exists only to hold the change set.
 struct EmptyStack<'a> {
     invocation: &'a Invocation,
     region: Region,
@@ -184,7 +199,7 @@ impl EmptyStack<'_> {
         self.invocation.aws.own_service_apis().ask(&request, &self.region).await
     }
 
-    /// Returns the processed template and the id of this stack. A long template goes through the runs bucket, under the key `source`.
+    /// Returns the processed template and the id of this stack. A long template is passed through the runs bucket, under the key `source`.
     async fn process(
         &self,
         expansion: &Expansion,
@@ -196,10 +211,10 @@ impl EmptyStack<'_> {
             _ => failure.into_error(&format!("run the macros of stack `{}`", expansion.stack)),
         };
         let parameters = expansion.parameters.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
-        let given = StackSettings { parameters: parameters.collect(), ..StackSettings::default() };
+        let settings = StackSettings { parameters: parameters.collect(), ..StackSettings::default() };
         let template = self.invocation.runs.template_source(source, &expansion.template).await?;
 
-        match self.driver().create_change_set("expand", ChangeSetKind::Expansion, template, &given).await {
+        match self.driver().create_change_set("expand", ChangeSetKind::Expansion, template, &settings).await {
             Err(failure) if !failure.code.starts_with("AlreadyExists") => return Err(failed(failure)),
             _ => {}
         }
@@ -220,8 +235,8 @@ impl EmptyStack<'_> {
         };
 
         let input = json!({ "ChangeSetName": "expand", "TemplateStage": "Processed" });
-        let found = self.ask("GetTemplate", input).await.map_err(failed)?;
-        match (found["TemplateBody"].as_str(), change_set["StackId"].as_str()) {
+        let response = self.ask("GetTemplate", input).await.map_err(failed)?;
+        match (response["TemplateBody"].as_str(), change_set["StackId"].as_str()) {
             (Some(processed), Some(id)) => Ok((processed.to_owned(), id.to_owned())),
             _ => Err(failed(Failure::unreadable())),
         }

@@ -1,5 +1,6 @@
-//! Reads, updates and deletes schedules through EventBridge Scheduler. Cloud Control only finds those in the default
-//! group (requirement P23).
+//! Reads, updates and deletes `AWS::Scheduler::Schedule` resources through the API of EventBridge Scheduler.
+//!
+//! Cloud Control identifies a schedule only by its name, and so finds only the schedules in the default group (requirement P23).
 //!
 //! Sources: EventBridge Scheduler API Reference, `GetSchedule`, `UpdateSchedule` and `DeleteSchedule`; pulumi-aws-native issue 944.
 
@@ -44,7 +45,7 @@ impl Schedule {
         }
     }
 
-    /// Sends a request about the schedule. Only one with a body names the group there.
+    /// Sends a request about the schedule. The group is in the query string, unless the request has a body, which then contains it.
     async fn ask(
         &self,
         config: &SdkConfig,
@@ -70,7 +71,7 @@ impl Schedule {
 }
 
 impl CloudControl {
-    /// Deletes a schedule. It counts as deleted if it does not exist.
+    /// Deletes a schedule. Succeeds if it does not exist.
     pub async fn delete_schedule(&self, schedule: &Schedule) -> ProviderResult<Progress> {
         match schedule.ask(&self.config, "DELETE", None).await {
             Err(failure) if !is_missing(&failure) => {
@@ -91,7 +92,8 @@ impl CloudControl {
 }
 
 impl ServiceApis {
-    /// Applies a patch of properties to a schedule. `model` is what the record has, whose attributes an update does not change.
+    /// Applies a JSON patch to a schedule. `model` has the recorded attributes. It is returned as it is, because an update does not
+    /// change them.
     pub async fn update_schedule(
         &self,
         region: &Region,
@@ -106,6 +108,7 @@ impl ServiceApis {
             let mut request = update_request(&live, &patch);
             let response = schedule.ask(&config, "PUT", Some(&request)).await;
 
+            // The documents may contain secrets.
             [&mut live, &mut patch, &mut request].into_iter().for_each(wipe);
             response
         };
@@ -119,7 +122,7 @@ impl ServiceApis {
     }
 }
 
-/// Gives a refusal the code of Cloud Control that says the same, because retries are decided by these codes.
+/// Replaces the service's error code with the equivalent code of Cloud Control, because retries are decided by those codes.
 fn with_handler_code(mut failure: Failure) -> Failure {
     if is_missing(&failure) {
         "NotFound".clone_into(&mut failure.code);

@@ -1,4 +1,7 @@
-//! Translates between the identifiers on record and those of Cloud Control, for types whose identifier has a credential.
+//! Handles the resource types whose Cloud Control identifier contains a credential, such as an API key.
+//!
+//! The state record has a digest instead of the credential. Before a request, cdkd lists the resources to find the real identifier
+//! that matches the digest. Afterwards it removes the credential from error messages.
 
 use cdkd_core::provider::{ProviderResult, Refused};
 use cdkd_core::schema::secret_identifier::SecretIdentifier;
@@ -8,7 +11,7 @@ use crate::clients::failure::Failure;
 use crate::providers::cloud_control::{CloudControl, refused};
 
 impl CloudControl {
-    /// Returns the identifier that Cloud Control knows. It must be neither stored nor told.
+    /// Returns the real identifier for a recorded one. The result must never be stored or shown.
     ///
     /// Fails with `ResourceNotFoundException` if no resource has the digest.
     pub(super) async fn revealed(&self, type_name: &str, identifier: &str) -> ProviderResult<String> {
@@ -18,17 +21,22 @@ impl CloudControl {
         if let Some(plain) = wanted.plain() {
             return Ok(plain);
         }
+
         let doing = format!("look for `{identifier}` of type {type_name}");
         let (property, parent) = wanted.parent;
         let list = self.retrying.list_resources().type_name(type_name).set_role_arn(self.role.clone());
         let mut pages = list.resource_model(json!({ property: parent }).to_string()).into_paginator().send();
+
         while let Some(page) = pages.next().await {
-            // A list changes nothing, but without its response the call has to be tried again.
+            // Listing changes nothing, but if it fails, the whole call has to be retried.
             let page = page.map_err(|error| refused(&Failure::from_sdk(&error), &doing))?;
-            let listed =
+
+            let identifiers =
                 page.resource_descriptions().iter().filter_map(|description| description.identifier());
-            let mut listed = listed.filter_map(|listed| SecretIdentifier::parse(type_name, listed));
-            if let Some(plain) = listed.find(|listed| listed.is(wanted)).and_then(SecretIdentifier::plain) {
+            let mut candidates = identifiers.filter_map(|listed| SecretIdentifier::parse(type_name, listed));
+            if let Some(plain) =
+                candidates.find(|candidate| candidate.is(wanted)).and_then(SecretIdentifier::plain)
+            {
                 return Ok(plain);
             }
         }
@@ -42,7 +50,7 @@ pub(super) fn concealed_in(text: &str, type_name: &str, identifier: &str) -> Str
         .map_or_else(|| text.to_owned(), |secret| secret.conceal(text))
 }
 
-/// Returns the refusal of a call about a resource, without the credential of its identifier.
+/// Converts a failed request for a resource into an error that does not contain the credential of its identifier.
 #[expect(clippy::unnecessary_box_returns, reason = "it is the error of a result, which is small without it")]
 pub(super) fn refused_for(
     mut failure: Failure,

@@ -1,7 +1,8 @@
-//! Calls the APIs of services directly, with the role `cdkd-exec`, for the types that `cdkd_core::services` knows.
+//! Sends requests directly to the APIs of AWS services, for the resource types that cdkd provisions without Cloud Control.
+//! `cdkd_core::services` decides which requests to send. This module serializes and signs them, usually with the role `cdkd-exec`.
 //!
-//! Their SDK crates would take minutes to build, and half a megabyte of the function. The few actions that are needed have
-//! simple parameters. A test checks these against the models of the services.
+//! The services' SDK crates would take minutes to build, and add half a megabyte to the function. The few actions that are needed
+//! have simple parameters. A test checks these against the API models of the services.
 
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -45,8 +46,8 @@ const NOT_KNOWN_YET: Duration = Duration::from_secs(1);
 pub struct ServiceApis {
     /// The configuration with the credentials of the role.
     pub(super) config: SdkConfig,
-    /// The role of a stack, if it trusts only CloudFormation. The APIs are then only read, with the role of cdkd.
-    closed_role: Option<RoleArn>,
+    /// The role of a stack, if cdkd cannot assume it because it trusts only CloudFormation. cdkd then only reads, with its own role.
+    unassumable_role: Option<RoleArn>,
     listings: SharedReads,
 }
 
@@ -58,21 +59,25 @@ impl ServiceApis {
             .credentials_provider(provider)
             .identity_cache(IdentityCache::lazy().build())
             .time_source(SharedTimeSource::new(SystemTimeSource::new()));
-        Rc::new(Self { config: config.build(), closed_role: None, listings: SharedReads::default() })
+        Rc::new(Self { config: config.build(), unassumable_role: None, listings: SharedReads::default() })
     }
 
     /// Returns the APIs for a function that only reads, with its own role.
     pub(crate) fn with_own_role(config: &SdkConfig) -> Rc<Self> {
-        Rc::new(Self { config: config.clone(), closed_role: None, listings: SharedReads::default() })
+        Rc::new(Self { config: config.clone(), unassumable_role: None, listings: SharedReads::default() })
     }
 
-    /// Returns the APIs for a stack with a role of its own. `own` is the configuration of the function.
-    pub(crate) async fn for_stack(&self, own: &SdkConfig, role: &RoleArn) -> cdkd_core::Result<Rc<Self>> {
-        match (AssumedRole { config: own.clone(), role: role.to_string() }).assume().await {
-            Ok(_) => Ok(Self::new(own, role.to_string())),
+    /// Returns the APIs for a stack with a role of its own.
+    pub(crate) async fn for_stack(
+        &self,
+        function_config: &SdkConfig,
+        role: &RoleArn,
+    ) -> cdkd_core::Result<Rc<Self>> {
+        match (AssumedRole { config: function_config.clone(), role: role.to_string() }).assume().await {
+            Ok(_) => Ok(Self::new(function_config, role.to_string())),
             Err(failure) if failure.code == "AccessDenied" => Ok(Rc::new(Self {
                 config: self.config.clone(),
-                closed_role: Some(role.clone()),
+                unassumable_role: Some(role.clone()),
                 listings: SharedReads::default(),
             })),
             Err(failure) => Err(failure.into_error(&format!("assume the role {role}"))),
@@ -81,7 +86,7 @@ impl ServiceApis {
 
     /// Refuses to change a resource with more permissions than its stack has.
     pub fn check_may_change(&self, type_name: &ResourceType) -> ProviderResult<()> {
-        let Some(role) = &self.closed_role else { return Ok(()) };
+        let Some(role) = &self.unassumable_role else { return Ok(()) };
         let message = format!(
             "cdkd has to assume the stack's role {role} for this change, but that role does not trust the role of `cdkd-provision`; \
              add the role of that Lambda function to the trust policy"
@@ -91,12 +96,12 @@ impl ServiceApis {
     }
 
     pub(crate) const fn only_reads(&self) -> bool {
-        self.closed_role.is_some()
+        self.unassumable_role.is_some()
     }
 
-    /// Carries out a task until it ends or has to wait.
+    /// Sends the requests of a create, update or delete, until it ends or has to wait for the service.
     ///
-    /// If a request is not answered, nobody knows how far the task has come. The same task may then be carried out again.
+    /// If a request gets no response, the progress of the task is unknown. The same task may then be carried out again.
     pub async fn carry_out(&self, task: &Task<'_>) -> ProviderResult<Progress> {
         self.follow(task, next).await
     }
@@ -132,13 +137,14 @@ impl ServiceApis {
         Ok(found.identifier.filter(|identifier| !identifier.is_empty()))
     }
 
+    /// Sends the requests that `next` chooses one after another, based on the responses so far.
     async fn follow(
         &self,
         task: &Task<'_>,
         next: fn(&Task<'_>, &[ServiceResult]) -> Next,
     ) -> ProviderResult<Progress> {
-        let ask = async |request: &ServiceRequest, is_later: bool| {
-            if is_later {
+        let ask = async |request: &ServiceRequest, waits_first: bool| {
+            if waits_first {
                 system::sleep(NOT_KNOWN_YET).await;
             }
 
@@ -149,7 +155,7 @@ impl ServiceApis {
 
             match response {
                 Ok(output) => Ok(Ok(output)),
-                // Services have different codes for this.
+                // Each service has its own code for throttling, so it is normalized.
                 Err(failure) if failure.throttled() => {
                     Ok(Err(Refusal { code: "Throttling".to_owned(), message: failure.message }))
                 }
@@ -167,11 +173,13 @@ impl ServiceApis {
         http::validation::explain(&clients::retrying(&self.config, operation.region), operation, reason).await
     }
 
-    /// Every change of a stack may be repeated, because its name or its token makes CloudFormation recognize the first one.
+    /// Returns a client for one CloudFormation stack. It retries every request, because CloudFormation recognizes a repeated change by
+    /// the stack's name or the client token.
     pub(crate) fn stack(&self, region: &Region, name: &str) -> StackDriver {
         StackDriver::new(&clients::retrying(&self.config, region), region, name)
     }
 
+    /// Sends one request in the protocol of its service.
     pub fn ask<'f>(
         &'f self,
         request: &'f ServiceRequest,
@@ -183,7 +191,7 @@ impl ServiceApis {
                 Service::ApiGateway | Service::ApiGatewayV2 => {
                     let config = config_for(request, config, region);
                     let response = api_gateway::send(&config, region, request);
-                    // Each new route of an API asks for the same listing, of which API Gateway allows five in two seconds.
+                    // Every new route of an API needs the same listing, and API Gateway allows only five of them in two seconds.
                     if http::needs_result(request.action) {
                         self.listings
                             .read(format!("{region} {} {}", request.action, request.input), response)
@@ -223,8 +231,8 @@ impl ServiceApis {
     }
 }
 
-/// Gives the credentials of a role. The SDK keeps them until they expire. Its own provider would add a fifth of a megabyte to the
-/// function.
+/// Provides the credentials of a role. The SDK caches them until they expire. The SDK's own provider would add a fifth of a megabyte to
+/// the function.
 #[derive(Debug)]
 struct AssumedRole {
     config: SdkConfig,
@@ -239,12 +247,14 @@ impl AssumedRole {
             .append_pair("RoleArn", &self.role)
             .append_pair("RoleSessionName", "cdkd")
             .finish();
+
         let region = self.config.region().and_then(|region| region.as_ref().parse::<Region>().ok());
         let region = region.ok_or_else(Failure::unreadable)?;
         let response =
             http::form(&clients::retrying(&self.config, &region), &region, "sts", form).await?.xml()?;
-        let given = &response["AssumeRoleResult"]["Credentials"];
-        let text = |name: &str| given[name].as_str().unwrap_or_default().to_owned();
+
+        let credentials = &response["AssumeRoleResult"]["Credentials"];
+        let text = |name: &str| credentials[name].as_str().unwrap_or_default().to_owned();
         let expires = DateTime::from_str(&text("Expiration"), Format::DateTime);
         let expires = expires.ok().and_then(|time| SystemTime::try_from(time).ok());
         let token = Some(text("SessionToken"));
@@ -266,8 +276,8 @@ impl ProvideCredentials for AssumedRole {
     }
 }
 
-/// Returns the configuration for a request. If one that may take effect only once is not answered, the caller finds out what has
-/// become of it.
+/// Returns the configuration for a request. Only idempotent requests are retried. If another request gets no response, the caller
+/// finds out whether it took effect.
 fn config_for(request: &ServiceRequest, config: &SdkConfig, region: &Region) -> SdkConfig {
     if request.is_idempotent() { clients::retrying(config, region) } else { clients::once(config, region) }
 }
@@ -310,9 +320,8 @@ fn query_result(request: &ServiceRequest, mut response: Value) -> Result<Value, 
     }
 }
 
-/// The names that parameters of EC2 have in a request, where they differ from those in the model of the
-/// service. A slash stands before the name of a parameter that is renamed only if it is not inside another
-/// one.
+/// The parameters of EC2 whose names in a request differ from those in the API model, as (model, request). A leading slash means
+/// that only a top-level parameter is renamed.
 const NAMES_OF_EC2: &[(&str, &str)] = &[
     ("/Description", "GroupDescription"),
     ("Filters", "Filter"),
@@ -326,32 +335,42 @@ const NAMES_OF_EC2: &[(&str, &str)] = &[
     ("Values", "Value"),
 ];
 
-/// Adds parameters to a form. Names of nested ones are joined by dots. Items of a list have the name `member.N`, and only `N` for
-/// EC2.
-fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, of: Service, name: &str, value: &Value) {
-    let below = |key: &str| if name.is_empty() { key.to_owned() } else { format!("{name}.{key}") };
+/// Returns the name that a field has in a request to EC2. `parent` is the name of the enclosing parameter, or empty.
+fn ec2_wire_name<'k>(parent: &str, key: &'k str) -> &'k str {
+    for &(model_name, wire_name) in NAMES_OF_EC2 {
+        let applies = match model_name.strip_prefix('/') {
+            Some(top_level_name) => top_level_name == key && parent.is_empty(),
+            None => model_name == key,
+        };
+        if applies {
+            return wire_name;
+        }
+    }
+    key
+}
+
+/// Adds parameters to a form. The names of nested parameters are joined by dots. The items of a list are named `member.N`, or only `N`
+/// for EC2.
+fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, service: Service, name: &str, value: &Value) {
+    let child_name = |key: &str| if name.is_empty() { key.to_owned() } else { format!("{name}.{key}") };
     match value {
-        // An object with any names is a list of keys and values.
-        Value::Object(fields) if of == Service::Sns && name == "Attributes" => {
+        // A map with arbitrary keys is sent as a list of entries.
+        Value::Object(fields) if service == Service::Sns && name == "Attributes" => {
             for (position, (key, value)) in fields.iter().enumerate() {
-                form.append_pair(&below(&format!("entry.{}.key", position + 1)), key);
-                flatten(form, of, &below(&format!("entry.{}.value", position + 1)), value);
+                form.append_pair(&child_name(&format!("entry.{}.key", position + 1)), key);
+                flatten(form, service, &child_name(&format!("entry.{}.value", position + 1)), value);
             }
         }
         Value::Object(fields) => {
             for (key, value) in fields {
-                let is_same = |known: &str| match known.strip_prefix('/') {
-                    Some(known) => known == key && name.is_empty(),
-                    None => known == key,
-                };
-                let renamed = NAMES_OF_EC2.iter().find(|(known, _)| of == Service::Ec2 && is_same(known));
-                flatten(form, of, &below(renamed.map_or(key, |(_, name)| name)), value);
+                let key = if service == Service::Ec2 { ec2_wire_name(name, key) } else { key.as_str() };
+                flatten(form, service, &child_name(key), value);
             }
         }
         Value::Array(items) => {
             for (position, item) in items.iter().enumerate() {
-                let member = if of == Service::Ec2 { "" } else { "member." };
-                flatten(form, of, &below(&format!("{member}{}", position + 1)), item);
+                let member = if service == Service::Ec2 { "" } else { "member." };
+                flatten(form, service, &child_name(&format!("{member}{}", position + 1)), item);
             }
         }
         Value::String(text) => drop(form.append_pair(name, text)),
@@ -364,14 +383,18 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, of: Service, name
 /// the environment variables, which may be secrets.
 async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
     let mut input = request.input.as_object().cloned().unwrap_or_default();
-    let mut take = |name: &str| -> String {
+    let mut take_encoded = |name: &str| -> String {
         let value = input.shift_remove(name).unwrap_or_default();
         form_urlencoded::byte_serialize(value.as_str().unwrap_or_default().as_bytes()).collect()
     };
+
     // Only a create has the name of its function in the body.
-    let name =
-        if request.action == "CreateFunction" { String::new() } else { format!("/{}", take("FunctionName")) };
-    let (method, rest) = match (request.action, take("Marker"), take("Qualifier")) {
+    let name = if request.action == "CreateFunction" {
+        String::new()
+    } else {
+        format!("/{}", take_encoded("FunctionName"))
+    };
+    let (method, rest) = match (request.action, take_encoded("Marker"), take_encoded("Qualifier")) {
         ("AddPermission", ..) => ("POST", "/policy".to_owned()),
         ("CreateFunction", ..) => ("POST", String::new()),
         ("DeleteFunction", _, version) if !version.is_empty() => ("DELETE", format!("?Qualifier={version}")),
@@ -379,12 +402,13 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
         ("ListVersionsByFunction", marker, _) if marker.is_empty() => ("GET", "/versions".to_owned()),
         ("ListVersionsByFunction", marker, _) => ("GET", format!("/versions?Marker={marker}")),
         ("PublishVersion", ..) => ("POST", "/versions".to_owned()),
-        ("RemovePermission", ..) => ("DELETE", format!("/policy/{}", take("StatementId"))),
-        ("UpdateAlias", ..) => ("PUT", format!("/aliases/{}", take("Name"))),
+        ("RemovePermission", ..) => ("DELETE", format!("/policy/{}", take_encoded("StatementId"))),
+        ("UpdateAlias", ..) => ("PUT", format!("/aliases/{}", take_encoded("Name"))),
         ("UpdateFunctionCode", ..) => ("PUT", "/code".to_owned()),
         ("UpdateFunctionConfiguration", ..) => ("PUT", "/configuration".to_owned()),
         (other, ..) => return Err(unknown_action(other, "Lambda")),
     };
+
     let config = config_for(request, config, region);
     let wire = Request {
         method,
@@ -395,18 +419,19 @@ async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -
     };
     let response = http::send(&config, Some("lambda"), wire, http::json_error).await?;
     let response = if method == "DELETE" { Value::Null } else { response.json()? };
-    let found = &response["Configuration"];
+
+    let configuration = &response["Configuration"];
     let versions = response["Versions"].as_array().into_iter().flatten();
     Ok(json!({
         "Configuration": {
-            "LastUpdateStatus": found["LastUpdateStatus"],
-            "LastUpdateStatusReason": found["LastUpdateStatusReason"],
-            "State": found["State"],
-            "StateReason": found["StateReason"],
-            "StateReasonCode": found["StateReasonCode"],
-            "LogGroup": found["LoggingConfig"]["LogGroup"],
-            "Secrets": Vec::from_iter(secret_arns(&found["Environment"])),
-            "OnEventFunction": found["Environment"]["Variables"]["USER_ON_EVENT_FUNCTION_ARN"],
+            "LastUpdateStatus": configuration["LastUpdateStatus"],
+            "LastUpdateStatusReason": configuration["LastUpdateStatusReason"],
+            "State": configuration["State"],
+            "StateReason": configuration["StateReason"],
+            "StateReasonCode": configuration["StateReasonCode"],
+            "LogGroup": configuration["LoggingConfig"]["LogGroup"],
+            "Secrets": Vec::from_iter(secret_arns(&configuration["Environment"])),
+            "OnEventFunction": configuration["Environment"]["Variables"]["USER_ON_EVENT_FUNCTION_ARN"],
         },
         "FunctionArn": response["FunctionArn"],
         "Tags": { MARK: response["Tags"][MARK] },
@@ -422,7 +447,7 @@ fn unknown_action(action: &str, service: &str) -> Failure {
     Failure::new(400, "UnknownAction", format!("cdkd does not know how to send `{action}` to {service}"))
 }
 
-/// Returns the method and the query of an action on a bucket.
+/// Returns the HTTP method and the query string of an action on a bucket.
 fn route_of_s3(action: &str) -> Result<(&'static str, &'static str), Failure> {
     Ok(match action {
         "CreateBucket" => ("PUT", ""),
@@ -478,7 +503,7 @@ mod tests {
 
     fn apis<'a>(responses: impl IntoIterator<Item = Option<(u16, &'a str)>>) -> (ServiceApis, Script) {
         let (config, script) = scripted(responses);
-        (ServiceApis { config, closed_role: None, listings: SharedReads::default() }, script)
+        (ServiceApis { config, unassumable_role: None, listings: SharedReads::default() }, script)
     }
 
     async fn carry_out(

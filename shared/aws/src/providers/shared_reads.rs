@@ -1,4 +1,7 @@
-//! Lets equal reads that wait at the same time share one request.
+//! Lets identical concurrent reads share one request to AWS.
+//!
+//! When fifty routes of an API are created at once, each needs the same listing, which API Gateway throttles. Here the first read sends
+//! its request, and the other 49 wait for it and then share one further request.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -7,10 +10,10 @@ use std::rc::{Rc, Weak};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-/// A read gets only a response whose request was sent after the read has begun. So it is never older than its own would be.
+/// A read accepts only a response whose request was sent after the read began. So sharing never makes a result more stale.
 #[derive(Default)]
 pub(super) struct SharedReads {
-    /// Counts the reads and the requests, which puts them in order.
+    /// A logical clock, which advances whenever a read begins or a request is sent.
     events: Cell<u64>,
     /// The last response for each key, as long as a read waits for it.
     by_key: RefCell<BTreeMap<String, Weak<LastResponse>>>,
@@ -19,6 +22,7 @@ pub(super) struct SharedReads {
 type LastResponse = Mutex<Option<Response>>;
 
 struct Response {
+    /// The value of the logical clock when the request was sent.
     sent: u64,
     output: Value,
 }

@@ -1,5 +1,8 @@
-//! Lets CloudFormation make, change and delete resources that Cloud Control does not support, each in a single-resource stack. See
-//! [`cdkd_core::provider::single_resource_stack`].
+//! Creates, updates and deletes the resources that Cloud Control does not support, by giving each a CloudFormation stack of its own:
+//! a *single-resource stack*. [`cdkd_core::provider::single_resource_stack`] writes the templates, and this module sends the requests.
+//!
+//! An [`Intent`] describes one create, update or delete. Its *mark* is a short value derived from its client token. The stack's
+//! description contains the mark, so a retry can recognize a stack that an earlier try has created.
 
 use std::time::Duration;
 
@@ -35,14 +38,13 @@ use crate::providers::cloud_control::{CloudControl, refused};
 use crate::references::cloudformation::CloudFormation;
 use crate::{Invocation, settings, system};
 
-/// How long to wait before the next poll of a stack. An account may ask for stacks only some
-/// times a second.
+/// How long to wait before the next poll of a stack. CloudFormation allows an account only a few requests per second.
 pub(super) const NEXT_POLL: Duration = Duration::from_secs(1);
 
-/// What takes the place of a request token of Cloud Control: `stack|{operation}|{type}|{ARN of the stack}`.
+/// The prefix of the request tokens of this provider: `stack|{operation}|{type}|{ARN of the stack}`.
 const TOKEN: &str = "stack|";
 
-/// The single-resource stacks that belong to one stack.
+/// The single-resource stacks for the resources of one cdkd stack.
 pub struct SingleResourceStacks<'a> {
     pub invocation: &'a Invocation,
     pub key: &'a RecordKey,
@@ -60,7 +62,7 @@ pub(super) fn outputs(stack: &Value) -> Map<String, Value> {
 }
 
 impl CloudFormation {
-    /// Asks the registry of the account for a type. Returns `None` if it has none of this name, or has not activated it.
+    /// Reads the schema of a type from the account's CloudFormation registry. Returns `None` if the type is unknown or not activated.
     pub async fn registered_type(
         &self,
         region: &Region,
@@ -83,9 +85,11 @@ impl CloudFormation {
 }
 
 impl SingleResourceStacks<'_> {
-    /// Refuses an update, as Cloud Control does, if only a new resource can have the desired properties. CloudFormation would delete
-    /// the old one at once, and a rollback could not bring it back. The plan knows this for the types in the table.
-    /// `state` has the resource as it is.
+    /// Refuses an update that requires a replacement, as Cloud Control does. CloudFormation would delete the old resource at once, and
+    /// a rollback could not bring it back.
+    ///
+    /// Only types from the registry are checked here, because the plan already knows the schemas that are built into cdkd. `state` is the
+    /// current state of the resource.
     pub async fn check_update(
         &self,
         intent: &Intent,
@@ -96,6 +100,7 @@ impl SingleResourceStacks<'_> {
         if schema::is_listed(type_name) || schema::is_custom(type_name) {
             return Ok(());
         }
+
         let registry = &self.invocation.cloudformation;
         let schema = registry.registered_type(&self.key.region, type_name).await?.unwrap_or_default();
         let change = PropertyChange {
@@ -105,7 +110,8 @@ impl SingleResourceStacks<'_> {
             desired,
         }
         .required();
-        // Where the old resource has to go first, CloudFormation may delete it at once.
+
+        // If the old resource has to be deleted first anyway, CloudFormation may do the replacement.
         let RequiredChange::Replace { because } = change else { return Ok(()) };
         if schema.delete_then_create {
             return Ok(());
@@ -122,16 +128,16 @@ impl SingleResourceStacks<'_> {
     /// Returns the name of the stack in which a call creates or changes a resource.
     fn name_of(&self, intent: &Intent, desired: &Value) -> String {
         let Intent { type_name, address: logical_id, client_token, .. } = intent;
-        let known = single_resource_stack::known_name(type_name, desired);
-        let known = known.or(intent.identifier.as_deref());
-        known.map_or_else(
+        let existing_name = single_resource_stack::known_name(type_name, desired);
+        let existing_name = existing_name.or(intent.identifier.as_deref());
+        existing_name.map_or_else(
             || single_resource_stack::name(&self.key.stack, logical_id, mark(client_token)),
             str::to_owned,
         )
     }
 
-    /// Lets CloudFormation import a resource that exists outside of a single-resource stack, so that an update can change it
-    /// there. `state` has the resource as it is. Does nothing if it is imported already. Returns the name of the stack.
+    /// Imports an existing resource into a single-resource stack, so that CloudFormation can update it. Does nothing if it is imported
+    /// already. `state` is the current state of the resource. Returns the name of the stack.
     pub async fn import(
         &self,
         intent: &Intent,
@@ -139,7 +145,7 @@ impl SingleResourceStacks<'_> {
         state: &ResourceState,
     ) -> ProviderResult<String> {
         let Intent { type_name, address: logical_id, .. } = intent;
-        // Another try finds the same stack.
+        // The name depends only on the resource, so that a retry finds the same stack.
         let mark: String = Digest::compute(state.id().as_bytes()).to_string().chars().take(8).collect();
         let name = &single_resource_stack::known_name(type_name, desired)
             .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
@@ -153,8 +159,8 @@ impl SingleResourceStacks<'_> {
         let has_time = || !self.invocation.left(self.margin).is_zero();
 
         while has_time() {
-            let found = self.find(name).await?;
-            match found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
+            let description = self.find(name).await?;
+            match description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
                 "DELETE_COMPLETE" => {
                     let Some(resource) = import_of(logical_id, state) else {
                         return fail(
@@ -165,7 +171,7 @@ impl SingleResourceStacks<'_> {
                             ),
                         );
                     };
-                    // The import may write its template to the resource.
+                    // The import may apply the template to the resource, so the template must not have placeholders for secrets.
                     if let Some(property) = properties_with_placeholders(state, desired).first() {
                         let message = format!(
                             "{property} of `{logical_id}` contains a secret that a CloudFormation template cannot refer to; replace \
@@ -184,7 +190,9 @@ impl SingleResourceStacks<'_> {
                 "REVIEW_IN_PROGRESS" => {
                     let state = self.driver(name).wait_for_change_set("import", has_time).await;
                     match state.map_err(|failure| refused(&failure, &doing))? {
-                        ChangeSetState::Created(found) if found["ExecutionStatus"] == "AVAILABLE" => {
+                        ChangeSetState::Created(description)
+                            if description["ExecutionStatus"] == "AVAILABLE" =>
+                        {
                             let begun = self.driver(name).execute_change_set("import").await;
                             begun.map_err(|failure| refused(&failure, &doing))?;
                         }
@@ -211,7 +219,7 @@ impl SingleResourceStacks<'_> {
         fail(500, "CloudFormation has not imported the resource yet".to_owned())
     }
 
-    /// Lets a wait condition fail, by a signal to the URL of its handle.
+    /// Makes a wait condition fail, by sending a signal to the URL of its handle.
     pub async fn stop_waiting(&self, url: &str) {
         let reason = "another resource of the deploy has failed";
         let signal = json!({ "Status": "FAILURE", "UniqueId": "cdkd", "Data": "", "Reason": reason });
@@ -225,7 +233,7 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    /// Deletes a stack without a resource. If that fails, nothing is lost but the name of the stack.
+    /// Deletes an empty stack. A failure is only logged, because it merely leaves the name of the stack in use.
     async fn remove_stack(&self, name: &str) {
         if let Err(failure) = self.driver(name).delete().await {
             tracing::warn!(
@@ -237,8 +245,8 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    /// Deletes a stack and leaves its resource in AWS. Otherwise whoever deletes the stack later would delete the resource. Returns
-    /// `false` if the next invocation has to go on.
+    /// Deletes a stack but retains its resource. If the stack stayed, whoever deleted it later would delete the resource too. Returns
+    /// `false` if the time has run out, and the next invocation has to continue.
     pub async fn leave_resource(&self, stack: &str) -> ProviderResult<bool> {
         let doing =
             format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
@@ -248,16 +256,16 @@ impl SingleResourceStacks<'_> {
         // Each step can be repeated.
         while has_time() {
             let state = self.driver(stack).wait_while(has_time).await;
-            let found = match state.map_err(|failure| refused(&failure, &doing))? {
+            let description = match state.map_err(|failure| refused(&failure, &doing))? {
                 StackState::Idle(description) => description,
                 StackState::Gone => return Ok(true),
                 StackState::Busy => break,
             };
-            let status = found["StackStatus"].as_str().unwrap_or_default();
+            let status = description["StackStatus"].as_str().unwrap_or_default();
 
-            // What a macro has made of the template could not be deployed again.
-            let written = json!({ "StackName": stack, "TemplateStage": "Original" });
-            let response = self.ask("GetTemplate", written).await;
+            // The original template is needed, because the result of a macro could not be deployed again.
+            let input = json!({ "StackName": stack, "TemplateStage": "Original" });
+            let response = self.ask("GetTemplate", input).await;
             let response = response.map_err(|failure| refused(&failure, &doing))?;
             let template = response["TemplateBody"].as_str().unwrap_or_default();
             let template: Value =
@@ -266,6 +274,8 @@ impl SingleResourceStacks<'_> {
                 let message = "a Lambda function that a transform created for the resource would be deleted with the stack";
                 return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
             }
+
+            // The stack is first updated to retain its resource, and is deleted in the next round.
             let sent = if is_retained(&template) && status != "DELETE_FAILED" {
                 self.driver(stack).delete().await
             } else if is_updated || status == "DELETE_FAILED" {
@@ -285,7 +295,7 @@ impl SingleResourceStacks<'_> {
         self.invocation.aws.own_service_apis().stack(&self.key.region, stack)
     }
 
-    /// Returns the driver with which CloudFormation gets the role of the app's stack.
+    /// Returns a client that passes the execution role of the cdkd stack to CloudFormation.
     pub(super) fn acting(&self, stack: &str) -> StackDriver {
         self.driver(stack).with_role(self.invocation.settings.exec_role.clone())
     }
@@ -302,8 +312,9 @@ impl SingleResourceStacks<'_> {
         single_resource_stack::template(&schema, &self.key.stack, &intent.address, &state, desired)
     }
 
-    /// Begins an operation. `desired` are the properties that the resource shall have. `handle` is the handle of a wait
-    /// condition, with its logical id.
+    /// Begins an operation. `desired` are the properties that the resource should have.
+    ///
+    /// For a wait condition, `handle` is its wait condition handle. The condition is then added to the stack of that handle.
     pub async fn send(
         &self,
         intent: &Intent,
@@ -312,38 +323,43 @@ impl SingleResourceStacks<'_> {
     ) -> ProviderResult<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
         let stack_of_handle = handle.and_then(|(_, state)| state.stack());
-        let own = self.name_of(intent, desired);
-        let name = stack_of_handle.unwrap_or(&own);
+        let own_stack = self.name_of(intent, desired);
+        let name = stack_of_handle.unwrap_or(&own_stack);
 
         let mut template = self.template(intent, desired);
         let operation = if let Some((logical_id, state)) = handle {
             let schema = schema::lookup(state.type_name()).unwrap_or_default();
-            let of_handle = single_resource_stack::template(
+            let handle_template = single_resource_stack::template(
                 &schema,
                 &self.key.stack,
                 logical_id,
                 state,
                 state.properties(),
             );
-            template = single_resource_stack::with_condition(of_handle, &template, mark(client_token));
+            template = single_resource_stack::with_condition(handle_template, &template, mark(client_token));
             &Operation::Update
         } else {
             operation
         };
 
         let driver = self.acting(name).with_client_token(client_token);
-        let plain = &StackSettings::default();
+        let default_settings = &StackSettings::default();
         let options = UpdateOptions {
             policy_during_update: intent.denies_replacement.then_some(NO_REPLACEMENT),
             ..UpdateOptions::default()
         };
 
+        // If CloudFormation refuses an output because the type lacks that attribute, the request is repeated without it.
         let response = loop {
             let begun = match operation {
                 Operation::Create => {
-                    driver.create(self.source(name, &template).await?, plain, OnFailure::Delete).await
+                    driver
+                        .create(self.source(name, &template).await?, default_settings, OnFailure::Delete)
+                        .await
                 }
-                Operation::Update => driver.update(self.source(name, &template).await?, plain, options).await,
+                Operation::Update => {
+                    driver.update(self.source(name, &template).await?, default_settings, options).await
+                }
                 Operation::Delete => driver.delete().await.map(|()| name.to_owned()),
             };
             match begun {
@@ -367,13 +383,13 @@ impl SingleResourceStacks<'_> {
             // An earlier try has begun the same update. Only cdkd changes these stacks.
             Err(failure) if failure.stack_message() == StackMessage::Busy => self.follow(&token(name)).await,
             Err(mut failure) if failure.code == "AlreadyExistsException" => {
-                let found = self.find(name).await?;
-                let description = found["Description"].as_str().unwrap_or_default();
-                if description.ends_with(&single_resource_stack::made_by(mark(client_token))) {
+                let description = self.find(name).await?;
+                let stack_description = description["Description"].as_str().unwrap_or_default();
+                if stack_description.ends_with(&single_resource_stack::made_by(mark(client_token))) {
                     return self.follow(&token(name)).await;
                 }
 
-                // It has a resource that was retained.
+                // The stack is not from an earlier try of this call. It has a resource that was retained.
                 "AlreadyExists".clone_into(&mut failure.code);
                 Err(refused(&failure, &format!("create a resource of type {type_name}")))
             }
@@ -404,7 +420,7 @@ impl SingleResourceStacks<'_> {
         Ok(progress.status)
     }
 
-    /// Returns the parameter of a request with a template, and its value.
+    /// Returns a template in the form for a request: inline, or as a URL in S3 if it is too long.
     pub(super) async fn source(&self, name: &str, template: &Value) -> ProviderResult<TemplateSource> {
         let key = self.run.stack_document(self.key, &format!("templates/{name}.json"));
         match self.invocation.runs.template_source(&key, template).await {
@@ -417,7 +433,7 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    /// Finds out how far an operation is.
+    /// Polls the status of an operation.
     pub async fn follow(&self, request_token: &str) -> ProviderResult<Progress> {
         let mut parts = request_token.splitn(4, '|').skip(1);
         let mut part = || parts.next().unwrap_or_default();
@@ -425,19 +441,21 @@ impl SingleResourceStacks<'_> {
         let type_name = part();
         let stack = part();
         let operation = operation.unwrap_or(Operation::Create);
-        let found = self.find(stack).await?;
-        let id = found["StackId"].as_str().unwrap_or(stack);
-        let state = found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
+
+        let description = self.find(stack).await?;
+        let id = description["StackId"].as_str().unwrap_or(stack);
+        let state = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
         let has_failed = matches!(outcome(operation, state, String::new), Status::Failed { .. });
         let reason = if has_failed { self.reason(id, operation).await } else { String::new() };
         let status = outcome(operation, state, || reason);
+
         // CloudFormation deletes what a create has left, unless that fails as well. A failed update leaves nothing new.
-        let is_there = state != "DELETE_COMPLETE" && !(has_failed && operation == Operation::Update);
+        let has_resource = state != "DELETE_COMPLETE" && !(has_failed && operation == Operation::Update);
         let name = id.split('/').nth(1).unwrap_or(id).to_owned();
         Ok(Progress {
             request_token: format!("{TOKEN}{}|{type_name}|{id}", operation.name()),
-            identifier: (is_there && status != Status::InProgress).then_some(name.into()),
-            model: Some(self.attributes(&type_name.into(), &found).await?),
+            identifier: (has_resource && status != Status::InProgress).then_some(name.into()),
+            model: Some(self.attributes(&type_name.into(), &description).await?),
             retry_after: Some(settings::now() + NEXT_POLL),
             status,
         })
@@ -451,17 +469,17 @@ impl SingleResourceStacks<'_> {
     ) -> ProviderResult<Option<Progress>> {
         let progress =
             self.follow(&format!("{TOKEN}{}|{type_name}|{stack}", Operation::Delete.name())).await?;
-        let found = self.find(stack).await?;
-        Ok((found["StackStatus"] == "DELETE_IN_PROGRESS").then_some(progress))
+        let description = self.find(stack).await?;
+        Ok((description["StackStatus"] == "DELETE_IN_PROGRESS").then_some(progress))
     }
 
     /// Returns the attributes of a resource, or `None` if its stack does not exist.
     pub async fn read(&self, type_name: &ResourceType, stack: &str) -> ProviderResult<Option<Value>> {
-        let found = self.find(stack).await?;
-        if !found["StackStatus"].is_string() {
+        let description = self.find(stack).await?;
+        if !description["StackStatus"].is_string() {
             return Ok(None);
         }
-        self.attributes(type_name, &found).await.map(Some)
+        self.attributes(type_name, &description).await.map(Some)
     }
 
     /// Returns the attributes of the resource in a stack that [`Self::find`] has described.
@@ -484,7 +502,7 @@ impl SingleResourceStacks<'_> {
             .map_err(|failure| refused(&failure, &format!("describe the stack `{stack}`")))
     }
 
-    /// Returns why the last operation on a stack has failed. Where a nested stack is the reason, its own reason says more.
+    /// Returns why the last operation on a stack has failed. If a nested stack is the cause, returns the reason of that stack.
     pub(super) async fn reason(&self, stack: &str, operation: Operation) -> String {
         let operation =
             if operation == Operation::Delete { StackOperation::Delete } else { StackOperation::Change };
@@ -507,6 +525,7 @@ impl SingleResourceStacks<'_> {
         }
     }
 
+    /// Adds the findings of CloudFormation's template validation to a reason that only refers to them.
     pub(super) async fn explain(&self, stack: &str, change_set: Option<&str>, reason: String) -> String {
         let operation = FailedOperation { region: &self.key.region, stack, change_set };
         self.invocation.aws.own_service_apis().explain(operation, reason).await

@@ -1,4 +1,7 @@
-//! Lets the providers act with the role of a stack (requirement U9).
+//! Lets cdkd change the resources of a stack with the stack's own IAM role, instead of the role `cdkd-exec` (requirement U9).
+//!
+//! This corresponds to the service role of a CloudFormation stack. Provisioning calls [`Invocation::acting_as`] before it works on a
+//! stack.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -14,13 +17,17 @@ use crate::store::run::LongDocuments;
 use crate::{Aws, Invocation};
 
 impl Invocation {
-    /// Returns an invocation that changes resources with a role, if the installation allows that one. Its trust policy
-    /// decides whether services are called directly.
+    /// Returns a copy of the invocation whose clients change resources with `role`. Without a role, or with one that the
+    /// installation does not allow, the copy is unchanged.
+    ///
+    /// If the role's trust policy does not let cdkd assume it, cdkd cannot call services directly, and passes it to Cloud Control.
     pub async fn acting_as(&self, role: Option<&RoleArn>) -> Result<Self> {
         let role = role.filter(|role| is_allowed(role, &self.settings.stack_roles));
         let (Some(role), Some(services)) = (role, &self.aws.services) else { return Ok(self.clone()) };
+
         let config = self.aws.config.clone();
         let services = services.for_stack(&config, role).await?;
+
         let settings = Settings {
             exec_role: Some(role.to_string()),
             service_calls: self.settings.service_calls && !services.only_reads(),

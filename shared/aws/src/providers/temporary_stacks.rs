@@ -1,4 +1,8 @@
-//! The requests of a call in a [temporary stack](cdkd_core::provider::temporary_stack). Each of them may be repeated.
+//! Updates or deletes a resource through a [temporary stack](cdkd_core::provider::temporary_stack): cdkd imports the resource into a
+//! new CloudFormation stack, lets CloudFormation change it, and deletes the stack again.
+//!
+//! The core's [`Stage`] decides the next step from the status of the stack, and this module sends the request for it. Each request may
+//! be repeated, so another invocation can resume at any point.
 
 use cdkd_core::assembly::stack_policy::ONLY_MODIFY;
 use cdkd_core::protocol::stack_update::{Action, Stage};
@@ -21,19 +25,19 @@ pub struct StackUpdate<'a> {
 }
 
 impl StackUpdate<'_> {
-    /// Refuses the call if nobody could follow it.
+    /// Refuses the call if cdkd may not describe the stack, because it could then not follow the progress.
     pub async fn check_access(&self) -> ProviderResult<()> {
         match self.stacks.find(&self.stack.name).await {
             Err(refused) if !refused.may_pass() => Err(refusal(CANNOT_IMPORT, &refused.message)),
-            found => found.map(drop),
+            result => result.map(drop),
         }
     }
 
     /// Makes the next request. Returns the stage after it, or `None` if the call has ended.
     pub async fn advance(&self, stage: &Stage) -> ProviderResult<Option<Stage>> {
         let name = &self.stack.name;
-        let found = self.stacks.find(name).await?;
-        let status = found["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
+        let description = self.stacks.find(name).await?;
+        let status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
 
         let sent = match stage.next(status) {
             Action::End => return Ok(None),
@@ -43,7 +47,7 @@ impl StackUpdate<'_> {
                 let operation = if *stage == Stage::Deleting { Operation::Delete } else { Operation::Update };
                 return Ok(Some(Stage::failed(status, self.stacks.reason(name, operation).await)));
             }
-            // If this fails, the call stays open, so that the next run deletes the stack.
+            // If this fails, the call stays unfinished in the journal, so that the next run deletes the stack.
             Action::DeleteStack => return self.delete(status).await.map(|()| Some(stage.clone())),
             Action::Wait => Ok(()),
             Action::CreateChangeSet => self.create_change_set().await,
@@ -58,8 +62,8 @@ impl StackUpdate<'_> {
         if StackMessage::parse(&refused.message) == StackMessage::NoUpdates {
             return Ok(Some(Stage::Changed));
         }
-        // An earlier try of the same request may have arrived.
-        if self.stacks.find(name).await?["StackStatus"] != found["StackStatus"] {
+        // If the status has changed, an earlier try of the same request has probably arrived.
+        if self.stacks.find(name).await?["StackStatus"] != description["StackStatus"] {
             return Ok(Some(stage.clone()));
         }
         Ok(Some(Stage::failed(status, refused.message)))
@@ -75,17 +79,17 @@ impl StackUpdate<'_> {
             .acting(name)
             .create_change_set(CHANGE_SET, kind, template, &StackSettings::default())
             .await;
-        self.outcome(created, "create").map(drop)
+        self.with_context(created, "create").map(drop)
     }
 
     async fn execute_change_set(&self) -> ProviderResult<()> {
         let name = &self.stack.name;
         let driver = self.stacks.driver(name);
 
-        // The caller asks again, after it has noted the stage.
-        match self.outcome(driver.wait_for_change_set(CHANGE_SET, || false).await, "describe")? {
-            ChangeSetState::Created(found) if found["ExecutionStatus"] == "AVAILABLE" => {
-                self.outcome(driver.execute_change_set(CHANGE_SET).await, "import into")
+        // This does not wait. The caller polls again after it has stored the stage.
+        match self.with_context(driver.wait_for_change_set(CHANGE_SET, || false).await, "describe")? {
+            ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => {
+                self.with_context(driver.execute_change_set(CHANGE_SET).await, "import into")
             }
             ChangeSetState::Created(_) | ChangeSetState::Pending => Ok(()),
             ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
@@ -104,15 +108,17 @@ impl StackUpdate<'_> {
         };
 
         let driver = self.stacks.acting(name).with_client_token(self.client_token);
-        self.outcome(driver.update(template, &StackSettings::default(), options).await, "update").map(drop)
+        self.with_context(driver.update(template, &StackSettings::default(), options).await, "update")
+            .map(drop)
     }
 
     async fn delete(&self, status: &str) -> ProviderResult<()> {
         let retained = (status == "DELETE_FAILED").then_some(self.stack.resource.logical_id.as_str());
-        self.outcome(self.stacks.driver(&self.stack.name).delete_retaining(retained).await, "delete")
+        self.with_context(self.stacks.driver(&self.stack.name).delete_retaining(retained).await, "delete")
     }
 
-    fn outcome<T>(&self, response: Result<T, Failure>, verb: &str) -> ProviderResult<T> {
+    /// Converts a failed request into an error that says what cdkd tried to do.
+    fn with_context<T>(&self, response: Result<T, Failure>, verb: &str) -> ProviderResult<T> {
         response.map_err(|failure| {
             refused(&failure, &format!("{verb} the temporary CloudFormation stack `{}`", self.stack.name))
         })

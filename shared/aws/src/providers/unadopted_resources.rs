@@ -1,7 +1,8 @@
-//! Changes and deletes the resources that [remain](cdkd_core::references::unadopted) in adopted stacks of CloudFormation.
+//! Updates and deletes *unadopted* resources: those that had to [remain](cdkd_core::references::unadopted) in their CloudFormation
+//! stack when cdkd adopted the rest. The adoption has reduced that stack to a *proxy stack*, whose template cdkd writes.
 //!
-//! Several resources share a stack, so its status does not tell what has become of one call. Its template does, because
-//! CloudFormation returns to the earlier one if an update fails.
+//! Several resources share that stack, so its status does not show the outcome of one call. Its template does: each update writes a
+//! *mark* (derived from the call's client token) into the template, and CloudFormation restores the earlier template if the update fails.
 
 use std::time::Duration;
 
@@ -26,25 +27,25 @@ use crate::references::cloudformation::is_missing;
 use crate::references::stack_events::last_failure;
 use crate::{settings, system};
 
-/// What takes the place of a request token of Cloud Control: `remains|{operation}|{type}|{address}|{mark of the call}`.
+/// The prefix of the request tokens of this provider: `remains|{operation}|{type}|{address}|{mark of the call}`.
 const TOKEN: &str = "remains|";
 
 /// One unadopted resource.
 pub struct UnadoptedResource<'a> {
     pub stacks: SingleResourceStacks<'a>,
     pub address: Address<'a>,
-    /// Whoever has it may read a template and send the next one.
+    /// Held from reading the template until the next template is sent, so that concurrent calls do not overwrite each other.
     pub turn: &'a Mutex<()>,
 }
 
-/// The stack of a resource.
-struct Found {
+/// The current description and template of the CloudFormation stack that has the resource.
+struct HostStack {
     description: Value,
     template: Value,
     unadopted: UnadoptedResources,
 }
 
-impl Found {
+impl HostStack {
     fn status(&self) -> &str {
         self.description["StackStatus"].as_str().unwrap_or_default()
     }
@@ -115,52 +116,56 @@ impl UnadoptedResource<'_> {
     async fn update(&self, intent: &Intent, desired: &Value) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
         let call = mark(&intent.client_token);
-        let mut own = self.stacks.template(intent, desired);
-        self.address.add_probes(&mut own, &intent.used_attributes);
+        let mut resource_template = self.stacks.template(intent, desired);
+        self.address.add_probes(&mut resource_template, &intent.used_attributes);
 
         loop {
-            let Some(mut found) =
-                self.wait_for_proxy().await?.filter(|found| found.unadopted.has(logical_id))
+            let Some(mut stack) =
+                self.wait_for_proxy().await?.filter(|stack| stack.unadopted.has(logical_id))
             else {
                 return self.refuse(404, "NotFound", "the resource is no longer in that stack");
             };
-            if found.unadopted.is_written_by(logical_id, call) {
+            if stack.unadopted.is_written_by(logical_id, call) {
                 return Ok(());
             }
-            found.unadopted.insert(logical_id, &own, call);
-            let Err(refusal) = self.begin(&found, intent.denies_replacement).await else { return Ok(()) };
-            own = single_resource_stack::without_refused(own, &refusal.message).ok_or(refusal)?;
+            stack.unadopted.insert(logical_id, &resource_template, call);
+            let Err(refusal) = self.begin_update(&stack, intent.denies_replacement).await else {
+                return Ok(());
+            };
+            resource_template =
+                single_resource_stack::without_refused(resource_template, &refusal.message).ok_or(refusal)?;
         }
     }
 
-    /// Begins the update that takes the resource out of the stack. Returns once no other one has to follow.
+    /// Removes the resource from the template, which may take several updates. Returns when the last update has begun.
     async fn take_out(&self, deletion_policy: &str) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
         let mut sent = None;
-        while let Some(mut found) =
-            self.wait_for_proxy().await?.filter(|found| found.unadopted.has(logical_id))
+        while let Some(mut stack) =
+            self.wait_for_proxy().await?.filter(|stack| stack.unadopted.has(logical_id))
         {
-            found.unadopted.take_out(logical_id, deletion_policy);
-            if sent.as_ref() == Some(&found.unadopted) {
+            stack.unadopted.take_out(logical_id, deletion_policy);
+            if sent.as_ref() == Some(&stack.unadopted) {
                 return self.refuse(400, "GeneralServiceException", &self.reason().await);
             }
-            self.begin(&found, false).await?;
-            if !found.unadopted.has(logical_id) {
+            self.begin_update(&stack, false).await?;
+            if !stack.unadopted.has(logical_id) {
                 break;
             }
-            sent = Some(found.unadopted);
+            sent = Some(stack.unadopted);
             system::sleep(Duration::from_secs(1)).await;
         }
         Ok(())
     }
 
-    /// Lets CloudFormation forget the resource, which stays in AWS. A stack that is going back to CloudFormation keeps it.
+    /// Removes the resource from the stack, and retains it in AWS. A stack that is being released to CloudFormation keeps it.
     pub async fn leave(&self) -> ProviderResult<()> {
         let _turn = self.turn.lock().await;
-        let Some(found) = self.wait().await?.filter(|found| proxy::is_proxy(&found.template)) else {
+        let Some(stack) = self.wait_until_idle().await?.filter(|stack| proxy::is_proxy(&stack.template))
+        else {
             return Ok(());
         };
-        if found.unadopted.has_macro_for(self.address.logical_id) {
+        if stack.unadopted.has_macro_for(self.address.logical_id) {
             return self.refuse(
                 400,
                 "MadeByMacro",
@@ -177,37 +182,39 @@ impl UnadoptedResource<'_> {
         self.delete_if_empty().await
     }
 
-    /// Refuses a new wait condition for this handle. It would have to be created in the same stack.
+    /// Refuses a new wait condition for this wait condition handle, because it would have to be created in the same stack.
     pub fn refuse_new_wait(&self) -> ProviderResult<Progress> {
         let message = "a wait condition handle that was adopted from CloudFormation cannot get another wait condition; give the \
              handle a new logical id";
         self.refuse(400, "InvalidRequest", message)
     }
 
-    /// Finds out how far a call is.
+    /// Polls the status of a call.
     pub async fn follow(&self, call: Call<'_>) -> ProviderResult<Progress> {
-        let found = self.find().await?;
+        let stack = self.describe().await?;
         let logical_id = self.address.logical_id;
-        if found.as_ref().is_some_and(Found::is_busy) {
+        if stack.as_ref().is_some_and(HostStack::is_busy) {
             return Ok(call.progress(Status::InProgress, None));
         }
-        let has_succeeded = match (&found, call.operation) {
+
+        let has_succeeded = match (&stack, call.operation) {
             (None, operation) => operation == Operation::Delete,
-            (Some(found), Operation::Delete) => !self.exists(found).await?,
-            (Some(found), _) => {
-                !found.has_failed_rollback() && found.unadopted.is_written_by(logical_id, call.mark)
+            (Some(stack), Operation::Delete) => !self.exists(stack).await?,
+            (Some(stack), _) => {
+                !stack.has_failed_rollback() && stack.unadopted.is_written_by(logical_id, call.mark)
             }
         };
         if !has_succeeded {
-            let status = found.as_ref().map_or("", Found::status);
+            let status = stack.as_ref().map_or("", HostStack::status);
             return Ok(call.progress(failure_in(status, self.reason().await), None));
         }
+
         // The template was read after the status, so it may be that of an update that is still under way.
-        if found.as_ref().is_some_and(Found::is_empty) {
+        if stack.as_ref().is_some_and(HostStack::is_empty) {
             self.delete_empty_stack().await?;
         }
-        let attributes = match &found {
-            Some(found) => Some(self.attributes(&call.type_name.into(), found).await?),
+        let attributes = match &stack {
+            Some(stack) => Some(self.attributes(&call.type_name.into(), stack).await?),
             None => None,
         };
         Ok(call.progress(Status::Success, attributes))
@@ -216,23 +223,24 @@ impl UnadoptedResource<'_> {
     /// Returns the attributes that the stack shows, or `None` if it does not have the resource.
     pub async fn read(&self, type_name: &ResourceType) -> ProviderResult<Option<Value>> {
         // An update that is under way may be rolled back.
-        let has_it = |found: &Found| found.template["Resources"].get(self.address.logical_id).is_some();
-        let Some(found) = self.wait().await?.filter(has_it) else { return Ok(None) };
-        self.attributes(type_name, &found).await.map(Some)
+        let has_resource =
+            |stack: &HostStack| stack.template["Resources"].get(self.address.logical_id).is_some();
+        let Some(stack) = self.wait_until_idle().await?.filter(has_resource) else { return Ok(None) };
+        self.attributes(type_name, &stack).await.map(Some)
     }
 
-    /// An update of the stack succeeds even if a resource that has left its template could not be deleted.
-    async fn exists(&self, found: &Found) -> ProviderResult<bool> {
-        if found.template["Resources"].get(self.address.logical_id).is_some() {
+    /// Whether the resource still exists. An update of the stack succeeds even if a removed resource could not be deleted.
+    async fn exists(&self, stack: &HostStack) -> ProviderResult<bool> {
+        if stack.template["Resources"].get(self.address.logical_id).is_some() {
             return Ok(true);
         }
         Ok(self.events().await?.first().is_some_and(|last| last["ResourceStatus"] == "DELETE_FAILED"))
     }
 
-    async fn attributes(&self, type_name: &ResourceType, found: &Found) -> ProviderResult<Value> {
-        let own = self.address.own_outputs(&outputs(&found.description));
+    async fn attributes(&self, type_name: &ResourceType, stack: &HostStack) -> ProviderResult<Value> {
+        let own_outputs = self.address.own_outputs(&outputs(&stack.description));
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &own));
+        let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &own_outputs));
         if let Some(nested) = single_resource_stack::nested_stack(type_name, &attributes) {
             let described = self.ask("DescribeStacks", json!({ "StackName": nested })).await;
             let described = described.map_err(|failure| refused(&failure, &self.doing()))?;
@@ -243,18 +251,18 @@ impl UnadoptedResource<'_> {
         Ok(attributes)
     }
 
-    /// The caller must have the turn.
+    /// The caller must hold `turn`.
     async fn delete_if_empty(&self) -> ProviderResult<()> {
-        if self.wait().await?.is_some_and(|found| found.is_empty()) {
+        if self.wait_until_idle().await?.is_some_and(|stack| stack.is_empty()) {
             self.driver().delete().await.map_err(|failure| refused(&failure, &self.doing()))?;
         }
         Ok(())
     }
 
-    /// Begins the update that gives the stack the unadopted resources of `found`.
-    async fn begin(&self, found: &Found, denies_replacement: bool) -> ProviderResult<()> {
+    /// Begins the update that gives the stack the resources in `stack.unadopted`.
+    async fn begin_update(&self, stack: &HostStack, denies_replacement: bool) -> ProviderResult<()> {
         let prefix = &self.stacks.invocation.settings.prefix;
-        let template = found.unadopted.add_to(Proxy::from_template(&found.template).template(prefix));
+        let template = stack.unadopted.add_to(Proxy::from_template(&stack.template).template(prefix));
         let source = self.stacks.source(self.address.stack, &template).await?;
         let options = UpdateOptions {
             policy_during_update: denies_replacement.then_some(NO_REPLACEMENT),
@@ -269,43 +277,45 @@ impl UnadoptedResource<'_> {
         }
     }
 
-    /// Does the same as [`Self::wait`], refuses a stack that cdkd may not change, and continues a rollback that has failed.
-    async fn wait_for_proxy(&self) -> ProviderResult<Option<Found>> {
+    /// Like [`Self::wait_until_idle`], but refuses a stack that cdkd may not change, and continues a failed rollback.
+    async fn wait_for_proxy(&self) -> ProviderResult<Option<HostStack>> {
         let prefix = self.stacks.invocation.settings.prefix.as_str();
-        let is_own =
-            |found: &Found| proxy::is_proxy(&found.template) && proxy::owner(&found.template) == Some(prefix);
-        match self.wait().await? {
-            Some(found) if !is_own(&found) => {
+        let is_own = |stack: &HostStack| {
+            proxy::is_proxy(&stack.template) && proxy::owner(&stack.template) == Some(prefix)
+        };
+        match self.wait_until_idle().await? {
+            Some(stack) if !is_own(&stack) => {
                 let message =
                     "an adoption or release of the stack is unfinished; run that command again first";
                 self.refuse(400, "DeployedByCloudFormation", message)
             }
-            Some(found) if found.has_failed_rollback() => self.continue_rollback().await,
-            found => Ok(found),
+            Some(stack) if stack.has_failed_rollback() => self.continue_rollback().await,
+            stack => Ok(stack),
         }
     }
 
-    /// A broken handler fails for the earlier properties too. CloudFormation then refuses all updates until the rollback has succeeded.
-    async fn continue_rollback(&self) -> ProviderResult<Option<Found>> {
+    /// Continues a failed rollback, because CloudFormation refuses all updates until it has succeeded. A rollback fails, for example, if a
+    /// broken handler also rejects the earlier properties.
+    async fn continue_rollback(&self) -> ProviderResult<Option<HostStack>> {
         self.driver().continue_rollback().await.map_err(|failure| refused(&failure, &self.doing()))?;
 
-        let found = self.wait().await?;
-        if !found.as_ref().is_some_and(Found::has_failed_rollback) {
-            return Ok(found);
+        let stack = self.wait_until_idle().await?;
+        if !stack.as_ref().is_some_and(HostStack::has_failed_rollback) {
+            return Ok(stack);
         }
 
-        let stack = self.address.stack;
+        let stack_name = self.address.stack;
         let region = &self.stacks.key.region;
         let message = format!(
             "CloudFormation cannot roll back the last update. Correct the cause that the stack's events show, and deploy again; to \
              skip the failing resource instead, run \
-             `aws cloudformation continue-update-rollback --stack-name {stack} --region {region} --resources-to-skip LOGICAL_ID`"
+             `aws cloudformation continue-update-rollback --stack-name {stack_name} --region {region} --resources-to-skip LOGICAL_ID`"
         );
         self.refuse(400, "InvalidRequest", &message)
     }
 
-    /// Waits until CloudFormation does nothing to the stack.
-    async fn wait(&self) -> ProviderResult<Option<Found>> {
+    /// Waits until no operation on the stack is in progress. Returns `None` if the stack does not exist.
+    async fn wait_until_idle(&self) -> ProviderResult<Option<HostStack>> {
         let has_time = || !self.stacks.invocation.left(self.stacks.margin).is_zero();
         match self.driver().wait_while(has_time).await.map_err(|failure| refused(&failure, &self.doing()))? {
             StackState::Idle(description) => self.with_template(description).await,
@@ -314,7 +324,7 @@ impl UnadoptedResource<'_> {
         }
     }
 
-    async fn find(&self) -> ProviderResult<Option<Found>> {
+    async fn describe(&self) -> ProviderResult<Option<HostStack>> {
         let description =
             self.driver().describe().await.map_err(|failure| refused(&failure, &self.doing()))?;
         if description.is_null() || description["StackStatus"] == "DELETE_COMPLETE" {
@@ -323,7 +333,7 @@ impl UnadoptedResource<'_> {
         self.with_template(description).await
     }
 
-    async fn with_template(&self, description: Value) -> ProviderResult<Option<Found>> {
+    async fn with_template(&self, description: Value) -> ProviderResult<Option<HostStack>> {
         let response = match self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await {
             Ok(response) => response,
             Err(failure) if is_missing(&failure) => return Ok(None),
@@ -331,7 +341,7 @@ impl UnadoptedResource<'_> {
         };
         let template: Value =
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
-        Ok(Some(Found { description, unadopted: UnadoptedResources::from_template(&template), template }))
+        Ok(Some(HostStack { description, unadopted: UnadoptedResources::from_template(&template), template }))
     }
 
     /// Returns the latest events of the resource. The newest comes first.
@@ -354,7 +364,7 @@ impl UnadoptedResource<'_> {
         self.stacks.invocation.aws.acting_service_apis().stack(&self.stacks.key.region, self.address.stack)
     }
 
-    /// Sends a request with the role that changes resources. CloudFormation goes on with the role of the stack, if that has one.
+    /// Sends a request with the role that changes resources. CloudFormation itself then uses the stack's service role, if there is one.
     async fn ask(&self, action: &'static str, mut input: Value) -> Result<Value, Failure> {
         if input["StackName"].is_null() {
             input["StackName"] = json!(self.address.stack);
@@ -363,6 +373,7 @@ impl UnadoptedResource<'_> {
         services.ask(&Service::CloudFormation.idempotent(action).with(input), &self.stacks.key.region).await
     }
 
+    /// Describes the action for error messages.
     fn doing(&self) -> String {
         format!("change `{}` in the CloudFormation stack `{}`", self.address.logical_id, self.address.stack)
     }
@@ -371,7 +382,7 @@ impl UnadoptedResource<'_> {
         Err(refused(&Failure::new(status, code, message), &self.doing()))
     }
 
-    /// Returns a refusal after which the call is repeated, if need be by the next invocation.
+    /// Returns a retryable error. The call is repeated, by the next invocation if necessary.
     fn still_busy<T>(&self) -> ProviderResult<T> {
         self.refuse(503, "InProgress", "CloudFormation is still working on the stack")
     }

@@ -1,5 +1,9 @@
 //! Reads, writes and deletes [attribute stores](cdkd_core::secrets::attribute_store).
 //!
+//! A custom resource may return a secret as an attribute. That must not be in the state record, but the handler cannot be asked for it
+//! again. So cdkd *conceals* it: it puts the value into an attribute store, a secret in Secrets Manager that belongs to this one
+//! resource, and records a dynamic reference to it.
+//!
 //! Source: AWS Secrets Manager API Reference, `CreateSecret`, `PutSecretValue` and `DeleteSecret`.
 
 use std::collections::BTreeMap;
@@ -20,19 +24,19 @@ use cdkd_core::value::{Node, Text};
 use serde_json::{Map, Value, json};
 
 use super::plaintext::{Plaintext, wipe};
-use super::{Fetched, SecretReader};
+use super::{Fetched, SecretReader, SecretVersion};
 use crate::clients::failure::Failure;
 use crate::clients::secrets_manager::SecretsManager;
 use crate::system;
 
-const MISSING: &str = "ResourceNotFoundException";
-const EXISTS: &str = "ResourceExistsException";
+const NOT_FOUND_CODE: &str = "ResourceNotFoundException";
+const ALREADY_EXISTS_CODE: &str = "ResourceExistsException";
 
-/// How often a write is repeated that has built on a stale read. The pauses add up to 15.5 s.
+/// How often a write is retried that was based on a stale read. The pauses add up to 15.5 s.
 const RETRIES: u32 = 5;
 
 impl SecretReader {
-    /// Moves the secrets in the data of a handler to a store, and returns the data with references to them.
+    /// Moves the secrets in the `Data` of a handler's response to a store, and returns the data with references to them.
     pub async fn conceal_data(
         &self,
         mut data: Value,
@@ -47,7 +51,7 @@ impl SecretReader {
         concealed
     }
 
-    /// Does the same for attributes that refer to secrets. Returns `None` if these cannot be read.
+    /// Like [`Self::conceal_data`], for attributes that refer to secrets. Returns `None` if these secrets cannot be read.
     pub async fn conceal_attributes(
         &self,
         attributes: &Node,
@@ -61,19 +65,20 @@ impl SecretReader {
         Ok(self.conceal_data(data, flow, response).await?.as_object().cloned())
     }
 
-    /// Reads the attributes of an adopted resource, and moves to a store what may not go on record.
+    /// Reads the attributes of an adopted resource from the temporary secret to which CloudFormation has written them. Moves those that
+    /// must not be recorded to a store.
     pub async fn conceal_probes(
         &self,
         probed: &ProbedResource<'_>,
         store: &str,
     ) -> Result<Map<String, Value>> {
-        let place = (self.region.clone(), probed.secret.to_owned(), None, None);
-        // Each update of an unadopted resource gives the secret a new value.
-        let fetched = self.secret_with(&place, probed.secret, |_| false).await?;
+        let secret = SecretVersion::current(self.region.clone(), probed.secret);
+        // The cache is bypassed, because each update of a resource that stays in CloudFormation gives the secret a new value.
+        let fetched = self.whole_secret(&secret, probed.secret, |_| false).await?;
         self.edit_store(store, |store| probed.conceal(fetched.plain.reveal(), store)).await
     }
 
-    /// Returns a text with the values of its attributes. It fails for any that is not only kept on suspicion.
+    /// Resolves the references in a text. This is only allowed for values that were concealed as a precaution, and fails for real secrets.
     pub async fn reveal(&self, text: &Text) -> Result<String> {
         if let Some(secret) = text.secrets().find(|secret| !is_kept_on_suspicion(secret)) {
             return Err(super::masked(secret));
@@ -82,7 +87,7 @@ impl SecretReader {
         self.text(text, &BTreeMap::new())
     }
 
-    /// Reads the attributes in a text, and returns that in Base64.
+    /// Resolves the references in a text, and returns the result in Base64.
     pub(super) async fn encode(&self, text: &Text) -> Result<Fetched> {
         let reading: Pending<'_, _> = Box::pin(self.read_secrets(text.secrets().collect::<Vec<_>>()));
         reading.await?;
@@ -91,7 +96,7 @@ impl SecretReader {
         Ok(Fetched { plain: Plaintext::new(STANDARD.encode(live.reveal())), version: None })
     }
 
-    /// Lets `edit` keep values in a store. It is created if there is none, and not even read if there is nothing to keep.
+    /// Applies `edit` to a store, which is created if it does not exist. If `edit` adds nothing to an empty store, no request is sent.
     async fn edit_store<T>(&self, name: &str, edit: impl Fn(&mut AttributeStore) -> T) -> Result<T> {
         let mut store = AttributeStore::new(name, "");
         let edited = edit(&mut store);
@@ -103,7 +108,10 @@ impl SecretReader {
         let mut retry = 0;
         loop {
             match self.write_store(name, &edit).await {
-                Err(failure) if retry < RETRIES && [EXISTS, MISSING].contains(&failure.code.as_str()) => {
+                Err(failure)
+                    if retry < RETRIES
+                        && [ALREADY_EXISTS_CODE, NOT_FOUND_CODE].contains(&failure.code.as_str()) =>
+                {
                     system::sleep(backoff(retry)).await;
                     retry += 1;
                 }
@@ -117,7 +125,7 @@ impl SecretReader {
         }
     }
 
-    /// Reads a store, and writes what `edit` makes of it.
+    /// Reads a store, applies `edit`, and writes the store if it has changed.
     async fn write_store<T>(
         &self,
         name: &str,
@@ -125,7 +133,7 @@ impl SecretReader {
     ) -> Result<T, Failure> {
         let client = SecretsManager::new(&self.aws.config, &self.region);
         let mut store = AttributeStore::new(name, "");
-        let (action, mut input, earlier) = match client.value(name, None, None).await {
+        let (action, mut input, previous_version) = match client.value(name, None, None).await {
             Ok(found) => {
                 store = AttributeStore::new(
                     name,
@@ -133,7 +141,7 @@ impl SecretReader {
                 );
                 ("PutSecretValue", json!({ "SecretId": name }), found.version_id)
             }
-            Err(failure) if failure.code == MISSING => {
+            Err(failure) if failure.code == NOT_FOUND_CODE => {
                 let description =
                     "Attributes of a resource. cdkd deletes this secret together with that resource.";
                 ("CreateSecret", json!({ "Name": name, "Description": description }), None)
@@ -144,16 +152,18 @@ impl SecretReader {
         let edited = edit(&mut store);
         let Some(content) = store.new_content().map(Plaintext::new) else { return Ok(edited) };
 
-        // The token becomes the id of the version, and makes a repeated request harmless. Only one write can follow a version.
-        let version = Digest::compute(earlier.as_deref().unwrap_or(name).as_bytes()).to_string();
+        // The token becomes the id of the new version. It is derived from the previous version, so a repeated request is harmless, and of
+        // two concurrent writes only one succeeds.
+        let version = Digest::compute(previous_version.as_deref().unwrap_or(name).as_bytes()).to_string();
         input["ClientRequestToken"] = json!(version);
         input["SecretString"] = json!(content.reveal());
         let written = client.call::<Value>(action, &input).await;
         wipe(&mut input);
         written?;
 
-        let place = (self.region.clone(), name.to_owned(), None, None);
-        self.whole.borrow_mut().insert(place, Rc::new(Fetched { plain: content, version: Some(version) }));
+        let secret = SecretVersion::current(self.region.clone(), name);
+        let fetched = Fetched { plain: content, version: Some(version) };
+        self.whole_secrets.borrow_mut().insert(secret, Rc::new(fetched));
         Ok(edited)
     }
 
@@ -162,7 +172,7 @@ impl SecretReader {
         let input = json!({ "SecretId": name, "ForceDeleteWithoutRecovery": true });
         match SecretsManager::new(&self.aws.config, &self.region).call::<Value>("DeleteSecret", &input).await
         {
-            Err(failure) if failure.code != MISSING => {
+            Err(failure) if failure.code != NOT_FOUND_CODE => {
                 Err(failure.into_error(&format!("delete the secret `{name}`")))
             }
             _ => Ok(()),

@@ -1,5 +1,8 @@
-//! Lends plaintexts to the [comparison](cdkd_core::secrets::comparison) of values whose stored forms differ, and to the search
-//! for [rotated secrets](cdkd_core::drift::rotation).
+//! Compares values that contain secrets, for which the references in the state record are not enough.
+//!
+//! If a property changes from plain text to `{{resolve:secretsmanager:db}}`, only the secret's value shows whether the resource needs
+//! an update. This module reads the plaintexts and passes them to the core's [comparison](cdkd_core::secrets::comparison), and to its
+//! search for [rotated secrets](cdkd_core::drift::rotation).
 
 use std::collections::BTreeMap;
 
@@ -14,9 +17,10 @@ use super::SecretReader;
 use super::plaintext::{Plaintext, wipe};
 
 impl SecretReader {
-    /// Compares each value. `model` is what AWS has, with its plaintexts, and `properties` are the desired ones.
+    /// Compares the recorded and the desired form of each value. `model` has the resource's current properties in AWS, which may contain
+    /// plaintexts. `properties` are the desired ones.
     ///
-    /// Fails only with an error that may pass.
+    /// Fails only with a retryable error.
     pub async fn compare(
         &self,
         values: &[UndecidedValue],
@@ -30,9 +34,12 @@ impl SecretReader {
                 continue;
             };
 
-            let read = self.live_form(&value.recorded).await?;
-            let recorded =
-                if self.is_masked_form(&value.recorded, &desired) { Some(&desired) } else { read.as_ref() };
+            let resolved = self.live_form(&value.recorded).await?;
+            let recorded = if self.is_masked_form(&value.recorded, &desired) {
+                Some(&desired)
+            } else {
+                resolved.as_ref()
+            };
             let in_aws = value.find_in(&model, properties);
             comparisons.push(value.compare(recorded.map(Plaintext::reveal), desired.reveal(), &in_aws));
         }
@@ -40,7 +47,7 @@ impl SecretReader {
         Ok(comparisons)
     }
 
-    /// Returns the texts for which AWS has other values than their secrets have now. The secrets must have been read before.
+    /// Returns the texts whose values in AWS differ from the current values of their secrets. The secrets must have been read before.
     pub fn outdated_texts(
         &self,
         comparison: &SecretComparison<'_>,
@@ -67,7 +74,7 @@ impl SecretReader {
         comparison.outdated(&current)
     }
 
-    /// Returns a text with its plaintexts, unless one of its secrets cannot be read.
+    /// Returns a text with its secrets resolved, or `None` if one of them cannot be read.
     pub(super) async fn live_form(&self, text: &Text) -> Result<Option<Plaintext>> {
         if !self.try_read(text.secrets()).await? {
             return Ok(None);
@@ -75,7 +82,8 @@ impl SecretReader {
         Ok(Some(Plaintext::new(self.text(text, &BTreeMap::new())?)))
     }
 
-    /// Whether a text on record is what a search for the known secrets leaves of a value. A mask alone could be any of them.
+    /// Whether `recorded` is what `value` looks like once its secrets are masked, such as `user:***@host`. A mask without any other text
+    /// never matches, because it could stand for any secret.
     fn is_masked_form(&self, recorded: &Text, value: &Plaintext) -> bool {
         let stored = recorded.stored().unwrap_or_default();
         has_bare_mask(recorded)

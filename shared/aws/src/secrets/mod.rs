@@ -1,4 +1,8 @@
-//! Reads secrets, and keeps their plaintexts in the memory of one invocation.
+//! Resolves the secrets in resource properties just before a request is sent, and keeps their plaintexts in memory for one invocation.
+//!
+//! Plans and state records have only references, such as `{{resolve:secretsmanager:db}}`. [`SecretReader`] reads the values, puts them
+//! into request bodies, and lends them to the [`Redactor`] that removes them from responses. [`LookupService`] answers a template's
+//! lookups of values that are not secret, such as SSM parameters and availability zones.
 //!
 //! This crate wipes a plaintext from memory as soon as it is no longer needed. It cannot wipe the copies that
 //! the SDK and the HTTP client make. The bodies of requests and responses, and the inputs from which they are
@@ -50,25 +54,38 @@ pub struct SecretReader {
     account: Account,
     /// The region of the stack.
     region: Region,
-    /// The attribute stores that the stack had when the invocation began.
+    /// The secrets in which the stack kept secret attributes of its resources when the invocation began.
     own_stores: BTreeSet<String>,
     run: Run,
-    known: RefCell<BTreeMap<Asked, Rc<Fetched>>>,
-    /// The secrets of Secrets Manager as a whole, because several keys of one secret may be used.
-    whole: RefCell<BTreeMap<Whole, Rc<Fetched>>>,
+    /// The values that have been read.
+    known: RefCell<BTreeMap<RequestedSecret, Rc<Fetched>>>,
+    /// The complete values of secrets in Secrets Manager, because several JSON keys of one secret may be used.
+    whole_secrets: RefCell<BTreeMap<SecretVersion, Rc<Fetched>>>,
 }
 
 /// A secret, and the version that was asked for, if any.
-type Asked = (Secret, Option<String>);
+type RequestedSecret = (Secret, Option<String>);
 
 struct Fetched {
     plain: Plaintext,
     version: Option<String>,
 }
 
-/// The region, id, stage and version of a secret in Secrets Manager. The region is one of them, because a
-/// secret is never used for another region (requirement S4).
-type Whole = (Region, String, Option<String>, Option<String>);
+/// Identifies a value in Secrets Manager.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct SecretVersion {
+    /// A secret is never used for another region (requirement S4).
+    region: Region,
+    id: String,
+    stage: Option<String>,
+    version: Option<String>,
+}
+
+impl SecretVersion {
+    fn current(region: Region, id: &str) -> Self {
+        Self { region, id: id.to_owned(), stage: None, version: None }
+    }
+}
 
 impl SecretReader {
     pub fn new(invocation: &Invocation, run: &Run, region: &Region, record: &Record) -> Self {
@@ -79,7 +96,7 @@ impl SecretReader {
             own_stores: record.attribute_stores(),
             run: run.clone(),
             known: RefCell::default(),
-            whole: RefCell::default(),
+            whole_secrets: RefCell::default(),
         }
     }
 
@@ -96,7 +113,7 @@ impl SecretReader {
 
     /// Reads secrets, and returns whether all of them could be read.
     ///
-    /// Fails only with an error that may pass.
+    /// Fails only with a retryable error.
     pub async fn try_read<'s>(&self, secrets: impl IntoIterator<Item = &'s Secret>) -> Result<bool> {
         match self.read_secrets(secrets).await {
             Err(error) if error.kind() == Kind::Retryable => Err(error),
@@ -122,32 +139,46 @@ impl SecretReader {
             .into_iter()
             .map(|secret| (secret.clone(), versions.get(&secret.name()).cloned()))
             .collect();
-        let missing = wanted.iter().filter(|one| !self.known.borrow().contains_key(*one)).cloned();
+
+        let missing =
+            wanted.iter().filter(|requested| !self.known.borrow().contains_key(*requested)).cloned();
         let missing: Vec<_> = missing.collect();
         let fetches = missing.into_iter().map(|(secret, version)| async move {
-            let fetched = self.one(&secret, version.as_deref()).await?;
+            let fetched = self.fetch_one(&secret, version.as_deref()).await?;
             self.known.borrow_mut().insert((secret, version), Rc::new(fetched));
             Ok::<_, Error>(())
         });
         try_concurrently(AT_ONCE, fetches).await?;
+
         let known = self.known.borrow();
-        let found = wanted.iter().filter_map(|one| Some((one.0.name(), known.get(one)?.version.clone()?)));
-        Ok(found.collect())
+        let mut read_versions = BTreeMap::new();
+        for requested in &wanted {
+            let (secret, _) = requested;
+            if let Some(version) = known.get(requested).and_then(|fetched| fetched.version.clone()) {
+                read_versions.insert(secret.name(), version);
+            }
+        }
+        Ok(read_versions)
     }
 
-    async fn one(&self, secret: &Secret, version: Option<&str>) -> Result<Fetched> {
+    /// Reads one secret from wherever it is. A `version` overrides the version or stage in the reference.
+    async fn fetch_one(&self, secret: &Secret, version: Option<&str>) -> Result<Fetched> {
         if let Some(text) = text_to_encode(secret) {
             return self.encode(&text).await;
         }
+        // A *minted* secret was generated by a resource, and has no dynamic reference.
         if let Some(minted) = secret.minted.as_ref().filter(|minted| schema::is_custom(&minted.type_name)) {
             return self.no_echo_attribute(minted, self.region_of(secret)?).await;
         }
         if let Some(minted) = &secret.minted {
             return self.minted(minted, &self.region_of(secret)?).await;
         }
-        let found = dynamic_reference::find_all(&secret.token);
-        let token = found.first().ok_or_else(|| masked(secret))?;
+
+        let tokens = dynamic_reference::find_all(&secret.token);
+        let token = tokens.first().ok_or_else(|| masked(secret))?;
         let reference = reference::parse(token)?;
+
+        // The *home* is the account and region in the reference, if that is an ARN.
         let home = reference.home();
         if home.is_none() && secret.account.as_deref().is_some_and(|account| account != self.account.as_str())
         {
@@ -157,18 +188,19 @@ impl SecretReader {
             Some(home) => home.region.parse()?,
             None => self.region_of(secret)?,
         };
+
         match reference {
             Reference::SecretsManager { id, key, stage, version: written } => {
-                let whole = (
+                let whole = SecretVersion {
                     region,
-                    id.to_owned(),
-                    if version.is_none() { stage.map(str::to_owned) } else { None },
-                    version.or(written).map(str::to_owned),
-                );
+                    id: id.to_owned(),
+                    stage: if version.is_none() { stage.map(str::to_owned) } else { None },
+                    version: version.or(written).map(str::to_owned),
+                };
                 let has_key = |secret: &str| {
                     key.is_none_or(|key| part(secret, key, token.text).map(Plaintext::new).is_ok())
                 };
-                let fetched = self.secret_with(&whole, token.text, has_key).await?;
+                let fetched = self.whole_secret(&whole, token.text, has_key).await?;
                 let plain = match key {
                     None => fetched.plain.reveal().to_owned(),
                     Some(key) => part(fetched.plain.reveal(), key, token.text)?,
@@ -191,17 +223,20 @@ impl SecretReader {
         secret.region.as_ref().map_or_else(|| Ok(self.region.clone()), |region| region.parse())
     }
 
-    /// Returns a secret as a whole. One that was read before is read again unless it `suffices`, because it may have been written since.
-    async fn secret_with(
+    /// Returns the complete value of a secret. A cached value is used only if it `suffices`, because the secret may have changed since.
+    async fn whole_secret(
         &self,
-        whole: &Whole,
+        whole: &SecretVersion,
         token: &str,
         suffices: impl Fn(&str) -> bool,
     ) -> Result<Rc<Fetched>> {
-        if let Some(known) = self.whole.borrow().get(whole).filter(|known| suffices(known.plain.reveal())) {
+        if let Some(known) =
+            self.whole_secrets.borrow().get(whole).filter(|known| suffices(known.plain.reveal()))
+        {
             return Ok(Rc::clone(known));
         }
-        let (region, id, stage, version) = whole;
+
+        let SecretVersion { region, id, stage, version } = whole;
         let client = SecretsManager::new(&self.aws.config, region);
         let response = client.value(id, stage.as_deref(), version.as_deref()).await;
         let response = response.map_err(|failure| not_read(failure, token, region))?;
@@ -214,7 +249,7 @@ impl SecretReader {
             .detail("reference", token));
         };
         let fetched = Rc::new(Fetched { plain: Plaintext::new(plain), version: response.version_id });
-        self.whole.borrow_mut().insert(whole.clone(), Rc::clone(&fetched));
+        self.whole_secrets.borrow_mut().insert(whole.clone(), Rc::clone(&fetched));
         Ok(fetched)
     }
 
@@ -240,7 +275,7 @@ impl SecretReader {
         let KeptResponse { call, store: name } = KeptResponse::parse(identifier).ok_or_else(gone)?;
         let has_response = |content: &str| AttributeStore::new(name, content).response(call).is_some();
         let store =
-            match self.secret_with(&(region, name.to_owned(), None, None), attribute, has_response).await {
+            match self.whole_secret(&SecretVersion::current(region, name), attribute, has_response).await {
                 Err(error) if error.code() == Code::SecretNotFound => return Err(gone()),
                 fetched => AttributeStore::new(name, fetched?.plain.reveal()),
             };
@@ -250,7 +285,7 @@ impl SecretReader {
         }
 
         let mut data: Value = serde_json::from_str(kept).unwrap_or_default();
-        let plain = schema::attribute(type_name, &data, attribute).map(text);
+        let plain = schema::attribute(type_name, &data, attribute).map(value_as_text);
         wipe(&mut data);
         plain.map(|plain| Fetched { plain: Plaintext::new(plain), version: None }).ok_or_else(gone)
     }
@@ -265,6 +300,8 @@ impl SecretReader {
             .read(ResourceType::borrowed(type_name), PhysicalId::borrowed(identifier))
             .await;
         let mut model = model.map_err(|refused| refused.error)?.unwrap_or_default();
+
+        // The attribute may be a path into the properties, such as `Credentials.0.Key`.
         let found = model
             .get(attribute)
             .or_else(|| {
@@ -274,8 +311,9 @@ impl SecretReader {
                 })
             })
             .filter(|value| !value.is_null());
-        let plain = found.map(text);
+        let plain = found.map(value_as_text);
         wipe(&mut model);
+
         let plain = plain.ok_or_else(|| {
             Error::new(
                 Code::SecretNotFound,
@@ -325,6 +363,7 @@ impl SecretReader {
         })
     }
 
+    /// Returns a text with the plaintexts of its secrets, in the given `versions` or else the current ones.
     fn text(&self, text: &Text, versions: &BTreeMap<String, String>) -> Result<String> {
         let known = self.known.borrow();
         let mut out = String::new();
@@ -332,10 +371,10 @@ impl SecretReader {
             match piece {
                 Piece::Plain(plain) => out.push_str(plain),
                 Piece::Secret(secret) => {
-                    let key = (secret.clone(), versions.get(&secret.name()).cloned());
-                    let newest = (secret.clone(), None);
-                    let found = known.get(&key).or_else(|| {
-                        known.get(&newest).filter(|found| key.1.is_none() || found.version == key.1)
+                    let version = versions.get(&secret.name()).cloned();
+                    let current = (secret.clone(), None);
+                    let found = known.get(&(secret.clone(), version.clone())).or_else(|| {
+                        known.get(&current).filter(|found| version.is_none() || found.version == version)
                     });
                     let found = found.ok_or_else(|| {
                         out.zeroize();
@@ -357,7 +396,7 @@ impl SecretReader {
         self.lend(|secrets| use_redactor(&Redactor::new(secrets.iter().copied())))
     }
 
-    /// Returns a redactor with the plaintexts that can have reached one resource.
+    /// Returns a redactor with only the plaintexts that can have reached one resource.
     pub fn redactor_for(&self, flow: &SecretFlow) -> Redactor {
         self.lend(|secrets| Redactor::for_resource(secrets, flow))
     }
@@ -369,35 +408,38 @@ impl SecretReader {
 
     fn lend<T>(&self, use_secrets: impl FnOnce(&[KnownSecret<'_>]) -> T) -> T {
         let known = self.known.borrow();
-        let whole = self.whole.borrow();
+        let whole_secrets = self.whole_secrets.borrow();
+
         // AWS may repeat a whole secret even if only one of its keys was sent.
-        let other: Vec<(Secret, &Fetched)> = whole
-            .iter()
-            .map(|((region, id, ..), fetched)| {
-                let token =
-                    format!("{}secretsmanager:{id}{}", dynamic_reference::HEAD, dynamic_reference::TAIL);
-                (Secret::own(token).located_in(None, region.as_str()), fetched.as_ref())
-            })
-            .filter(|(_, fetched)| !known.values().any(|one| one.plain.reveal() == fetched.plain.reveal()))
-            .collect();
-        let needles = known
-            .iter()
-            .map(|((secret, _), fetched)| KnownSecret { plain: fetched.plain.reveal(), secret })
-            .chain(
-                other.iter().map(|(secret, fetched)| KnownSecret { plain: fetched.plain.reveal(), secret }),
-            );
-        use_secrets(&needles.collect::<Vec<_>>())
+        let mut containers: Vec<(Secret, &str)> = Vec::new();
+        for (SecretVersion { region, id, .. }, fetched) in &*whole_secrets {
+            let plain = fetched.plain.reveal();
+            if known.values().any(|other| other.plain.reveal() == plain) {
+                continue;
+            }
+            let token = format!("{}secretsmanager:{id}{}", dynamic_reference::HEAD, dynamic_reference::TAIL);
+            containers.push((Secret::own(token).located_in(None, region.as_str()), plain));
+        }
+
+        let mut secrets = Vec::new();
+        for ((secret, _), fetched) in &*known {
+            secrets.push(KnownSecret { plain: fetched.plain.reveal(), secret });
+        }
+        for (secret, plain) in &containers {
+            secrets.push(KnownSecret { plain, secret });
+        }
+        use_secrets(&secrets)
     }
 }
 
-fn text(value: &Value) -> String {
+fn value_as_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Returns the value of a key in a secret that is a JSON object.
 pub(crate) fn part(secret: &str, key: &str, token: &str) -> Result<String> {
     let mut document: Value = serde_json::from_str(secret).unwrap_or_default();
-    let found = document.get(key).filter(|value| !value.is_null()).map(text);
+    let found = document.get(key).filter(|value| !value.is_null()).map(value_as_text);
     let is_object = document.is_object();
     wipe(&mut document);
     found.ok_or_else(|| {
@@ -417,6 +459,7 @@ async fn parameter(aws: &Aws, region: &Region, name: &str, decrypt: bool, token:
     client.get(name, decrypt).await.map_err(|failure| not_read(failure, token, region))
 }
 
+/// Returns the error for a secret or parameter that could not be read. `token` is the reference to it.
 pub(crate) fn not_read(failure: Failure, token: &str, region: &Region) -> Error {
     match failure.code.as_str() {
         "ResourceNotFoundException" | "ParameterNotFound" | "ParameterVersionNotFound" => {
@@ -472,7 +515,7 @@ fn foreign(secret: &Secret) -> Error {
     .detail("account", account)
 }
 
-/// Looks up what templates ask the account for.
+/// Looks up the values that a template needs from the account, such as SSM parameters and availability zones.
 #[derive(Clone)]
 pub struct LookupService {
     pub(crate) aws: Rc<Aws>,
@@ -497,7 +540,7 @@ impl LookupService {
         BoundStack::new(inputs, parameters, lookups, &self.settings.account, stack_id)
     }
 
-    /// Calls `evaluate` until it asks for nothing new. What it asks for is looked up in between.
+    /// Calls `evaluate` until it needs no further lookups. The lookups that it asks for are made between the calls.
     ///
     /// Fails with the error of the last call, and as [`Self::look_up`].
     pub async fn evaluate<T>(
@@ -507,7 +550,7 @@ impl LookupService {
         mut evaluate: impl FnMut() -> Result<T>,
     ) -> Result<T> {
         loop {
-            // Only the last result counts, because errors of earlier ones may come from missing results.
+            // Only the last result is returned, because the errors of earlier calls may come from missing lookups.
             let evaluated = evaluate();
             if !self.look_up(region, lookups).await? {
                 return evaluated;
@@ -515,7 +558,7 @@ impl LookupService {
         }
     }
 
-    /// Looks up what the last evaluation has asked for. Returns whether there was anything, because then the
+    /// Makes the lookups that the last evaluation has asked for. Returns whether there were any, because then the
     /// evaluation has to be repeated. No secret is decrypted (requirement S3).
     ///
     /// Fails with `ParameterNotFound`, which names the reference or the parameter, or if a service does not
@@ -540,7 +583,7 @@ impl LookupService {
     /// Fails as [`Self::look_up`], and with `InternalError` if the evaluation has asked for anything else.
     pub async fn look_up_references(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
         let asked = lookups.take_asked();
-        let any = !asked.is_empty();
+        let has_lookups = !asked.is_empty();
         for lookup in asked {
             let Lookup::Token(text) = &lookup else {
                 let message = format!("the plan lacks a value that the template looks up: {lookup:?}");
@@ -549,7 +592,7 @@ impl LookupService {
             let found = self.ssm_reference(region, text).await?;
             lookups.extend([(lookup, found)]);
         }
-        Ok(any)
+        Ok(has_lookups)
     }
 
     fn respond<'f>(&'f self, region: &'f Region, lookup: &'f Lookup) -> Pending<'f, Result<LookupResult>> {

@@ -1,4 +1,4 @@
-//! The type for text that contains the plaintexts of secrets.
+//! A string type for resolved secrets, which makes it a compile error to leak them into a log, a plan or the state.
 
 use zeroize::{Zeroize as _, Zeroizing};
 

@@ -1,4 +1,4 @@
-//! Reads all values that secrets have had, to find them where they stand in plain text.
+//! Reads all current and earlier values of secrets, so that `cdkd-scrub` can find where they have leaked into the state as plain text.
 //!
 //! An old record may have an old value of a secret. Secrets Manager keeps the values of earlier versions, and Systems Manager
 //! the history of a parameter. As everywhere in this crate, the plaintexts stay in memory, and only the
@@ -37,21 +37,31 @@ const AT_ONCE: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct SecretLocation {
     region: Region,
-    parameter: bool,
+    /// Whether it is in Parameter Store, and not in Secrets Manager.
+    is_parameter: bool,
     id: String,
 }
 
 /// The values of one secret or parameter.
 struct History {
-    values: Vec<Value>,
+    values: Vec<VersionValue>,
     /// Whether the values are secrets. Those of a parameter that is no `SecureString` are not (requirement S3).
     secret: bool,
 }
 
-struct Value {
+/// One version of a secret or parameter.
+struct VersionValue {
     version: String,
     plain: Plaintext,
     newest: bool,
+}
+
+/// A text to search for.
+struct SearchedValue {
+    secret: Secret,
+    plain: Zeroizing<String>,
+    /// Whether the secret still has this value. That is unknown for a secret that AWS has generated.
+    is_newest: Option<bool>,
 }
 
 /// Reads the values of secrets, each secret once.
@@ -72,7 +82,7 @@ pub struct SearchedSecrets {
 }
 
 impl SearchedSecrets {
-    /// Returns whether a value is the one that its secret has now, by its position. Nobody can tell this of a secret that
+    /// Returns whether the value at a position is the current value of its secret. That is unknown for a secret that
     /// AWS has generated.
     pub fn is_newest(&self, number: usize) -> Option<bool> {
         self.newest.get(number).copied().flatten()
@@ -87,7 +97,7 @@ impl SecretValues {
     /// Returns secrets with all values that can be read. `region` is that of the stack, and `generated` are secrets whose
     /// plaintexts were found in its record.
     ///
-    /// Fails if a service does not answer or denies access, because then nobody can tell where the secret stands.
+    /// Fails if a service does not answer or denies access, because a leak of that secret could then go unnoticed.
     pub async fn read_all(
         &self,
         secrets: &BTreeSet<Secret>,
@@ -101,8 +111,10 @@ impl SecretValues {
             Ok::<_, Error>(Some((secret, cell, key)))
         });
         let read = try_concurrently(AT_ONCE, reads).await?;
-        let mut plaintexts: Vec<(Secret, Zeroizing<String>, Option<bool>)> = Vec::new();
-        let mut beside = Vec::new();
+
+        let mut searched: Vec<SearchedValue> = Vec::new();
+        // If a reference names one field of a JSON secret, the other fields are searched for too.
+        let mut other_fields = Vec::new();
         let mut lost = BTreeSet::new();
         let mut versions = BTreeSet::new();
         for (secret, cell, key) in read.into_iter().flatten() {
@@ -112,43 +124,52 @@ impl SecretValues {
             if !history.secret {
                 continue;
             }
-            let before = plaintexts.len();
+
+            let count_before = searched.len();
             for value in &history.values {
-                beside.extend(
-                    fields_beside(secret, value.plain.reveal())
-                        .into_iter()
-                        .map(|(other, plain)| (other, plain, Some(value.newest))),
-                );
+                let is_newest = Some(value.newest);
+                for (field, plain) in fields_beside(secret, value.plain.reveal()) {
+                    other_fields.push(SearchedValue { secret: field, plain, is_newest });
+                }
+
                 let plain = match &key {
                     None => value.plain.reveal().to_owned(),
                     // An old version may lack the key.
                     Some(key) => part(value.plain.reveal(), key, &secret.token).unwrap_or_default(),
                 };
                 if !plain.is_empty() {
-                    plaintexts.push((secret.clone(), Zeroizing::new(plain), Some(value.newest)));
+                    searched.push(SearchedValue {
+                        secret: secret.clone(),
+                        plain: Zeroizing::new(plain),
+                        is_newest,
+                    });
                 }
             }
-            if plaintexts.len() == before {
+            if searched.len() == count_before {
                 lost.insert(secret.clone());
             }
         }
 
-        // The newest value comes first, so that one which has not been rotated is called so.
-        beside.sort_by_key(|(.., newest)| *newest != Some(true));
-        for other in beside {
-            if plaintexts.iter().all(|(_, plain, _)| *plain != other.1) {
-                plaintexts.push(other);
+        // Current values come first, so that a field which a rotation has left unchanged is reported as current.
+        other_fields.sort_by_key(|field| field.is_newest != Some(true));
+        for field in other_fields {
+            if searched.iter().all(|value| value.plain != field.plain) {
+                searched.push(field);
             }
         }
-        plaintexts.extend(generated.iter().map(|(secret, plain)| (secret.clone(), plain.clone(), None)));
+        for (secret, plain) in generated {
+            searched.push(SearchedValue { secret: secret.clone(), plain: plain.clone(), is_newest: None });
+        }
+
         let known: Vec<KnownSecret<'_>> =
-            plaintexts.iter().map(|(secret, plain, _)| KnownSecret { plain, secret }).collect();
+            searched.iter().map(|value| KnownSecret { plain: &value.plain, secret: &value.secret }).collect();
         let redactor = Redactor::for_scrub(&known, secrets);
-        let newest = plaintexts.iter().map(|(_, _, newest)| *newest).collect();
+        let newest = searched.iter().map(|value| value.is_newest).collect();
         Ok(SearchedSecrets { redactor, lost, versions: versions.into_iter().collect(), newest })
     }
 
-    /// Answers what an evaluation has asked about references to `ssm`. The secret must have been read before.
+    /// Answers the lookups of `{{resolve:ssm:…}}` references that the evaluation of a template has asked for. The parameters must have
+    /// been read before.
     pub fn looked_up(&self, asked: &BTreeSet<Lookup>, region: &Region) -> Vec<(Lookup, LookupResult)> {
         let known = self.known.borrow();
         let response = |lookup: &Lookup| {
@@ -166,31 +187,32 @@ impl SecretValues {
         asked.iter().filter_map(response).collect()
     }
 
-    /// Whether a secret has a version whose value was not searched for. If this cannot be found out, it counts as true, and
-    /// the examination of its stacks says why.
+    /// Whether a secret has a version whose value was not searched for. Returns `true` if that cannot be determined, so that the
+    /// stacks are examined again and the error is reported there.
     pub async fn has_new_version(&self, known: &SecretVersions) -> bool {
         let Some(versions) = &known.versions else { return false };
         let secret = known.secret();
         let Ok(region) = known.region.parse::<Region>() else { return true };
         let Ok(Some((location, _))) = location(&secret, &region) else { return true };
-        let now = if location.parameter {
+
+        let current_versions = if location.is_parameter {
             let client = ParameterStore::new(&self.aws.config, &location.region);
             client.get(&location.id, false).await.map(|parameter| vec![parameter.version.to_string()])
         } else {
             SecretsManager::new(&self.aws.config, &location.region).staged_versions(&location.id).await
         };
-        match now {
-            Ok(now) => now.iter().any(|version| !versions.contains(version)),
+        match current_versions {
+            Ok(current_versions) => current_versions.iter().any(|version| !versions.contains(version)),
             Err(failure) => !is_missing(&failure),
         }
     }
 
     async fn read(&self, location: &SecretLocation, token: &str) -> Result<History> {
         let read =
-            if location.parameter { self.parameter(location).await } else { self.secret(location).await };
+            if location.is_parameter { self.parameter(location).await } else { self.secret(location).await };
         match read {
             Ok(history) => Ok(history),
-            // Nobody knows its values any more. The template still says where they stand.
+            // The values of a deleted secret are lost. The template still shows where they were used.
             Err(failure) if is_missing(&failure) => Ok(History { values: Vec::new(), secret: true }),
             Err(failure) => Err(not_read(failure, token, &location.region)),
         }
@@ -206,7 +228,7 @@ impl SecretValues {
                 match client.value(&location.id, None, Some(&id)).await {
                     Ok(response) => {
                         let plain = Plaintext::new(response.secret_string.unwrap_or_default());
-                        Ok(Some(Value { version: id, plain, newest }))
+                        Ok(Some(VersionValue { version: id, plain, newest }))
                     }
                     // AWS has deleted the version in the meantime.
                     Err(failure) if is_missing(&failure) => Ok(None),
@@ -225,9 +247,13 @@ impl SecretValues {
         for parameter in client.list("GetParameterHistory", input).await? {
             history.secret |= parameter.is_secret();
             let plain = Plaintext::new(parameter.value);
-            history.values.push(Value { version: parameter.version.to_string(), plain, newest: false });
+            history.values.push(VersionValue {
+                version: parameter.version.to_string(),
+                plain,
+                newest: false,
+            });
         }
-        let number = |value: &Value| value.version.parse::<i64>().unwrap_or_default();
+        let number = |value: &VersionValue| value.version.parse::<i64>().unwrap_or_default();
         if let Some(last) = history.values.iter_mut().max_by_key(|value| number(value)) {
             last.newest = true;
         }
@@ -245,27 +271,30 @@ fn is_missing(failure: &Failure) -> bool {
 fn location(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Option<String>)>> {
     let tokens = dynamic_reference::find_all(&secret.token);
     let Some(token) = tokens.first() else { return Ok(None) };
-    // An attribute store also has values that are no secrets, and that their handler may return again.
+    // An attribute store (a secret with the attributes of a custom resource) also has values that are not credentials, and that
+    // the handler may return again.
     if secret.minted.is_some()
         || attribute_store::is_kept(secret) && !attribute_store::is_kept_credential(secret)
     {
         return Ok(None);
     }
+
     // Text that does not have the form of a reference was never resolved.
     let Ok(reference) = reference::parse(token) else { return Ok(None) };
-    // Neither was one in a plan whose secret is `(known after …)`. AWS would refuse such a name.
+    // Neither was a reference in a plan whose secret name is `(known after …)`. AWS would refuse such a name.
     let (Reference::SecretsManager { id: name, .. } | Reference::Parameter { name, .. }) = &reference;
     if !name.trim().chars().all(|letter| letter.is_ascii_alphanumeric() || "/_+=.@-!:".contains(letter)) {
         return Ok(None);
     }
-    let own = secret.region.as_deref().map_or_else(|| Ok(region.clone()), str::parse)?;
-    let region = reference.home().map_or(Ok(own), |home| home.region.parse())?;
+
+    let default_region = secret.region.as_deref().map_or_else(|| Ok(region.clone()), str::parse)?;
+    let region = reference.home().map_or(Ok(default_region), |home| home.region.parse())?;
     Ok(Some(match reference {
         Reference::SecretsManager { id, key, .. } => {
-            (SecretLocation { region, parameter: false, id: id.to_owned() }, key.map(str::to_owned))
+            (SecretLocation { region, is_parameter: false, id: id.to_owned() }, key.map(str::to_owned))
         }
         Reference::Parameter { name, .. } => {
-            (SecretLocation { region, parameter: true, id: name.to_owned() }, None)
+            (SecretLocation { region, is_parameter: true, id: name.to_owned() }, None)
         }
     }))
 }

@@ -1,4 +1,6 @@
-//! What a request gives to a stack, and how that is written in the protocol AWS Query.
+//! The parameters of the requests that create or update a CloudFormation stack, and their encoding for `StackDriver`.
+//!
+//! CloudFormation uses the AWS Query protocol: a flat form in which lists are numbered, as in `Tags.member.1.Key=team`.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +11,7 @@ pub(super) type Form = Vec<(String, String)>;
 /// CloudFormation refuses templates with named roles or with macros unless the request acknowledges them.
 const CAPABILITIES: [&str; 2] = ["CAPABILITY_AUTO_EXPAND", "CAPABILITY_NAMED_IAM"];
 
-/// A template as a request has it.
+/// A template in a request: inline, or as the URL of an object in S3.
 #[derive(Clone, Debug)]
 pub enum TemplateSource {
     Body(String),
@@ -19,17 +21,18 @@ pub enum TemplateSource {
 /// What a stack has besides its template.
 #[derive(Clone, Debug, Default)]
 pub struct StackSettings {
-    /// A parameter without a value keeps the previous one.
+    /// A parameter without a value keeps its previous value.
     pub parameters: BTreeMap<String, Option<String>>,
-    /// Without them, the stack keeps its tags. An empty map removes them.
+    /// With `None`, the stack keeps its tags. An empty map removes them.
     pub tags: Option<BTreeMap<String, String>>,
-    /// Without any, the stack keeps its topics.
+    /// The SNS topics to notify. If the list is empty, the stack keeps its topics.
     pub topics: Vec<String>,
 }
 
 /// How an update is carried out.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct UpdateOptions<'o> {
+    /// A stack policy that overrides the stack's own for this update.
     pub policy_during_update: Option<&'o str>,
     /// The policy that the stack has afterwards.
     pub policy: Option<&'o str>,
@@ -49,7 +52,8 @@ pub enum ChangeSetKind<'k> {
     Create,
     Update,
     Import(&'k [ImportedResource]),
-    /// It only runs the macros, and is never executed. The validation would find the resources that the real stack has already.
+    /// A change set that only runs the macros, and is never executed. Validation is disabled, because it would object to resources
+    /// that the real stack has already created.
     Expansion,
 }
 
@@ -119,7 +123,7 @@ impl ChangeSetKind<'_> {
             form.push(field(format!("{member}.ResourceType"), &resource.type_name));
             form.push(field(format!("{member}.LogicalResourceId"), &resource.logical_id));
 
-            // An optional part of an identifier is empty, which no value of the request may be.
+            // An unused optional part of an identifier is empty, and CloudFormation refuses empty values.
             let parts = resource.identifier.iter().filter(|(_, value)| !value.is_empty());
             for ((key, value), number) in parts.zip(1..) {
                 form.push(field(format!("{member}.ResourceIdentifier.entry.{number}.key"), key));

@@ -1,5 +1,7 @@
-//! Sends all requests that change a stack of CloudFormation and waits for their end, for the functions and for the client.
-//! Other reads go through the SDK where a program has that anyway.
+//! A client for one CloudFormation stack: creates, updates and deletes it, and waits for these operations.
+//!
+//! The Lambda functions and `cdkdctl` send all of their changes to stacks through [`StackDriver`], so that they handle retries and lost
+//! responses alike. Other reads go through the SDK in programs that include it anyway.
 //!
 //! Source: AWS CloudFormation API Reference.
 
@@ -18,13 +20,13 @@ pub use self::wait::{ChangeSetState, StackState};
 use crate::Failure;
 
 impl Failure {
-    /// Says what a refusal of CloudFormation means.
+    /// Classifies an error message of CloudFormation.
     pub fn stack_message(&self) -> StackMessage {
         StackMessage::parse(&self.message)
     }
 }
 
-/// One stack, by its name or its id. A change only begins an operation.
+/// A client for one stack, which is given by its name or its id. Its methods only begin an operation, and do not wait for the end.
 #[derive(Clone, Debug)]
 pub struct StackDriver {
     config: SdkConfig,
@@ -36,14 +38,15 @@ pub struct StackDriver {
 
 impl StackDriver {
     pub fn new(config: &SdkConfig, region: &Region, stack: &str) -> Self {
-        // The changes have to go where the SDK sends the reads.
+        // The SDK honors an endpoint that is configured for CloudFormation alone. Changes have to go to the same endpoint as its reads.
         let key = ServiceConfigKey::builder()
             .service_id("CloudFormation")
             .env("AWS_ENDPOINT_URL")
             .profile("endpoint_url");
-        let own_endpoint =
+        let service_endpoint =
             config.service_config().and_then(|settings| settings.load_config(key.build().ok()?));
-        let config = match own_endpoint.filter(|_| !config.get_origin("endpoint_url").is_client_config()) {
+        let config = match service_endpoint.filter(|_| !config.get_origin("endpoint_url").is_client_config())
+        {
             Some(endpoint) => config.to_builder().endpoint_url(endpoint).build(),
             None => config.clone(),
         };
@@ -63,7 +66,7 @@ impl StackDriver {
         Self { client_token: Some(token.to_owned()), ..self }
     }
 
-    /// Returns the id of the stack.
+    /// Begins to create the stack, and returns its id.
     pub async fn create(
         &self,
         template: TemplateSource,
@@ -75,7 +78,7 @@ impl StackDriver {
         self.begin("CreateStack", form).await
     }
 
-    /// Returns the id of the stack.
+    /// Begins to update the stack, and returns its id.
     pub async fn update(
         &self,
         template: TemplateSource,
@@ -85,7 +88,7 @@ impl StackDriver {
         self.begin("UpdateStack", [settings.form_with(template), options.form()].concat()).await
     }
 
-    /// Gives a template to a stack without parameters, and leaves all else as it is.
+    /// Begins to update the template of a stack that has no parameters, and leaves its other settings unchanged.
     pub async fn update_template(&self, template: TemplateSource) -> Result<(), Failure> {
         self.update(template, &StackSettings::default(), UpdateOptions::default()).await.map(drop)
     }
@@ -94,7 +97,7 @@ impl StackDriver {
         self.delete_retaining(None).await
     }
 
-    /// A resource can be retained only after its delete has failed.
+    /// Begins to delete the stack, and retains one resource. CloudFormation allows that only after the resource's delete has failed.
     pub async fn delete_retaining(&self, logical_id: Option<&str>) -> Result<(), Failure> {
         self.begin("DeleteStack", list("RetainResources", logical_id)).await.map(drop)
     }
@@ -145,7 +148,7 @@ impl StackDriver {
         self.ask("UpdateTerminationProtection", form).await.map(drop)
     }
 
-    /// The description is `null` if there is no such stack.
+    /// Returns the stack's entry from `DescribeStacks`, or `null` if there is no such stack.
     pub async fn describe(&self) -> Result<Value, Failure> {
         match self.ask("DescribeStacks", Form::new()).await {
             Ok(response) => {
@@ -156,6 +159,7 @@ impl StackDriver {
         }
     }
 
+    /// Begins an operation, and returns the id of the stack.
     async fn begin(&self, action: &str, mut form: Form) -> Result<String, Failure> {
         form.extend(self.role.iter().map(|role| field("RoleARN", role)));
         form.extend(self.client_token.iter().map(|token| field("ClientRequestToken", token)));
@@ -167,13 +171,17 @@ impl StackDriver {
         }
     }
 
-    /// Returns the id of the stack if an earlier try has begun its last operation. All events of an operation have its token.
+    /// Returns the id of the stack if an earlier try of this request has begun its latest operation. All events of an operation have its
+    /// client token.
     async fn begun_with_token(&self) -> Option<String> {
         let token = self.client_token.as_deref()?;
         let response = self.ask("DescribeStackEvents", Form::new()).await.ok()?;
 
         let newest = &response["StackEvents"][0];
-        newest["StackId"].as_str().filter(|_| newest["ClientRequestToken"] == token).map(str::to_owned)
+        if newest["ClientRequestToken"] != token {
+            return None;
+        }
+        newest["StackId"].as_str().map(str::to_owned)
     }
 
     async fn ask(&self, action: &str, form: Form) -> Result<Value, Failure> {

@@ -1,4 +1,7 @@
-//! Waits for stacks and change sets. A function has to stop before its time limit, so each wait asks its caller whether it may go on.
+//! Polls a CloudFormation stack or change set until its operation has ended.
+//!
+//! A Lambda function has to stop before its time limit. So the waits take a callback `has_time`, and return `Busy` or `Pending` as soon
+//! as it is false.
 
 use std::time::Duration;
 
@@ -10,7 +13,7 @@ use super::change::field;
 use super::{StackDriver, StackMessage};
 use crate::Failure;
 
-/// The time between two polls at the beginning of a wait, when small changes end.
+/// The pause between the first polls. It is short, because small changes finish quickly.
 const SHORT_PAUSE: Duration = Duration::from_millis(500);
 
 /// The time between later polls. All stacks of an account share one rate limit.
@@ -23,7 +26,7 @@ const POLLS_WITH_SHORT_PAUSE: u32 = 6;
 pub enum StackState {
     /// There is no such stack, or it was deleted.
     Gone,
-    /// CloudFormation does nothing to the stack, which has this description.
+    /// No operation is in progress. The value is the description of the stack.
     Idle(Value),
     /// The caller has no time left.
     Busy,
@@ -46,7 +49,7 @@ pub enum ChangeSetState {
 }
 
 impl StackDriver {
-    /// Waits until CloudFormation does nothing to the stack, and returns its status. One that does not exist is `DELETE_COMPLETE`.
+    /// Waits without a time limit until no operation is in progress, and returns the status. A missing stack is `DELETE_COMPLETE`.
     pub async fn wait(&self) -> Result<String, Failure> {
         Ok(match self.wait_while(|| true).await? {
             StackState::Idle(description) => {

@@ -1,4 +1,7 @@
-//! Asks CloudFormation what the first step of an adoption would do, before any stack of the run is changed.
+//! Checks whether CloudFormation stacks can be adopted, before any of them is changed.
+//!
+//! An adoption first updates each stack to retain its resources. That update can have side effects, for example if a parameter from
+//! Parameter Store has a new value. This module previews the update with a change set, for each stack and nested stack.
 
 use cdkd_core::run::Run;
 use cdkd_core::run::documents::config::StackTreeIds;
@@ -10,18 +13,18 @@ use crate::references::cloudformation::CloudFormation;
 use crate::tasks::concurrently;
 
 impl CloudFormation {
-    /// Returns an obstacle for each stack that could not retain its resources without changing them. The change sets that show this
-    /// are deleted again. `texts` are those of the app with letters outside ASCII.
+    /// Returns an error for each stack that could not be updated to retain its resources without changing them. The change sets are
+    /// deleted again. `texts` are the app's strings with non-ASCII characters, which CloudFormation does not return correctly.
     ///
     /// # Errors
-    /// Fails only with an error that may pass.
+    /// Fails only with a retryable error.
     pub async fn obstacles_to_retention(
         &self,
         run: &Run,
         trees: &[StackTreeIds],
         texts: &[String],
     ) -> Result<Vec<Error>> {
-        // The other stacks are on record, and have retained their resources already.
+        // A tree without `last_update` is already in cdkd's state, and its stacks retain their resources already.
         let trees = trees.iter().filter(|tree| tree.last_update.is_some());
         let stacks = trees.flat_map(|tree| tree.ids.iter().map(move |id| (tree, id)));
         let checks = stacks.map(|(tree, id)| async move {
@@ -34,7 +37,15 @@ impl CloudFormation {
                 update.check_as_nested().await
             }
         });
-        let errors = concurrently(IN_FLIGHT, checks).await.into_iter().filter_map(Result::err);
-        errors.map(|error| if error.kind() == Kind::Retryable { Err(error) } else { Ok(error) }).collect()
+
+        let mut obstacles = Vec::new();
+        for result in concurrently(IN_FLIGHT, checks).await {
+            match result {
+                Ok(()) => {}
+                Err(error) if error.kind() == Kind::Retryable => return Err(error),
+                Err(obstacle) => obstacles.push(obstacle),
+            }
+        }
+        Ok(obstacles)
     }
 }

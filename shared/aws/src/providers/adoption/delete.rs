@@ -1,4 +1,7 @@
-//! The last step of an adoption: CloudFormation gives up the resources that cdkd has on record.
+//! The last step of an adoption: once cdkd has recorded the resources, CloudFormation gives them up.
+//!
+//! Normally the stack is deleted, and retains all resources. If something has to stay in CloudFormation, the stack is instead reduced
+//! to a *proxy stack* with only that: outputs that other stacks use, resources that cdkd cannot adopt, or just the stack's id.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +18,14 @@ use cdkd_core::{Code, Error, Result};
 use cdkd_http::stacks::{StackSettings, UpdateOptions};
 use serde_json::Value;
 
-use super::{StackProgress, describe, kept, managed_again, status, template};
+use super::{StackProgress, describe, managed_again, proxy_with_outputs, status, template};
 use crate::references::cloudformation::CloudFormation;
 
 impl CloudFormation {
-    /// Deletes a stack, which retains its resources, also its nested stacks. With `kept_outputs`, with resources that
-    /// remain, or with an id that has to stay, it becomes a proxy stack instead. `record` is that of the root, and `updated` has the
-    /// stacks that this invocation has updated.
+    /// Takes the next step in deleting a stack whose resources and nested stacks are retained, or in reducing it to a proxy stack.
+    ///
+    /// `record` is cdkd's state record of the top-level stack, and `kept_outputs` are the outputs that must stay. `updated` collects the
+    /// stacks that this invocation has updated, so that a failed update is not repeated.
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete the stack.
@@ -48,6 +52,7 @@ impl CloudFormation {
                 "delete the stack in the CloudFormation console, and choose to retain all remaining resources",
             ));
         }
+
         let template = template(&client, stack_id).await?;
         if is_proxy(&template) {
             return Ok(StackProgress::Done);
@@ -61,25 +66,29 @@ impl CloudFormation {
         };
         let unadopted =
             UnadoptedResources::after_adoption(stack.stack_name().unwrap_or_default(), &template, record)?;
+
         if stack.enable_termination_protection().unwrap_or_default() {
-            let off = self.driver(region, stack_id).set_termination_protection(false).await;
-            off.map_err(|failure| {
+            let disabled = self.driver(region, stack_id).set_termination_protection(false).await;
+            disabled.map_err(|failure| {
                 failure.into_error(&format!("disable the termination protection of `{stack_id}`"))
             })?;
         }
-        // CloudFormation accepts the request also if others import from the stack, and then leaves the stack as it is
-        // (<https://github.com/aws/aws-cdk/issues/604>).
+
+        // If other stacks import from the stack, CloudFormation accepts the delete but does nothing
+        // (<https://github.com/aws/aws-cdk/issues/604>). So the importers are checked first.
         let key = RecordKey::new(stack.stack_name().unwrap_or_default().parse()?, region.clone());
         let keeps_id =
             record.proxy_keeps_id() && record.deploy().is_some_and(|deploy| deploy.stack_id == stack_id);
-        let mut proxy = Proxy { keeps_id, ..kept(&stack, kept_outputs) };
-        let leaving = stack
+        let mut proxy = Proxy { keeps_id, ..proxy_with_outputs(&stack, kept_outputs) };
+        let removed_outputs = stack
             .outputs()
             .iter()
             .filter(|output| !proxy.outputs.contains_key(output.output_key().unwrap_or_default()));
-        let leaving = leaving.filter_map(|output| output.export_name().map(ExportName::from)).collect();
+        let removed_exports =
+            removed_outputs.filter_map(|output| output.export_name().map(ExportName::from)).collect();
+
         let mut consumers = BTreeSet::new();
-        for Consumer { key, .. } in self.importers(&key, leaving).await?.consumers {
+        for Consumer { key, .. } in self.importers(&key, removed_exports).await?.consumers {
             // The list may still have a stack that was just deleted.
             if describe(&client, key.stack.as_str()).await?.is_some() {
                 consumers.insert(key.stack.to_string());
@@ -89,6 +98,7 @@ impl CloudFormation {
             let consumers = Vec::from_iter(consumers).join(", ");
             return Ok(StackProgress::Imported(format!("{consumers} from `{}`", key.stack)));
         }
+
         if !proxy.is_empty() || !unadopted.is_empty() {
             if !updated.insert(stack_id.to_owned()) {
                 let message = format!(
@@ -98,19 +108,23 @@ impl CloudFormation {
                 let hint = "correct the cause that the stack's events in CloudFormation show, and start the adoption again";
                 return Err(Error::new(Code::CannotAdopt, message).hint(hint));
             }
-            // The template has the exact values, also those outside ASCII.
+
+            // The template has the exact values of the outputs, including characters outside ASCII.
             for (name, literal) in Proxy::from_template(&template).outputs {
                 proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
             }
-            return self.shrink(run, &key, &unadopted.add_to(proxy.template(&self.settings.prefix))).await;
+            return self
+                .reduce_to_proxy(run, &key, &unadopted.add_to(proxy.template(&self.settings.prefix)))
+                .await;
         }
+
         let deleted = self.driver(region, stack_id).delete().await;
         deleted.map_err(|failure| failure.into_error(&format!("delete the stack `{stack_id}`")))?;
         Ok(StackProgress::UnderWay)
     }
 
-    /// Begins to make a proxy stack of one that retains its resources.
-    async fn shrink(&self, run: &Run, key: &RecordKey, template: &Value) -> Result<StackProgress> {
+    /// Begins the update that reduces a stack to a proxy stack. The removed resources are retained.
+    async fn reduce_to_proxy(&self, run: &Run, key: &RecordKey, template: &Value) -> Result<StackProgress> {
         let source = self.runs.template_source(&run.stack_document(key, "proxy.json"), template).await?;
         let options = UpdateOptions {
             policy_during_update: Some(stack_policy::NO_REPLACEMENT),

@@ -1,4 +1,8 @@
-//! Reads stacks of CloudFormation, and deletes them without their resources, so that cdkd can manage these.
+//! The CloudFormation requests of an *adoption*, in which cdkd takes over the resources of a CloudFormation stack.
+//!
+//! This file reads the stack with its nested stacks. `check` finds obstacles, `retain` sets `DeletionPolicy: Retain` on all resources
+//! (with the help of `update`), and `delete` finally deletes the stack. A stack that others still depend on is instead reduced to a
+//! *proxy stack*, which keeps only its exports and the resources that cdkd cannot adopt.
 //!
 //! Source: AWS CloudFormation API Reference.
 
@@ -45,7 +49,7 @@ use crate::tasks::{UNLIMITED, try_concurrently};
 
 /// How many requests are under way at once.
 const IN_FLIGHT: usize = 8;
-/// What CloudFormation shows in the place of a secret parameter.
+/// What CloudFormation shows instead of the value of a `NoEcho` parameter.
 pub(super) const HIDDEN: &str = "****";
 
 impl CloudFormation {
@@ -70,70 +74,76 @@ impl CloudFormation {
         let client = self.client(region);
         let Some(stack) = describe(&client, name).await? else { return Ok(None) };
         let status = status(&stack);
-        if let Some(hint) = unusable(status) {
+        if let Some(hint) = hint_for_unusable_status(status) {
             let message = format!("the CloudFormation stack `{name}` cannot be adopted while it is {status}");
             return Err(Error::new(Code::CannotAdopt, message).hint(hint));
         }
-        let mut found = open(client, stack).await?;
-        let mut incomplete = false;
-        incomplete_ids(&mut found, &mut |_| incomplete = true);
-        if incomplete {
-            let known = self.complete_ids(region).await?;
-            incomplete_ids(&mut found, &mut |id| {
-                if let Some(complete) = known.get(id) {
+
+        let mut description = describe_tree(client, stack).await?;
+
+        // For a few EC2 types, CloudFormation's physical id is only a part of the Cloud Control identifier.
+        let mut has_incomplete_ids = false;
+        visit_incomplete_ids(&mut description, &mut |_| has_incomplete_ids = true);
+        if has_incomplete_ids {
+            let identifiers = self.complete_ids(region).await?;
+            visit_incomplete_ids(&mut description, &mut |id| {
+                if let Some(complete) = identifiers.get(id) {
                     id.clone_from(complete);
                 }
             });
         }
-        Ok(Some(found))
+        Ok(Some(description))
     }
 
     /// Returns the ARN of the stack of this name, unless there is none.
     ///
     /// # Errors
-    /// Fails if CloudFormation refuses to tell.
+    /// Fails if the request to CloudFormation fails.
     pub async fn stack_id(&self, region: &Region, name: &str) -> Result<Option<String>> {
         Ok(describe(&self.client(region), name).await?.and_then(|stack| stack.stack_id))
     }
 
-    /// Whether CloudFormation has resources in a stack of this name.
+    /// Whether a CloudFormation stack of this name exists and has resources. A proxy stack is not counted.
     ///
     /// # Errors
-    /// Fails if CloudFormation refuses to tell.
+    /// Fails if a request to CloudFormation fails.
     pub async fn has_resources(&self, region: &Region, name: &str) -> Result<bool> {
         let client = self.client(region);
         let status = describe(&client, name).await?.and_then(|stack| stack.stack_status);
-        let has_none = [StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
-        if status.is_none_or(|status| has_none.contains(&status)) {
+        let empty_statuses = [StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
+        if status.is_none_or(|status| empty_statuses.contains(&status)) {
             return Ok(false);
         }
-        let template = parsed(template_text(&client, name, TemplateStage::Original).await?);
+
+        let template = parse_template(template_text(&client, name, TemplateStage::Original).await?);
         Ok(!template.is_ok_and(|template| is_proxy(&template)))
     }
 
     /// Whether an adoption has begun to change a stack.
     ///
     /// # Errors
-    /// Fails if CloudFormation refuses to tell.
+    /// Fails if the request to CloudFormation fails.
     pub async fn is_being_adopted(&self, key: &RecordKey) -> Result<bool> {
         let text =
             template_text(&self.client(&key.region), key.stack.as_str(), TemplateStage::Original).await?;
-        Ok(parsed(text).is_ok_and(|template| is_being_adopted(&template)))
+        Ok(parse_template(text).is_ok_and(|template| is_being_adopted(&template)))
     }
 
-    /// Returns the identifiers of the Elastic IP addresses in a region by their addresses, and those of the security groups of
-    /// the default VPC by their names.
+    /// Returns the Cloud Control identifiers of a region's Elastic IP addresses by their IP addresses, and those of the default VPC's
+    /// security groups by their names.
     async fn complete_ids(&self, region: &Region) -> Result<BTreeMap<String, String>> {
         let describe = async |action: &str, list: &str, filter: &[&str]| {
             let names = ["Filter.1.Name", "Filter.1.Value.1"].map(str::to_owned);
             let filter: Vec<_> = names.into_iter().zip(filter.iter().copied()).collect();
             ec2::describe(&self.aws.config, region, action, &filter, &[list, "item"]).await
         };
+
         let mut ids = BTreeMap::new();
         for address in describe("DescribeAddresses", "addressesSet", &[]).await? {
             let pair = address.get("publicIp").zip(address.get("allocationId"));
             ids.extend(pair.map(|(ip, allocation)| (ip.clone(), format!("{ip}|{allocation}"))));
         }
+
         let vpcs = describe("DescribeVpcs", "vpcSet", &["is-default", "true"]).await?;
         for vpc in vpcs
             .iter()
@@ -147,10 +157,10 @@ impl CloudFormation {
         Ok(ids)
     }
 
-    /// Returns the stacks of CloudFormation that import any of these exports of a stack.
+    /// Returns the CloudFormation stacks that import any of these exports of a stack.
     ///
     /// # Errors
-    /// Fails if CloudFormation refuses to tell.
+    /// Fails if a request to CloudFormation fails.
     pub fn importers<'f>(
         &'f self,
         producer: &'f RecordKey,
@@ -160,12 +170,13 @@ impl CloudFormation {
             if exports.is_empty() {
                 return Ok(Scan::default());
             }
+
             let client = &self.client(&producer.region);
             let lists = exports.into_iter().map(|export| async move {
                 let imports = client.list_imports().export_name(&export).into_paginator().items().send();
                 let names: Vec<String> = match imports.try_collect().await {
                     Ok(names) => names,
-                    // CloudFormation answers so if nobody imports it.
+                    // CloudFormation answers with an error if no stack imports the export.
                     Err(error) if Failure::from_sdk(&error).message.contains("not imported") => Vec::new(),
                     Err(error) => return Err(sdk_error(&error, &format!("list the imports of `{export}`"))),
                 };
@@ -177,6 +188,7 @@ impl CloudFormation {
                 };
                 names.iter().map(importer).collect::<Result<Vec<_>>>()
             });
+
             let lists = try_concurrently(IN_FLIGHT, lists).await?;
             let mut consumers = lists.concat();
             consumers.sort();
@@ -184,10 +196,10 @@ impl CloudFormation {
         })
     }
 
-    /// Returns the name of the stack of CloudFormation to which a resource belongs, if there is one.
+    /// Returns the name of the CloudFormation stack to which a resource belongs, if there is one.
     ///
     /// # Errors
-    /// Fails if CloudFormation refuses to tell.
+    /// Fails if the request to CloudFormation fails.
     pub async fn owner(
         &self,
         region: &Region,
@@ -199,11 +211,11 @@ impl CloudFormation {
             Ok(response) => {
                 let mut resources = response.stack_resources.unwrap_or_default().into_iter();
                 // Resources of other types may have the same name.
-                let is_it = |resource: &StackResource| {
+                let is_match = |resource: &StackResource| {
                     resource.physical_resource_id() == Some(physical_id)
                         && resource.resource_type() == Some(type_name)
                 };
-                Ok(resources.find(is_it).and_then(|resource| resource.stack_name))
+                Ok(resources.find(is_match).and_then(|resource| resource.stack_name))
             }
             Err(error) if is_missing(&Failure::from_sdk(&error)) => Ok(None),
             Err(error) => {
@@ -213,23 +225,22 @@ impl CloudFormation {
     }
 }
 
-/// Returns the outputs of a stack with these names.
-fn kept(stack: &Stack, names: &[String]) -> Proxy {
-    let outputs = stack.outputs().iter().filter_map(|output| {
-        let name = output.output_key.clone().filter(|name| names.contains(name))?;
-        Some((
-            name,
-            ProxyOutput {
-                value: output.output_value.clone()?,
-                export: output.export_name().map(ExportName::from),
-            },
-        ))
-    });
-    Proxy { outputs: outputs.collect(), ..Proxy::default() }
+/// Returns a proxy stack that has the outputs of `stack` with these names.
+fn proxy_with_outputs(stack: &Stack, names: &[String]) -> Proxy {
+    let mut proxy = Proxy::default();
+    for output in stack.outputs() {
+        if let (Some(name), Some(value)) = (&output.output_key, &output.output_value)
+            && names.contains(name)
+        {
+            let export = output.export_name().map(ExportName::from);
+            proxy.outputs.insert(name.clone(), ProxyOutput { value: value.clone(), export });
+        }
+    }
+    proxy
 }
 
-/// Returns what to do about a stack whose status does not let cdkd take it over.
-fn unusable(status: &str) -> Option<&'static str> {
+/// Returns a hint if a stack with this status cannot be adopted.
+fn hint_for_unusable_status(status: &str) -> Option<&'static str> {
     match status {
         "ROLLBACK_COMPLETE" => {
             Some("the stack has no resources to adopt: delete it in CloudFormation, and deploy it with cdkd")
@@ -245,7 +256,7 @@ fn unusable(status: &str) -> Option<&'static str> {
     }
 }
 
-/// Somebody has updated a stack with CloudFormation after an interrupted adoption.
+/// Returns the error for a stack that somebody has updated with CloudFormation after an interrupted adoption.
 fn managed_again(stack: &Stack) -> Error {
     let name = stack.stack_name().unwrap_or_default();
     let message = format!(
@@ -259,8 +270,8 @@ fn managed_again(stack: &Stack) -> Error {
     ))
 }
 
-/// Visits the physical ids in a stack and its nested stacks of which only EC2 can make identifiers for Cloud Control.
-fn incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
+/// Visits the physical ids, in a stack and its nested stacks, that need a request to EC2 to become Cloud Control identifiers.
+fn visit_incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut String)) {
     for (logical_id, physical_id) in &mut stack.resources {
         let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
         if facts(type_name.unwrap_or_default()).migration.needs_lookup.is_some_and(|needs| needs(physical_id))
@@ -270,15 +281,15 @@ fn incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut Strin
             *physical_id = text.into();
         }
     }
-    stack.nested.values_mut().for_each(|nested| incomplete_ids(nested, visit));
+    stack.nested.values_mut().for_each(|child| visit_incomplete_ids(child, visit));
 }
 
-/// How far CloudFormation is with what it has to do to a stack.
+/// The progress of an adoption step in one stack.
 #[derive(Debug)]
 pub enum StackProgress {
     Done,
     UnderWay,
-    /// Other stacks have to be deleted first. The text names them.
+    /// Other stacks import from this one, and have to be deleted first. The text names them.
     Imported(String),
 }
 
@@ -290,7 +301,7 @@ fn triggers_of(configuration: &RollbackConfiguration) -> Option<RollbackTriggers
 }
 
 /// Reads the template and the resources of a stack, and its nested stacks.
-fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDescription>> {
+fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDescription>> {
     Box::pin(async move {
         let stack_id = stack.stack_id().unwrap_or_default().to_owned();
         let template = template(&client, &stack_id).await?;
@@ -298,23 +309,24 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
         let policy = stack_policy::set_by_owner(&policy(&client, &stack_id).await?, &template);
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
             || StackProtection::from_template(&template).termination_protection;
-        let fetched = fetched(&stack, &template);
-        let fetched = fetched
+        let fetched = ssm_parameter_values(&stack, &template)
             .filter_map(|(parameter, value)| Some((parameter.parameter_value.clone()?, value)))
             .collect();
         let rollback_triggers = stack.rollback_configuration().and_then(triggers_of);
-        let nested = nested(&listed).map(|(logical_id, nested)| {
+
+        let nested_descriptions = nested_stacks(&listed).map(|(logical_id, nested)| {
             let client = client.clone();
             async move {
                 let stack = describe(&client, nested).await?.ok_or_else(|| {
-                    Error::new(
-                        Code::CannotAdopt,
-                        format!("the nested stack `{nested}` does not exist any more"),
-).hint("remove the nested stack from the app, run `cdk deploy`, and start the adoption again")
+                    let message = format!("the nested stack `{nested}` does not exist any more");
+                    Error::new(Code::CannotAdopt, message)
+                        .hint("remove the nested stack from the app, run `cdk deploy`, and start the adoption again")
                 })?;
-                Ok::<_, Error>((logical_id.to_owned(), open(client, stack).await?))
+                Ok::<_, Error>((logical_id.to_owned(), describe_tree(client, stack).await?))
             }
         });
+
+        // Pins and probes are parameters, outputs and a secret that an earlier adoption has added to the template. They are left out.
         let (hidden, given): (Vec<&Parameter>, Vec<&Parameter>) =
             stack.parameters().iter().partition(|parameter| parameter.parameter_value() == Some(HIDDEN));
         let given = given
@@ -323,6 +335,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             .filter_map(|parameter| {
                 Some((parameter.parameter_key()?.to_owned(), json!(parameter.parameter_value()?)))
             });
+
         let tags = stack.tags().iter();
         let tags = tags.filter_map(|tag| Some((tag.key()?.to_owned(), json!(tag.value()?))));
         let exports = stack
@@ -330,6 +343,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             .iter()
             .filter_map(|output| output.export_name.clone().zip(output.output_key.clone()));
         let outputs = stack.outputs().iter().filter_map(|output| output.output_key.clone());
+
         Ok(StackDescription {
             template,
             parameters: given.collect(),
@@ -346,7 +360,7 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
             outputs: outputs.filter(|name| !probes::is_probe(name)).collect(),
             exports: exports.collect(),
             rollback_triggers,
-            nested: try_concurrently(UNLIMITED, nested).await?.into_iter().collect(),
+            nested: try_concurrently(UNLIMITED, nested_descriptions).await?.into_iter().collect(),
             resources: listed
                 .iter()
                 .filter(|summary| summary.logical_resource_id() != Some(probes::SECRET))
@@ -363,16 +377,19 @@ fn open(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result<StackDes
     })
 }
 
-/// Returns the policy that a stack has, or the empty text.
+/// Returns the stack policy, or an empty string if there is none.
 async fn policy(client: &Client, stack_id: &str) -> Result<String> {
-    let found = client.get_stack_policy().stack_name(stack_id).send().await;
-    let found =
-        found.map_err(|error| sdk_error(&error, &format!("read the stack policy of `{stack_id}`")))?;
-    Ok(found.stack_policy_body.unwrap_or_default())
+    let response = client.get_stack_policy().stack_name(stack_id).send().await;
+    let response =
+        response.map_err(|error| sdk_error(&error, &format!("read the stack policy of `{stack_id}`")))?;
+    Ok(response.stack_policy_body.unwrap_or_default())
 }
 
-/// Returns the parameters of a stack that come from Parameter Store, each with the value that its resources have.
-fn fetched<'s>(stack: &'s Stack, template: &'s Value) -> impl Iterator<Item = (&'s Parameter, String)> {
+/// Returns the parameters of a stack that come from Parameter Store, each with the value that was deployed.
+fn ssm_parameter_values<'s>(
+    stack: &'s Stack,
+    template: &'s Value,
+) -> impl Iterator<Item = (&'s Parameter, String)> {
     stack.parameters().iter().filter_map(|parameter| {
         let value = pins::value(template, parameter.parameter_key()?).or(parameter.resolved_value())?;
         Some((parameter, value.to_owned()))
@@ -388,12 +405,13 @@ fn status(stack: &Stack) -> &str {
     stack.stack_status().map_or("", StackStatus::as_str)
 }
 
-/// Returns the resources of a stack that its [`template`] has.
+/// Lists the existing resources of a stack. Nested stacks that are not in its [`template`] are left out.
 async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<Vec<StackResourceSummary>> {
     let listed = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
     let listed: Result<Vec<StackResourceSummary>, _> = listed.try_collect().await;
     let mut listed =
         listed.map_err(|error| sdk_error(&error, &format!("list the resources of `{stack_id}`")))?;
+
     let declared = |summary: &StackResourceSummary| {
         &template["Resources"][summary.logical_resource_id().unwrap_or_default()]["Type"]
     };
@@ -411,7 +429,7 @@ async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<
 }
 
 /// Returns the logical ids and the ARNs of the nested stacks among resources.
-fn nested(resources: &[StackResourceSummary]) -> impl Iterator<Item = (&str, &str)> {
+fn nested_stacks(resources: &[StackResourceSummary]) -> impl Iterator<Item = (&str, &str)> {
     let nested = resources.iter().filter(|resource| resource.resource_type() == Some(NESTED));
     nested.filter_map(|resource| Some((resource.logical_resource_id()?, resource.physical_resource_id()?)))
 }
@@ -426,15 +444,16 @@ async fn describe(client: &Client, name: &str) -> Result<Option<Stack>> {
 }
 
 async fn template_text(client: &Client, stack_id: &str, stage: TemplateStage) -> Result<String> {
-    let found = client.get_template().stack_name(stack_id).template_stage(stage).send().await;
-    let found = found.map_err(|error| sdk_error(&error, &format!("read the template of `{stack_id}`")))?;
-    Ok(found.template_body.unwrap_or_default())
+    let response = client.get_template().stack_name(stack_id).template_stage(stage).send().await;
+    let response =
+        response.map_err(|error| sdk_error(&error, &format!("read the template of `{stack_id}`")))?;
+    Ok(response.template_body.unwrap_or_default())
 }
 
 /// Returns the processed template of a stack, without the nested stacks that [macros] have made.
 async fn template(client: &Client, stack_id: &str) -> Result<Value> {
-    let processed =
-        parsed(template_text(client, stack_id, TemplateStage::Processed).await?).map_err(|why| {
+    let processed = parse_template(template_text(client, stack_id, TemplateStage::Processed).await?)
+        .map_err(|why| {
             Error::new(
                 Code::CannotAdopt,
                 format!("`{stack_id}` cannot be adopted, because cdkd cannot parse its template: {why}"),
@@ -444,12 +463,12 @@ async fn template(client: &Client, stack_id: &str) -> Result<Value> {
     if !macros::has_nested_stacks(&processed) {
         return Ok(processed);
     }
-    let written = parsed(template_text(client, stack_id, TemplateStage::Original).await?);
+    let written = parse_template(template_text(client, stack_id, TemplateStage::Original).await?);
     Ok(macros::unexpanded(processed, &written.unwrap_or_default()))
 }
 
 /// Parses a template in JSON or YAML. CloudFormation returns it as it was written.
-pub(super) fn parsed(text: String) -> Result<Value, String> {
+pub(super) fn parse_template(text: String) -> Result<Value, String> {
     let json = yaml::to_json(to_utf8(text.into_bytes())).map_err(|error| error.message().to_owned())?;
     serde_json::from_slice(&json).map_err(|_| "the template is neither JSON nor YAML".to_owned())
 }
@@ -472,7 +491,7 @@ mod tests {
         };
         let mut parent = stack("AWS::EC2::VPC");
         parent.nested.insert("Child".to_owned(), stack("AWS::EC2::EIP"));
-        incomplete_ids(&mut parent, &mut |address| address.push_str("|eipalloc-1"));
+        visit_incomplete_ids(&mut parent, &mut |address| address.push_str("|eipalloc-1"));
         let ids = parent.adopted().resources.into_iter().collect::<Vec<_>>();
         let id = |path: &str, physical_id: &str| (path.into(), physical_id.into());
         assert_eq!(ids, [id("A", "AWS::EC2::VPC"), id("Child~A", "AWS::EC2::EIP|eipalloc-1")]);

@@ -1,9 +1,12 @@
-//! The first step of an adoption: CloudFormation retains all resources, tells the attributes that only it knows, and may then
-//! change nothing.
+//! The first step of an adoption, in which cdkd takes over a CloudFormation stack. For the stack and each nested stack, it
+//!
+//! 1. sets `DeletionPolicy: Retain` on all resources,
+//! 2. reads the attributes that only CloudFormation knows, through temporary additions to the template ([probes]), and
+//! 3. sets a stack policy that denies all further updates.
 //!
 //! CloudFormation has ignored updates that change only a `DeletionPolicy`
 //! (<https://github.com/aws-cloudformation/cloudformation-coverage-roadmap/issues/1543>). So the metadata of each resource changes
-//! with it, and no stack is deleted before its template says that everything stays.
+//! too, and no stack is deleted before its template shows that all resources are retained.
 
 use std::collections::BTreeSet;
 
@@ -24,15 +27,17 @@ use serde_json::Value;
 
 use super::update::Update;
 use super::{
-    StackProgress, describe, kept, managed_again, nested, policy, resources, status, template, updated_at,
+    StackProgress, describe, managed_again, nested_stacks, policy, proxy_with_outputs, resources, status,
+    template, updated_at,
 };
 use crate::references::cloudformation::CloudFormation;
 use crate::settings;
 
-/// What one invocation knows while it makes CloudFormation retain resources.
+/// The state of this step within one invocation.
 pub struct Retention<'r> {
     cloudformation: &'r CloudFormation,
     run: &'r Run,
+    /// What the run has found out about the stacks before it changed anything.
     survey: &'r Survey,
     probed: ProbedAttributes,
     /// The stacks that this invocation has told to retain their resources.
@@ -40,18 +45,19 @@ pub struct Retention<'r> {
 }
 
 impl<'r> Retention<'r> {
-    /// Goes on from what earlier invocations of the run have found out.
+    /// Continues with the attributes that earlier invocations of the run have read.
     ///
     /// # Errors
     /// Fails if their document cannot be read.
     pub async fn new(cloudformation: &'r CloudFormation, run: &'r Run, survey: &'r Survey) -> Result<Self> {
         let earlier = cloudformation.runs.documents(run).own().await?;
-        let first = || ProbedAttributes { execution: run.execution.clone(), ..ProbedAttributes::default() };
+        let nothing_probed =
+            || ProbedAttributes { execution: run.execution.clone(), ..ProbedAttributes::default() };
         Ok(Self {
             cloudformation,
             run,
             survey,
-            probed: earlier.unwrap_or_else(first),
+            probed: earlier.unwrap_or_else(nothing_probed),
             updated: BTreeSet::new(),
         })
     }
@@ -64,13 +70,14 @@ impl<'r> Retention<'r> {
         self.cloudformation.runs.documents(self.run).write(&self.probed).await
     }
 
-    /// Takes the next step with a stack and its nested stacks. Without a `last_update`, the stack is on record, and has to be as an
-    /// earlier adoption left it.
+    /// Begins the next update that a stack or one of its nested stacks needs. If `tree` has no `last_update`, cdkd has recorded the
+    /// stack already, and it must still be as the earlier adoption left it.
     ///
     /// # Errors
     /// Fails if CloudFormation refuses an update, or cannot finish it.
     pub async fn advance(&mut self, tree: &StackTreeIds) -> Result<StackProgress> {
         let client = &self.cloudformation.client(&tree.region);
+
         // An update of a parent updates its nested stacks, so the parent comes first.
         let mut waiting = Vec::from_iter(tree.ids.first().cloned());
         let mut finished = Vec::new();
@@ -83,6 +90,7 @@ impl<'r> Retention<'r> {
             if is_proxy(&template) {
                 continue;
             }
+
             let Self { cloudformation, run, survey, .. } = *self;
             texts::restore(&mut template, &survey.texts);
             let update = Update {
@@ -93,42 +101,49 @@ impl<'r> Retention<'r> {
                 stack: &stack,
                 texts: &survey.texts,
             };
-            let of_root = (tree.ids.first() == Some(&stack_id)).then_some(tree);
-            if self.retain(&update, &template, of_root).await? || self.probe(&update, &template).await? {
+            let tree_if_root = (tree.ids.first() == Some(&stack_id)).then_some(tree);
+            if self.retain(&update, &template, tree_if_root).await? || self.probe(&update, &template).await? {
                 return Ok(StackProgress::UnderWay);
             }
-            waiting
-                .extend(nested(&resources(client, &stack_id, &template).await?).map(|(_, id)| id.to_owned()));
+
+            waiting.extend(
+                nested_stacks(&resources(client, &stack_id, &template).await?).map(|(_, id)| id.to_owned()),
+            );
             finished.push(stack_id);
         }
+
         for stack_id in finished {
             self.cloudformation.set_policy(&tree.region, &stack_id, stack_policy::DENY_ALL).await?;
         }
         Ok(StackProgress::Done)
     }
 
-    /// Begins the update after which a stack retains its resources. Returns `false` if it has had that one.
+    /// Begins the update after which a stack retains its resources. Returns `false` if the stack has had that update already.
+    /// `tree_if_root` is `None` for a nested stack.
     ///
-    /// The exports that stay get literal values in the same update. If CloudFormation refuses that, the stack is as before.
+    /// The exports that stay get literal values in the same update. If CloudFormation refuses that, the stack is unchanged.
     async fn retain(
         &mut self,
         update: &Update<'_>,
         template: &Value,
-        of_root: Option<&StackTreeIds>,
+        tree_if_root: Option<&StackTreeIds>,
     ) -> Result<bool> {
         let stack = update.stack;
         let stack_id = stack.stack_id().unwrap_or_default();
         let status = status(stack);
-        let is_on_record = of_root.is_some_and(|tree| tree.last_update.is_none());
-        let kept_outputs = if is_on_record { None } else { of_root.map(|tree| tree.kept_outputs.as_slice()) };
-        let mut kept = kept(stack, kept_outputs.unwrap_or_default());
-        // CloudFormation lets any other output change later.
+        let is_on_record = tree_if_root.is_some_and(|tree| tree.last_update.is_none());
+
+        let kept_outputs =
+            if is_on_record { None } else { tree_if_root.map(|tree| tree.kept_outputs.as_slice()) };
+        let mut kept = proxy_with_outputs(stack, kept_outputs.unwrap_or_default());
+        // Only exports need literal values now. CloudFormation lets other outputs change later.
         kept.outputs.retain(|_, output| output.export.is_some());
         let literal = with_literals(
             template,
             kept.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
         );
-        // An earlier version of cdkd has not marked a template that retained everything anyway.
+
+        // An earlier version of cdkd did not mark the template as being adopted if it already retained everything.
         let is_marked = is_being_adopted(template) || is_on_record;
         let is_ready = is_marked && is_retained(template) && literal == *template;
         if !status.ends_with("_COMPLETE") || (!is_ready && self.updated.contains(stack_id)) {
@@ -143,7 +158,10 @@ impl<'r> Retention<'r> {
         if is_ready {
             return Ok(false);
         }
-        of_root.map_or(Ok(()), |tree| check_unchanged(stack, tree))?;
+
+        if let Some(tree) = tree_if_root {
+            check_unchanged(stack, tree)?;
+        }
         let protection = StackProtection {
             policy: stack_policy::set_by_owner(&policy(update.client, stack_id).await?, template),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
@@ -164,9 +182,9 @@ impl<'r> Retention<'r> {
         let probing = self.probed.stacks.entry(stack_id.to_owned()).or_default();
         let Some(batch) = probing.advance(wanted, template)? else { return Ok(false) };
 
-        // The name of a deleted secret is not free at once, so each try has another.
+        // The probes write to a temporary secret. The name of a deleted secret is not free at once, so each try uses a new name.
         let name = attribute_store::name(&format!("{stack_id} {}", settings::now().as_millis()));
-        // A template that is refused counts like an update that fails: the stack does not get the probes.
+        // A refusal of the template is ignored here. It has the same effect as a failed update: the stack does not get the probes.
         update.begin(&probes::with(template, &batch, &name)).await?;
         probing.note_sent(batch);
         self.save().await.map(|_| true)
@@ -174,7 +192,7 @@ impl<'r> Retention<'r> {
 }
 
 impl CloudFormation {
-    /// Returns what the outputs of a stack show.
+    /// Returns the values of a stack's outputs.
     ///
     /// # Errors
     /// Fails if the stack cannot be described.
@@ -184,7 +202,7 @@ impl CloudFormation {
     }
 }
 
-/// Refuses a stack that is not as this run has read it, or as an earlier one has put it on record.
+/// Refuses a stack that has been updated since this run read it, or since an earlier run recorded it.
 fn check_unchanged(stack: &Stack, tree: &StackTreeIds) -> Result<()> {
     match tree.last_update {
         None => Err(managed_again(stack)),

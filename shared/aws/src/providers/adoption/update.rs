@@ -1,13 +1,14 @@
-//! Gives a stack of CloudFormation another template that changes none of its resources.
+//! Updates the template of a CloudFormation stack during an adoption (for example to add `DeletionPolicy: Retain`), and makes sure
+//! that the update changes none of its resources.
 //!
-//! The template that CloudFormation returns is not always the one that it has carried out: it loses [letters](texts), and
-//! [some parameters](pins) get a new value with each update. So a change set has to show that no property changes.
+//! Sending back the template that CloudFormation returns is not always harmless: it has lost its [non-ASCII characters](texts), and
+//! [parameters from Parameter Store](pins) are read again in each update. So a change set must first show that no property changes.
 
 use std::collections::BTreeSet;
 
 use aws_sdk_cloudformation::Client;
 use aws_sdk_cloudformation::types::{
-    ChangeAction, EvaluationType, Parameter, ResourceAttribute, ResourceChange, ResourceChangeDetail, Stack,
+    ChangeAction, EvaluationType, Parameter, ResourceAttribute, ResourceChange, Stack,
 };
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL, ONLY_MODIFY};
 use cdkd_core::name::Region;
@@ -20,7 +21,9 @@ use cdkd_http::stacks::{
 use cdkd_http::validation::FailedOperation;
 use serde_json::Value;
 
-use super::{IN_FLIGHT, describe, fetched, nested, policy, resources, sdk_error, template};
+use super::{
+    IN_FLIGHT, describe, nested_stacks, policy, resources, sdk_error, ssm_parameter_values, template,
+};
 use crate::clients::failure::Failure;
 use crate::references::cloudformation::CloudFormation;
 use crate::settings;
@@ -33,7 +36,7 @@ pub(super) struct Update<'u> {
     pub client: &'u Client,
     pub run: &'u Run,
     pub stack: &'u Stack,
-    /// The texts of the app with letters outside ASCII.
+    /// The app's strings with non-ASCII characters.
     pub texts: &'u [String],
 }
 
@@ -42,7 +45,7 @@ pub(super) struct Refusal(pub String);
 
 /// What a change set shows.
 enum Preview {
-    /// No property changes. If nothing else of a resource does, the change set may not be executable.
+    /// No property changes. If the change set is empty, it may not be executable.
     Harmless {
         change_set: String,
         is_empty: bool,
@@ -75,6 +78,8 @@ impl Update<'_> {
     /// Fails with `CannotAdopt` if this would change a resource, also in nested stacks.
     pub async fn begin(&self, template: &Value) -> Result<Option<Refusal>> {
         self.check_nested_stacks(template).await?;
+
+        // Executing the change set is enough, unless the stack policy forbids modifying a resource.
         let first = self.preview(template).await?;
         if let Preview::Harmless { change_set, is_empty: false } = &first
             && stack_policy::frozen(&policy(self.client, self.id()).await?, template).is_empty()
@@ -82,6 +87,8 @@ impl Update<'_> {
             let begun = self.driver().execute_change_set(change_set).await;
             return begun.map(|()| None).map_err(|failure| failure.into_error(&self.doing()));
         }
+
+        // If properties would change, the cause may be new values in Parameter Store. So the deployed values are pinned.
         let (template, preview) = if let Preview::Changes(_) = first {
             let pinned = self.pinned(template);
             let second = self.preview(&pinned).await?;
@@ -99,13 +106,13 @@ impl Update<'_> {
 
     /// Returns a template in which the parameters of Parameter Store keep the values that were deployed.
     fn pinned(&self, template: &Value) -> Value {
-        let values = fetched(self.stack, template);
+        let values = ssm_parameter_values(self.stack, template);
         let values =
             values.filter_map(|(parameter, value)| Some((parameter.parameter_key.clone()?, value))).collect();
         pins::pinned(template, &values)
     }
 
-    /// Returns the template of the stack with the letters that CloudFormation does not return.
+    /// Returns the template of the stack, with the non-ASCII characters that CloudFormation does not return.
     async fn restored_template(&self) -> Result<Value> {
         let mut template = template(self.client, self.id()).await?;
         texts::restore(&mut template, self.texts);
@@ -116,18 +123,18 @@ impl Update<'_> {
     pub(crate) async fn check_as_root(&self) -> Result<()> {
         let template = retained(&self.restored_template().await?);
         match self.preview(&template).await? {
-            Preview::Changes(_) => self.accept(self.preview(&self.pinned(&template)).await?).await,
-            preview => self.accept(preview).await,
+            Preview::Changes(_) => self.require_harmless(self.preview(&self.pinned(&template)).await?).await,
+            preview => self.require_harmless(preview).await,
         }
     }
 
-    /// An update of a parent updates its nested stacks, with the templates that they had before an adoption.
+    /// Checks a nested stack. An update of its parent also updates it, with the template that it had before the adoption.
     pub(crate) async fn check_as_nested(&self) -> Result<()> {
         let template = retained(&pins::unpinned(&self.restored_template().await?));
-        self.accept(self.preview(&template).await?).await
+        self.require_harmless(self.preview(&template).await?).await
     }
 
-    async fn accept(&self, preview: Preview) -> Result<()> {
+    async fn require_harmless(&self, preview: Preview) -> Result<()> {
         match preview {
             Preview::Harmless { change_set, .. } => self.discard(&change_set).await,
             Preview::Changes(changed) => Err(self.would_change(&changed)),
@@ -135,11 +142,12 @@ impl Update<'_> {
         }
     }
 
-    async fn check_nested_stacks(&self, of_parent: &Value) -> Result<()> {
-        let mut waiting = vec![(self.id().to_owned(), of_parent.clone())];
+    /// Checks all nested stacks at any depth, and restores their stack policies.
+    async fn check_nested_stacks(&self, parent_template: &Value) -> Result<()> {
+        let mut waiting = vec![(self.id().to_owned(), parent_template.clone())];
         let mut children = Vec::new();
-        while let Some((id, of_parent)) = waiting.pop() {
-            for (_, id) in nested(&resources(self.client, &id, &of_parent).await?) {
+        while let Some((id, parent_template)) = waiting.pop() {
+            for (_, id) in nested_stacks(&resources(self.client, &id, &parent_template).await?) {
                 let Some(child) = describe(self.client, id).await? else { continue };
                 let template = template(self.client, id).await?;
                 self.restore_policy(id, &template).await?;
@@ -147,22 +155,27 @@ impl Update<'_> {
                 children.push(child);
             }
         }
+
         let checks =
             children.iter().map(|stack| async move { Update { stack, ..*self }.check_as_nested().await });
         try_concurrently(IN_FLIGHT, checks).await.map(drop)
     }
 
-    /// Unlike a change set, this overrides a stack policy that forbids even new metadata, and lets nothing be replaced.
+    /// Updates the stack without a change set. Only this can override a stack policy that forbids even new metadata. The temporary
+    /// policy still forbids replacements.
     async fn update_directly(&self, template: &Value) -> Result<Option<Refusal>> {
         let options = UpdateOptions { policy_during_update: Some(ONLY_MODIFY), ..UpdateOptions::default() };
         let sent = self
             .driver()
             .update(self.source(template).await?, &self.previous_settings(template), options)
             .await;
-        sent.map(|_| None).or_else(|failure| self.refusal(failure).map(Some))
+        match sent {
+            Ok(_) => Ok(None),
+            Err(failure) => self.refusal(failure).map(Some),
+        }
     }
 
-    /// Fails unless a request was refused because of its template.
+    /// Returns the refusal if a request has failed because of its template. Any other failure is an error.
     fn refusal(&self, failure: Failure) -> Result<Refusal> {
         if failure.message.starts_with("Template") {
             return Ok(Refusal(failure.message));
@@ -223,7 +236,7 @@ impl Update<'_> {
         if changed.is_empty() {
             return Ok(Preview::Harmless { change_set, is_empty: previewed.is_empty() });
         }
-        // Nobody may execute it by mistake.
+        // The change set is deleted, so that nobody executes it by mistake.
         self.discard(&change_set).await?;
         Ok(Preview::Changes(changed))
     }
@@ -255,15 +268,16 @@ impl Update<'_> {
         )
     }
 
-    /// Gives a nested stack the policy of its owner, before it loses the metadata that has this policy.
+    /// Restores the user's stack policy on a nested stack. An earlier adoption may have replaced it, and saved the original in the
+    /// template's metadata, which the update of the parent removes.
     async fn restore_policy(&self, stack_id: &str, template: &Value) -> Result<()> {
         let present = policy(self.client, stack_id).await?;
-        let of_owner = stack_policy::set_by_owner(&present, template);
-        if of_owner == present {
+        let original = stack_policy::set_by_owner(&present, template);
+        if original == present {
             return Ok(());
         }
         self.cloudformation
-            .set_policy(self.region, stack_id, if of_owner.is_empty() { ALLOW_ALL } else { &of_owner })
+            .set_policy(self.region, stack_id, if original.is_empty() { ALLOW_ALL } else { &original })
             .await
     }
 }
@@ -286,8 +300,9 @@ async fn changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Ve
     }
 }
 
-/// Returns the properties that a change set certainly changes, or the logical id of a resource that it adds or removes. Where a
-/// value depends on another resource, it stays the same if that one does.
+/// Returns the properties that a change set certainly changes, or the logical id of a resource that it adds or removes.
+///
+/// Dynamic changes are ignored. Such a value depends on another resource, and stays the same unless that resource changes.
 fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> {
     let id = change.logical_resource_id().unwrap_or_default();
     if id == probes::SECRET {
@@ -296,24 +311,25 @@ fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> 
     if change.action() != Some(&ChangeAction::Modify) {
         return vec![id.to_owned()];
     }
-    let certain =
-        change.details().iter().filter(|detail| detail.evaluation() == Some(&EvaluationType::Static));
-    let is_explained = |detail: &&ResourceChangeDetail| {
-        let name = detail.target().and_then(|target| target.name()).unwrap_or_default();
-        is_no_change(template, id, name, detail.causing_entity())
-    };
-    let targets = certain.filter(|detail| !is_explained(detail)).filter_map(|detail| detail.target());
-    let is_value = |attribute: &ResourceAttribute| {
-        [ResourceAttribute::Properties, ResourceAttribute::Tags].contains(attribute)
-    };
-    let properties = targets.filter(|target| target.attribute().is_some_and(is_value));
-    let names: BTreeSet<&str> = properties.map(|target| target.name().unwrap_or_default()).collect();
+
+    let mut names = BTreeSet::new();
+    for detail in change.details() {
+        let Some(target) = detail.target() else { continue };
+        let name = target.name().unwrap_or_default();
+        let is_certain = detail.evaluation() == Some(&EvaluationType::Static);
+        let is_property =
+            matches!(target.attribute(), Some(ResourceAttribute::Properties | ResourceAttribute::Tags));
+
+        if is_certain && !is_no_change(template, id, name, detail.causing_entity()) && is_property {
+            names.insert(name);
+        }
+    }
     names.into_iter().map(|name| format!("{id}.{name}")).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use aws_sdk_cloudformation::types::ResourceTargetDefinition;
+    use aws_sdk_cloudformation::types::{ResourceChangeDetail, ResourceTargetDefinition};
 
     use super::*;
 
