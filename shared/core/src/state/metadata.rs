@@ -22,7 +22,7 @@ pub(super) struct Metadata {
     unknown: Object,
 }
 
-/// The field `metadata.cdkd` of a resource state. A flag counts as set if it is there.
+/// The field `metadata.cdkd` of a resource state. A flag is set if its field is present, whatever the value is.
 #[serde_with::apply(
     Field => #[serde(default, skip_serializing_if = "Field::is_absent")],
     List => #[serde(default, skip_serializing_if = "Field::is_absent")],
@@ -30,87 +30,93 @@ pub(super) struct Metadata {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct OwnMetadata {
-    /// How often the logical id got a new resource.
+    /// How often the resource has been replaced.
     pub generation: Field<u64>,
-    /// The mark of the create, which is the tag `cdkd:token` of the resource.
+    /// The value of the resource's tag `cdkd:token`, which proves which create has made it.
     pub token: Field<String>,
-    /// How the resource has come into cdkd's hands: `by` is `create` or `import`, and `run` is the name of that run.
+    /// Whether cdkd has created or imported the resource, and in which run.
     pub origin: Field<Verbatim<Origin>>,
-    /// The name of the single-resource stack, or `Stack#LogicalId` if the resource remains in an adopted stack of CloudFormation.
+    /// The name of the CloudFormation stack through which cdkd manages only this resource (a *single-resource stack*), or
+    /// `Stack#LogicalId` if the resource remains in a CloudFormation stack that cdkd has adopted.
     pub stack: Field<String>,
-    /// The policy of an adopted stack has kept the resource from being replaced or deleted.
+    /// The stack policy of an adopted stack protected the resource from being replaced or deleted.
     pub protected: Field<bool>,
     /// The logical id that a moved resource has in its single-resource stack.
     pub id_in_stack: Field<String>,
-    /// The inline policies of a policy with several targets.
+    /// The Cloud Control resources that make up this resource, such as one inline policy for each role of an `AWS::IAM::Policy`.
     pub parts: List<Part>,
     /// By JSON pointer, which parts of the properties are secrets, where the text alone does not say so.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub texts: Option<Value>,
-    /// The client token of the call that the attributes of a custom resource come from. While the run lasts, it leads to
+    /// The client token of the call that returned the attributes of a custom resource. During the run, cdkd uses it to find the
     /// secret values of the response, which the record does not contain.
     pub answered: Field<String>,
-    /// The secret in Secrets Manager to which attributes refer. It is deleted with the resource.
+    /// The secret in Secrets Manager that has the secret attributes. It is deleted with the resource.
     pub attribute_store: Field<String>,
-    /// The references in the properties come from the template. Without this, an earlier scrub may have written them.
+    /// The dynamic references in the properties come from the template. Otherwise an earlier scrub, which removes plaintext secrets
+    /// from records, may have written them.
     pub references_are_sent: Field<bool>,
-    /// The attributes of a custom resource that sound like credentials, but are parts of names.
+    /// The attributes of a custom resource that look like credentials, but are parts of names.
     pub public_attributes: List<String>,
-    /// The JSON pointers of properties that have got another stored form for the same value. An undo takes that back without a call.
+    /// The JSON pointers of properties whose value is unchanged but is now stored differently, for example as a dynamic reference.
+    /// A rollback restores them without calling AWS.
     pub respelled: List<String>,
-    /// The nonce of the run that has done that.
+    /// The nonce of the run that has set `respelled`.
     pub respelled_by: Field<String>,
-    /// By property, what AWS had before a template set it, unless a reset leads there. For an API deployment, `StageName` has the id of the
-    /// deployment from which it has taken that stage, if the stack does not have that one, and its successors have `{inherited}`
-    /// with that id. An undo returns to these values.
+    /// By property, the value that AWS had before a template set it, unless resetting the property gives that value. A rollback
+    /// restores these values.
+    /// If an API deployment has taken a stage from a deployment outside of the stack, `StageName` has the id of that deployment.
+    /// Later deployments of the API have the same id under `{inherited}`.
     pub found_values: Field<Object>,
     /// The create has not ended.
     pub unfinished: Field<bool>,
     /// The token of the Cloud Control request for a resource that has not stabilized.
     pub settling: Field<String>,
-    /// Not all of an attachment is written.
+    /// An attachment, such as a policy on a bucket, is only partly written.
     pub incomplete: Field<bool>,
     /// The resource may be gone, so the next run reads it first.
     pub doubtful: Field<bool>,
-    /// The nonce of the run whose rollback has given up this replacement, or has got this physical id from a handler.
+    /// The nonce of the run whose rollback has discarded this replacement, or has received this physical id from a handler.
     pub undone_by: Field<String>,
     /// The nonce of the first deploy that has failed to delete the resource. Later deploys try again only if that can lose nothing.
     pub failed_delete: Field<String>,
-    /// Of several resources that share an attachment or the stage of an API, the one with the highest rank has written it last.
+    /// If several resources share an attachment or the stage of an API, the resource with the highest rank has written it last.
     pub rank: Field<u64>,
-    /// The properties that the next deploy sets again.
+    /// The properties that have drifted. The next deploy sets them again.
     pub changed_by_hand: List<String>,
+    /// The last failed update.
     pub attempted: Field<Attempted>,
-    /// When a request to Cloud Control was made that was cancelled or given up, and on which the service may still work.
+    /// When cdkd sent a Cloud Control request that it later cancelled or stopped waiting for. The service may still be working on it.
     pub given_up_at: Field<Timestamp>,
     /// The token of that request. The next call for the resource waits for its end.
     pub given_up_request: Field<String>,
-    /// The properties that a rollback could not take back, because AWS keeps their values.
+    /// The properties that a rollback could not restore, because AWS keeps their values.
     pub residue: List<String>,
-    /// `proven` or `unproven`, in a pending delete that a failed create or a rollback has left.
+    /// Set in a pending delete that a failed create or a rollback has left.
     pub remnant: Field<Taint>,
-    /// The digest of what a version or an API deployment has captured, or `withLeftovers` if the clean-up
-    /// deletes some of that. It shows that a run has changed a source and has ended before the next snapshot.
-    /// It is `imported` if an imported source did not have the app's properties yet, and `withOldSecret` after a drift
-    /// check has accepted a rotation.
+    /// For a Lambda version or an API deployment, the digest of the resources that it has captured (its *sources*). A mismatch shows
+    /// that a run has changed a source and has ended before it made the next version or deployment.
+    /// `withLeftovers` means that the clean-up deletes some of the sources.
+    /// `imported` means that an imported source did not have the app's properties yet.
+    /// `withOldSecret` means that a drift check has accepted the rotation of a secret.
     pub source_digest: Field<String>,
-    /// The digest of the code that a version of a function has captured. It is `unknown` in a version or an API deployment that cdkd
-    /// has not made, whose `sourceDigest` only shows how cdkd has found its sources.
+    /// The digest of the code that a Lambda version has captured. It is `unknown` if cdkd did not create the version or API
+    /// deployment. `sourceDigest` then only describes the sources as cdkd found them.
     pub code_digest: Field<String>,
-    /// It is there in a pending delete that stands for a resource which leaves for another stack.
+    /// Set in a pending delete whose resource is moving to another stack.
     pub departure: Field<Verbatim<Departure>>,
-    /// It is there in a moved resource state until a deploy of its stack has succeeded.
+    /// Set in a moved resource until a deploy of its new stack has succeeded.
     pub arrival: Field<Verbatim<Arrival>>,
     /// The last other stack to which the resource has belonged.
     pub former_stack: Field<StackName>,
-    /// The outputs of its former stacks that have named the resource, in the form of `readValues`. Their readers have its name. The
-    /// output `*` stands for any, and has the id and the attributes of the resource.
+    /// The outputs of former stacks that referred to the resource, in the form of `readValues`. Stacks that have read these outputs
+    /// still use the resource. The entry `*` stands for any output, and has the id and the attributes of the resource.
     pub former_outputs: Field<Verbatim<ReadValues>>,
     #[serde(flatten)]
     unknown: Object,
 }
 
-/// A resource of Cloud Control that is a part of a resource of an expanded type.
+/// One of the Cloud Control resources into which cdkd expands a resource of the template, such as an `AWS::IAM::Policy`.
 #[serde_with::apply(Field => #[serde(default, skip_serializing_if = "Field::is_absent")])]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Part {
@@ -118,7 +124,7 @@ pub(crate) struct Part {
     #[serde(rename = "type")]
     pub type_name: ResourceType,
     pub identifier: PhysicalId,
-    /// Whether it may not have the properties on record.
+    /// Whether the part may differ from the recorded properties.
     pub stale: Field<bool>,
     #[serde(flatten)]
     unknown: Object,
@@ -144,9 +150,9 @@ pub(crate) struct Attempted {
     pub call: Field<String>,
     /// The values that it should have set. The next deploy sets these properties as its template says.
     pub properties: Field<Object>,
-    /// The nonce of the last run that could not undo it.
+    /// The nonce of the last run that could not roll back the update.
     pub undo: Field<String>,
-    /// Its handler had not answered when cdkd stopped waiting. It may finish after the undo, which therefore leaves `properties` here.
+    /// The handler had not answered when cdkd stopped waiting. It may finish after the rollback, so the rollback keeps `properties`.
     pub unanswered: Field<bool>,
     #[serde(flatten)]
     pub unknown: Object,

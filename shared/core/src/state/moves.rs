@@ -18,12 +18,12 @@ use super::{PendingDelete, Record, ResourceState};
 use crate::address::ResourceAddress;
 use crate::name::StackName;
 
-/// A place for a resource within a region.
+/// The stack and logical id of a resource within a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ResourceLocation {
     pub stack: StackName,
-    /// In a nested stack, the path of that stack comes first. It is empty where a mapping file names a whole stack.
+    /// In a nested stack, the path of that stack comes first. The id is empty if a mapping file names a whole stack.
     pub logical_id: String,
 }
 
@@ -45,20 +45,20 @@ impl fmt::Display for ResourceLocation {
     }
 }
 
-/// A move whose deploy has not succeeded yet.
+/// The note on a moved resource at its destination. It stays until a deploy of that stack succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
     pub from: ResourceLocation,
-    /// Whether the stack has published its outputs since. Its record then lists what the resource imports.
+    /// Whether the stack has published its outputs since the move. Its record then lists what the resource imports.
     pub published: bool,
 }
 
-/// What a pending delete says of a resource that leaves for another stack.
+/// The note on a pending delete whose resource is moving to another stack.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Departure {
     to: ResourceLocation,
-    /// The policy that the resource has in its new place.
+    /// The deletion policy that the resource has at its destination.
     #[serde(default)]
     deletion_policy: Field<DeletionPolicy>,
 }

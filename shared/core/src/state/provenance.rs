@@ -18,13 +18,13 @@ pub struct Provenance {
     /// The digest of the value. Without it, the value may be any that the export has had.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// The resources by their fingerprints, each with the stacks through which it has come, the nearest first.
+    /// By the fingerprint of each resource, the stacks through which its value was passed on, the nearest first.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<String, Vec<String>>,
-    /// Whether the value may also come from other resources, because a record or CloudFormation does not say.
+    /// Whether `resources` may be incomplete, because a record or CloudFormation does not have the information.
     #[serde(rename = "partial", skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
-    /// Whether AWS could not finish one of the resources after the value was published. No stack may build on it then.
+    /// Whether one of the resources failed to stabilize after the value was published. No stack may use the value then.
     #[serde(rename = "failed", skip_serializing_if = "std::ops::Not::not")]
     pub has_failed: bool,
     /// In a consumer, the logical ids of the resources that were given the value, if these are known.

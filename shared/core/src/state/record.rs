@@ -53,7 +53,7 @@ pub struct Record {
     pub(super) output_texts: Field<Object>,
     #[serde(deserialize_with = "Field::strict")]
     pub(super) imports: List<Verbatim<Import>>,
-    /// The parent of a nested stack, with the next two fields.
+    /// In a nested stack, these three fields name the parent.
     pub(super) parent_stack: Field<String>,
     pub(super) parent_logical_id: Field<String>,
     pub(super) parent_region: Field<String>,
@@ -64,28 +64,29 @@ pub struct Record {
     /// The keys of `outputs` that are exports.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) export_names: List<ExportName>,
-    /// The exports that a run has begun to take away, with their values. They cannot be imported.
+    /// The exports that a run has begun to remove, with their values. They cannot be imported.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) withdrawing: Field<Object>,
-    /// By export, a list of earlier values that consumers hold without their provenance.
+    /// By export, the earlier values that consumers still use without knowing which resources they come from.
     pub(super) superseded: Field<Object>,
     /// The names that a run of this stack is about to export.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) claims: List<ExportName>,
-    /// The exports that stay only for their importers, with the ids of the resources that they name.
+    /// The exports that stay only for their existing consumers, with the ids of the resources that they refer to.
     pub(super) retired: Field<Verbatim<RetiredExports>>,
-    /// By export, where the values come from that the stack exports or remembers.
+    /// By export, the resources from which its current and earlier values come.
     pub(super) origins: Field<Verbatim<Provenances>>,
-    /// In a root, the fingerprints of the resources that an export has ever named.
+    /// In a root, the fingerprints of the resources that an export has ever referred to.
     pub(super) exposed: List<String>,
-    /// By export, where the imported values come from that the resources may have.
+    /// By export, the resources behind the imported values that this stack may be using.
     pub(super) holds: Field<Verbatim<Provenances>>,
-    /// The outputs that were read from stacks of CloudFormation. They count as `outputReads` once cdkd has adopted those stacks.
+    /// The outputs that were read from CloudFormation stacks. They act as `outputReads` once cdkd has adopted those stacks.
     pub(super) cfn_output_reads: List<Verbatim<CfnOutputRead>>,
     /// For each of `outputReads` and `cfnOutputReads`, by `Stack/region/Output`, the digests of the values that resources of the stack may have.
     pub(super) read_values: Field<Verbatim<ReadValues>>,
-    /// The stacks on which the app makes this one depend, and from which it reads nothing. Only the record of a root has them.
+    /// In a root, the stacks that this stack depends on in the app without reading any value from them.
     pub(super) depends_on: List<Verbatim<Dependency>>,
+    /// The purposes of the CloudFormation stack that represents this stack to CloudFormation, if there is one.
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
     /// In a root, the outputs that the proxy stack has beside its exports, because stacks of CloudFormation may read them.
     pub(super) proxy_outputs: List<String>,
@@ -100,11 +101,11 @@ pub struct Record {
     pub(super) checksum: Field<Digest>,
     #[serde(flatten)]
     unknown: Object,
-    /// The command line tool writes this field last.
+    /// The npm tool writes this field last.
     last_modified: Field<Timestamp>,
 }
 
-/// A resource that a replacement left behind, or that AWS refused to delete, in the form of a record.
+/// A resource that a replacement left behind, or that AWS refused to delete.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct StoredDelete {
@@ -144,7 +145,7 @@ pub struct Deploy {
     #[serde(default, deserialize_with = "or_default")]
     pub deployed: bool,
     /// The digest of the revision that was published last. Only the record of a root has it. The next five
-    /// fields are copies from the revision.
+    /// fields are copied from the revision.
     pub revision: Option<Digest>,
     /// The parameter values, in stored form.
     pub parameters: Map<String, Value>,
@@ -155,9 +156,9 @@ pub struct Deploy {
     /// The role of the stack, if it is not that of cdkd (requirement U9).
     pub role: Option<RoleArn>,
     pub attempt: Option<Attempt>,
-    /// By id, a digest of the physical resource that it had when the revision was published. A rollback returns to these.
+    /// By address, a digest of the physical resource at the time when the revision was published. A rollback returns to these resources.
     pub resources: Map<String, Value>,
-    /// Whether a deploy has applied its changes, and has ended while it watched alarms. The stack has not published them.
+    /// Whether a deploy has applied its changes, but ended while it was watching alarms, and so did not publish them.
     pub is_staged: bool,
     /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. `Id#`
     /// stands for the pending deletes of `Id`.
@@ -172,16 +173,16 @@ pub struct Deploy {
     /// Whether drift was accepted since the last successful deploy, so that the next one undoes it.
     #[serde(rename = "acceptedChanges")]
     pub has_accepted_changes: bool,
-    /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy gives them again.
-    /// A name from the template stands under `given`.
+    /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy reuses them.
+    /// A name from the template has the key `given` instead of the type.
     pub former_names: Map<String, Value>,
-    /// By id, `create` if a handler had not answered a create when cdkd stopped waiting. Plans name these until a deploy succeeds.
-    /// Earlier versions have written the token of a create or an update.
+    /// By address, `create` if the handler of a custom resource had not answered a create when cdkd stopped waiting. Plans warn of
+    /// these calls until a deploy succeeds. Earlier versions stored the token of the create or update instead.
     pub unanswered_calls: Map<String, Value>,
     /// Whether the resources have moved to other stacks, so that the record is deleted once it is empty.
     #[serde(rename = "dissolving")]
     pub is_dissolving: bool,
-    /// The app to which the stack belongs, as its revision says. Until it has one, this is the app of its first deploy.
+    /// The app to which the stack belongs according to its revision or, until there is a revision, according to its first deploy.
     pub app: Option<AppMembership>,
     /// The alarms that deploys of the stack watch.
     pub rollback_triggers: Option<RollbackTriggers>,
@@ -204,7 +205,7 @@ impl Deploy {
     }
 }
 
-/// The place of a stack in an app that has a name.
+/// The named app and the stage to which a stack belongs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppMembership {
     pub name: String,
@@ -213,10 +214,10 @@ pub struct AppMembership {
     pub stage: String,
 }
 
-/// A run that has made calls with another role than that of the stack, and has not published.
+/// A run that has called AWS with a role other than the stack's recorded role, and has not published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    /// The role of cdkd itself is left empty.
+    /// `None` stands for cdkd's own role.
     pub role: Option<RoleArn>,
 }
 

@@ -47,8 +47,7 @@ pub trait Entry: Clone + Ord + Serialize + DeserializeOwned {
     }
 }
 
-/// An export that the stack was built on with `Fn::ImportValue`. The reference is strong: it protects the
-/// producer.
+/// An export that the stack uses through `Fn::ImportValue`. The reference is strong: the producer cannot remove the export.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Import {
@@ -63,8 +62,8 @@ impl Import {
     }
 }
 
-/// An output that the stack was built on with `Fn::GetStackOutput`. The reference is weak: it refuses no run
-/// that somebody has asked for.
+/// An output that the stack uses through `Fn::GetStackOutput`. The reference is weak: it does not block a run that a user has
+/// requested.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OutputRead {
@@ -114,13 +113,14 @@ impl CfnImport {
 /// The exports that have left the template but stay for their consumers, each with the resources that it refers to.
 pub type RetiredExports = BTreeMap<ExportName, BTreeSet<ResourceAddress>>;
 
-/// What the proxy stack of a stack is for. If it is for nothing, there is none.
+/// The purposes of a *proxy stack*: a CloudFormation stack that represents a cdkd stack to CloudFormation. If all flags are false,
+/// there is no proxy stack.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProxySettings {
-    /// Stacks of CloudFormation can import the exports.
+    /// CloudFormation stacks can import the exports.
     pub exports: bool,
-    /// The imports from CloudFormation protect their producers.
+    /// CloudFormation knows the stack's imports, and so protects their producers.
     pub imports: bool,
     /// Other accounts can read the outputs that CDK has generated for them.
     pub outputs: bool,

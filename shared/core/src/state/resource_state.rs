@@ -39,11 +39,11 @@ pub struct ResourceState {
     /// The properties that were last sent. A secret is stored as its reference, or as `***`.
     properties: Option<Value>,
     attributes: Option<Value>,
-    /// The resources that this one was built on.
+    /// The resources that this one depends on.
     dependencies: List<ResourceAddress>,
     pub(super) deletion_policy: Field<DeletionPolicy>,
     update_replace_policy: Field<DeletionPolicy>,
-    /// `cc-api` or `sdk`, which says in which form the physical id is on record.
+    /// `cc-api` or `sdk`, which determines the form of the physical id.
     provisioned_by: Field<ProvisionedBy>,
     metadata: Field<Box<Metadata>>,
     #[serde(flatten)]
