@@ -1,4 +1,6 @@
-//! Notes on record what somebody has changed in AWS, so that the next deploy reverts it.
+//! Accepts drift: writes into a stack's state record what somebody has changed in AWS by hand. A deploy compares the
+//! template only with the record, so this is what makes the next deploy revert the changes. `check` calls it if the
+//! input asks for that.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +20,14 @@ use crate::check::{Checker, observed_of, resources};
 use crate::findings::Seen;
 use crate::reading::StackReading;
 
-/// Accepts what AWS has for all resources of a stack. The resources are read again under the lock, because a deploy may have
-/// changed them since.
+/// Accepts the drift of all resources of a stack. The resources are read again under the lock, because a deploy may
+/// have changed them since the check.
 pub(crate) async fn accept(checker: &Checker<'_>) -> Result<()> {
     let work = async |session: &Session| accept_locked(checker, session).await;
     Session::alone_when_free(checker.invocation, checker.run, checker.key, work).await
 }
 
+/// Reads the resources, updates the record, and saves the observations. The caller holds the stack's lock.
 async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let mut records = session.record().await?;
     let (resources, _) = resources(&records.record, checker.account(), &checker.key.region);
@@ -34,42 +37,46 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let seen = reading.see_all(&resources, &others).await;
     drop(reading);
 
-    // The versions and API deployments that keep the old value of a secret, or patched code, until they are made anew.
+    // Lambda versions and API deployments that keep an old secret value or hand-patched code until they are replaced.
     let mut snapshots: Vec<ResourceAddress> = Vec::new();
-    let mut found = Vec::new();
+    let mut live_models = Vec::new();
     // The resource states that change, or `None` for a resource that does not exist any more.
-    let mut states: BTreeMap<&ResourceAddress, Option<ResourceState>> = BTreeMap::new();
+    let mut new_states: BTreeMap<&ResourceAddress, Option<ResourceState>> = BTreeMap::new();
     for (resource, seen) in resources.iter().zip(seen) {
         let id = &resource.address;
-        let resource_state = || states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
+        let resource_state = || new_states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
         match seen {
             Seen::Deleted => {
                 let mut state = resource_state();
+
+                // A resource in a CloudFormation stack of its own stays on record, because that stack still exists.
                 if let Some(state) = state.as_mut().filter(|state| state.stack().is_some()) {
                     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-                    if let Some(left) = deleted_by_hand(&schema, state.properties().clone()) {
-                        state.set_properties(left);
-                        states.insert(id, Some(state.clone()));
+                    if let Some(remaining_properties) = deleted_by_hand(&schema, state.properties().clone()) {
+                        state.set_properties(remaining_properties);
+                        new_states.insert(id, Some(state.clone()));
                     }
                     continue;
                 }
                 if let Some(state) = &mut state {
                     state.remove_part(&resource.identifier, &resource.type_name);
-                    // All parts have this property.
+                    // cdkd deploys some resources, such as an IAM policy, as several parts. Every part has this
+                    // property.
                     state.add_changed_by_hand(["PolicyDocument"]);
                 }
                 // A resource that cdkd deploys in parts stays on record with those that exist.
                 let has_parts = |state: &ResourceState| {
                     !resource.part.is_empty() && !state.cloud_control_parts().is_empty()
                 };
-                states.insert(id, state.filter(has_parts));
+                new_states.insert(id, state.filter(has_parts));
             }
             Seen::Exists(findings) => {
                 let drifted = &findings.differences.deployed;
                 let mut outdated: Vec<String> =
                     findings.outdated.iter().map(|text| text.source.property()).collect();
                 if !outdated.is_empty() && published_function(&records.record, id).is_some() {
-                    // These are properties of the function, which has the current values already.
+                    // The resource is a Lambda version. The properties belong to its function, which already has the
+                    // current values.
                     snapshots.push(id.clone());
                     outdated.clear();
                 }
@@ -82,37 +89,43 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                     state.add_changed_by_hand(changed_properties(drifted));
                     state.add_changed_by_hand(outdated.iter().map(String::as_str));
                     accept_items(&mut state, &observed_of(resource, &findings.model), drifted);
-                    states.insert(id, Some(state));
+                    new_states.insert(id, Some(state));
                 }
-                found.push((resource, findings.model));
+                live_models.push((resource, findings.model));
             }
             Seen::NotCompared(_) => {}
         }
     }
 
+    // The mark makes the next deploy replace the version or the API deployment.
     for address in &snapshots {
-        let state = states.get(address).cloned().unwrap_or_else(|| records.record.resource(address));
-        states.insert(address, state.map(|state| marked_for_renewal(&state, &records.record)));
+        let state = new_states.get(address).cloned().unwrap_or_else(|| records.record.resource(address));
+        new_states.insert(address, state.map(|state| marked_for_renewal(&state, &records.record)));
     }
 
-    // Later checks compare with what was accepted now.
-    for (resource, model) in found {
+    // Update the observations (the remembered AWS state), so that later checks compare with what was just accepted.
+    for (resource, model) in live_models {
         let mut resource = resource.clone();
-        if let Some(Some(state)) = states.get(&resource.address) {
+        if let Some(Some(state)) = new_states.get(&resource.address) {
             resource.accepted = state.changed_by_hand().map(str::to_owned).collect();
         }
         observations.set(&resource, observed_of(&resource, &model));
     }
-    let deleted = states
+
+    // The record remembers the names of the resources that it loses.
+    let deleted = new_states
         .iter()
         .filter(|(_, state)| state.is_none())
         .filter_map(|(id, _)| Some(((*id).to_owned(), records.record.resource(id)?.former_names()?)));
     let former_names: Vec<_> = deleted.collect();
-    let change = |(logical_id, state): (&ResourceAddress, Option<ResourceState>)| match state {
-        Some(state) => Change::Put { address: logical_id.to_owned(), state },
-        None => Change::Remove { address: logical_id.to_owned() },
-    };
-    let mut changes: Vec<Change> = states.into_iter().map(change).collect();
+
+    let mut changes = Vec::new();
+    for (address, state) in new_states {
+        changes.push(match state {
+            Some(state) => Change::Put { address: address.to_owned(), state },
+            None => Change::Remove { address: address.to_owned() },
+        });
+    }
     changes.extend(lost_settings(&records.record, &changes));
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
@@ -124,12 +137,14 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         }
         records.save().await?;
     }
+
     let object_key = observations::object_key(&checker.invocation.settings.prefix, checker.key);
     let bucket = &checker.invocation.state;
     bucket.change_derived(&object_key, async |_| Ok(Some(observations.to_bytes()))).await.map(drop)
 }
 
-/// Returns the changes that make the handlers of custom resources work again on what was deleted.
+/// Returns changes that mark the custom resource properties which name a deleted resource. The next deploy then invokes
+/// their handlers again, to configure the new resource.
 fn lost_settings(record: &Record, changes: &[Change]) -> Vec<Change> {
     let deleted = changes.iter().filter_map(|change| match change {
         Change::Remove { address } => Some((address, record.view(address)?)),

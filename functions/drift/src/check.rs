@@ -1,4 +1,8 @@
-//! `check` compares the resources of a batch of stacks with their records.
+//! The action `check` compares the live resources of a batch of stacks with their state records, and stores the result
+//! for `finish`. If time runs out, it responds `more`, and the next invocation continues with the next stack.
+//!
+//! Each stack also has *observations*: what AWS returned for its resources at an earlier check. They reveal changes to
+//! properties that the template does not set.
 
 use std::time::Duration;
 
@@ -38,33 +42,42 @@ fn too_large(key: &RecordKey) -> Error {
     ))
 }
 
+/// Checks as many of the batch's remaining stacks as the time allows.
 pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
     let documents = invocation.runs.documents(&batch.run);
     let part = batch.batch.to_string();
-    let Batch { execution, accept: accepts, reads_per_second, stacks } =
+    let Batch { execution, accept: accepts_drift, reads_per_second, stacks } =
         documents.read_part(&part, &batch.digest).await?;
     // An invocation that ran out of time has checked the first stacks.
     let earlier = documents.own_part::<BatchResult>(&part).await?;
     let mut checked = earlier.map(|earlier| earlier.checked).unwrap_or_default();
     let rates = CallRates::with_most(reads_per_second);
     let values = SecretValues::new(invocation);
-    let first = checked.len();
+    let first_unchecked = checked.len();
     let others = OtherStacks::new(invocation);
+
     // The time that is kept to write what was found.
     let reserve = (invocation.left(Duration::ZERO) / 5).min(Duration::from_secs(5));
-    for (number, key) in stacks.iter().enumerate().skip(first) {
-        // Each invocation checks at least one stack, so that the batch comes to its end also with a short time limit.
-        if number > first && invocation.left(MARGIN).is_zero() {
+    for (number, key) in stacks.iter().enumerate().skip(first_unchecked) {
+        // Each invocation checks at least one stack, so that the batch finishes even with a short time limit.
+        if number > first_unchecked && invocation.left(MARGIN).is_zero() {
             break;
         }
-        let stack_check = Checker { invocation, run: &batch.run, key, rates: &rates, values: &values };
+
+        let checker = Checker { invocation, run: &batch.run, key, rates: &rates, values: &values };
         let begun = system::now();
-        let until = settings::now() + if accepts { LOCK_TIMEOUT } else { Duration::ZERO };
+        let lock_deadline = settings::now() + if accepts_drift { LOCK_TIMEOUT } else { Duration::ZERO };
+
+        // To accept drift, wait for a stack that another run is changing. A mere check reports it as busy.
         let mut stack = loop {
-            let result = system::timeout(invocation.left(reserve), stack_check.stack(&others)).await;
-            let result = result.unwrap_or_else(|_| Err(too_large(key)));
-            let stack = result.unwrap_or_else(|error| CheckedStack::failed(key.clone(), &error));
-            if !stack.busy || settings::now() >= until {
+            let result = system::timeout(invocation.left(reserve), checker.stack(&others)).await;
+            let stack = match result {
+                Ok(Ok(stack)) => stack,
+                Ok(Err(error)) => CheckedStack::failed(key.clone(), &error),
+                Err(_) => CheckedStack::failed(key.clone(), &too_large(key)),
+            };
+
+            if !stack.busy || settings::now() >= lock_deadline {
                 break stack;
             }
             // Taking the lock frees a stack whose run has died.
@@ -72,14 +85,16 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
                 system::sleep(settings::jitter(Duration::from_secs(1))).await;
             }
         };
-        // All resources are read again to accept their changes.
+
+        // Accepting reads all resources again, so it needs about as long as the check did.
         let is_too_late =
-            invocation.left(reserve) < if accepts { system::since(begun) } else { Duration::ZERO };
-        if number > first && (is_too_late || invocation.left(reserve).is_zero()) {
+            invocation.left(reserve) < if accepts_drift { system::since(begun) } else { Duration::ZERO };
+        if number > first_unchecked && (is_too_late || invocation.left(reserve).is_zero()) {
             // The next invocation has more time.
             break;
         }
-        if accepts && stack.busy {
+
+        if accepts_drift && stack.busy {
             let message = format!(
                 "the drift of {key} could not be accepted, because the stack is locked by another run"
             );
@@ -87,14 +102,16 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
                 .hint("run this command again when the other run has finished");
             stack.error = Some((&error).into());
         }
-        if accepts && !stack.changed.is_empty() {
-            match accept(&stack_check).await {
+
+        if accepts_drift && !stack.changed.is_empty() {
+            match accept(&checker).await {
                 Ok(()) => stack.accepted = true,
                 Err(error) => stack.error = Some((&error).into()),
             }
         }
         checked.push(stack);
     }
+
     let status = if checked.len() == stacks.len() { "done" } else { "more" };
     documents.write_part(&part, &BatchResult { execution, checked }).await?;
     Ok(BatchResponse { status, batch })
@@ -114,12 +131,14 @@ impl Checker<'_> {
         &self.invocation.settings.account
     }
 
+    /// Compares the stack with its record, and updates its observations.
     async fn stack(&self, others: &OtherStacks<'_>) -> Result<CheckedStack> {
         let mut checked = CheckedStack::new(self.key.clone());
         let records = self.invocation.state.records();
         let earlier_lock = records.read_lock(self.key).await?;
         let tree = records.tree(self.key, &[]).await?;
         self.invocation.state.lost_records().check(self.key, &tree, None).await?;
+
         // The stack may have been destroyed since it was listed.
         let Some(record) = tree.merged() else { return Ok(checked) };
         let (resources, not_compared) = resources(&record, self.account(), &self.key.region);
@@ -128,20 +147,21 @@ impl Checker<'_> {
         let (observations, etag) = self.read_observations().await?;
         let reading = StackReading::begin(self, &record, &observations).await;
         let seen = reading.see_all(&resources, others).await;
-        let mut now = observations.clone();
-        now.retain(&resources);
-        now.hide(&reading.secrets);
+
+        let mut updated = observations.clone();
+        updated.retain(&resources);
+        updated.hide(&reading.secrets);
 
         for (resource, seen) in resources.iter().zip(seen) {
             match seen {
                 Seen::Deleted => checked.changed.push(deleted(resource)),
                 Seen::Exists(findings) => {
                     if observations.observed(resource).is_none() {
-                        now.set(resource, observed_of(resource, &findings.model));
+                        updated.set(resource, observed_of(resource, &findings.model));
                     }
                     checked.changed.extend(findings.changes(resource));
                     checked.not_compared.extend(findings.not_compared);
-                    now.set_code_hash(resource, findings.code_hash);
+                    updated.set_code_hash(resource, findings.code_hash);
                 }
                 Seen::NotCompared(entry) => {
                     checked.not_compared.push(entry);
@@ -155,36 +175,40 @@ impl Checker<'_> {
             let revisions = self.invocation.state.revisions(self.key);
             checked.name_constructs(&revisions.construct_paths(&revisions.source(tree.all())).await);
         }
-        if checked.changed.is_empty() && now == observations {
+        if checked.changed.is_empty() && updated == observations {
             return Ok(checked);
         }
-        // A run that works on the stack has it locked, and one that has ended since has changed the record. One that was
-        // rolled back meanwhile leaves neither trace, so the lock at the beginning counts too.
+
+        // The result is void if a run has touched the stack meanwhile. A running one holds the lock, and a finished one
+        // has changed the record. A run that rolled back leaves neither trace, so the lock read at the start is checked
+        // too.
         let lock = records.read_lock(self.key).await?;
         let is_locked = lock.iter().chain(&earlier_lock).any(|lock| !lock.has_expired(settings::now()));
         if is_locked || records.tree(self.key, &[]).await?.merged().as_ref() != Some(&record) {
             return Ok(CheckedStack { busy: true, ..CheckedStack::new(self.key.clone()) });
         }
-        if now != observations {
-            // If another search was faster, its document counts.
+
+        if updated != observations {
+            // The write is conditional: if a concurrent check has written first, its document stays.
             let object_key = observations::object_key(&self.invocation.settings.prefix, self.key);
-            self.invocation.state.replace_derived(&object_key, now.to_bytes(), etag.as_deref()).await?;
+            self.invocation.state.replace_derived(&object_key, updated.to_bytes(), etag.as_deref()).await?;
         }
         Ok(checked)
     }
 
-    /// Returns what is remembered of the resources, and the `ETag` of the document if there is one.
+    /// Returns the stack's observations, and the `ETag` of their document if it exists.
     pub async fn read_observations(&self) -> Result<(Observations, Option<String>)> {
         let settings = &self.invocation.settings;
         let object_key = observations::object_key(&settings.prefix, self.key);
-        // Most stacks have no such document at their first check, so it is not looked for in a listing, as `get` would do.
+        // Most stacks have no such document at their first check. `get_version` avoids the listing with which `get`
+        // confirms a missing object.
         let found = self.invocation.aws.store.get_version(&settings.state_bucket, &object_key, None).await?;
         let Some(object) = found else { return Ok(Default::default()) };
         Ok((Observations::parse(&object.body)?, Some(object.etag)))
     }
 }
 
-/// Returns what has to be read for the resource states of a record, and the resources that cannot be compared.
+/// Splits the resources of a record into those that can be read from AWS and those that cannot be compared.
 pub(crate) fn resources(
     record: &Record,
     account: &Account,
@@ -198,6 +222,7 @@ pub(crate) fn resources(
                 part.identifier = provider::located(&part.identifier, account, region);
                 part.with_defaults()
             })),
+            // An empty reason means that the report does not mention the resource.
             Err("") => {}
             Err(reason) => {
                 not_compared.push(NotCompared::new(
@@ -211,7 +236,7 @@ pub(crate) fn resources(
     (resources, not_compared)
 }
 
-/// Returns what is remembered of a resource.
+/// Returns the part of a resource's live model that is stored as its observation.
 pub(crate) fn observed_of(resource: &Resource, model: &Value) -> Value {
     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
     observed(&schema, &resource.deployed, model)

@@ -1,17 +1,18 @@
-//! Reads what it takes to compare the code of a function.
+//! Checks whether the code of a Lambda function, or of its published version, is still the code that was deployed.
+//! Cloud Control does not return code, so `reading` calls this in addition to comparing the properties.
 
 use cdkd_aws::providers::function_code::{AssetHash, FunctionCode};
 use cdkd_core::drift::code::{CODE, CodeComparison, CodeHash, CodeSource, LiveCode, difference};
-use cdkd_core::stack_plan::changes::snapshots::{follows_code, published_function};
+use cdkd_core::stack_plan::changes::snapshots::follows_code;
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::ResourceState;
 use cdkd_core::{Code, Result};
 
-use crate::findings::{Findings, Seen};
-use crate::reading::StackReading;
+use crate::findings::Findings;
+use crate::reading::{PublishedVersion, StackReading};
 
 impl StackReading<'_> {
-    /// Adds to the findings how the code compares, if the resource is a function.
+    /// If the resource is a Lambda function, compares its code and adds the result to `findings`.
     pub async fn compare_code(&self, resource: &Resource, state: &ResourceState, findings: &mut Findings) {
         let Some(source) = CodeSource::from_state(state) else { return };
         let comparison =
@@ -27,29 +28,24 @@ impl StackReading<'_> {
         }
     }
 
-    /// Compares the code of a function's current version. A deploy that changes only a setting publishes whatever code the function
-    /// has. Returns `None` if there is nothing to compare.
-    pub async fn compare_code_of_version(
-        &self,
-        version: &Resource,
-        all: &[Resource],
-        seen: &[Seen],
-    ) -> Option<Findings> {
-        let (address, state) = published_function(self.record, &version.address)?;
-        let source = CodeSource::from_state(state)?;
-        let (function, seen) = all.iter().zip(seen).find(|(resource, _)| resource.address == *address)?;
+    /// Compares the code of a function's current version. A deploy that changes only a setting publishes whatever code
+    /// the function has, including a patch made by hand. Returns `None` if there is nothing to compare.
+    pub async fn compare_code_of_version(&self, published: &PublishedVersion<'_>) -> Option<Findings> {
+        let version = published.version;
+        let source = CodeSource::from_state(published.function_state)?;
 
         // The report says already why the code of the function cannot be compared.
-        let Seen::Exists(of_function) = seen else { return None };
-        if !of_function.is_code_compared
+        let function_findings = published.function_findings?;
+        if !function_findings.is_code_compared
             || !follows_code(&version.address, self.record.view(&version.address)?)
         {
             return None;
         }
 
-        let known = of_function.code_hash.as_ref().or_else(|| self.observations.code_hash(function));
+        let deployed_hash =
+            function_findings.code_hash.as_ref().or_else(|| self.observations.code_hash(published.function));
         let mut findings = Findings::default();
-        match self.compare_with_source(version, source, known).await {
+        match self.compare_with_source(version, source, deployed_hash).await {
             Ok(CodeComparison::Same(_)) => {}
             Ok(CodeComparison::Differs) => findings.has_frozen_patch = true,
             Ok(CodeComparison::Unknown(reason)) => findings.skip(version, CODE, reason),
@@ -62,16 +58,17 @@ impl StackReading<'_> {
         FunctionCode { aws: &self.checker.invocation.aws, region: &self.checker.key.region }
     }
 
-    /// `known` is a hash that stands for the deployed code.
+    /// Compares the live code with the `source` that was deployed. If the live hash equals `deployed_hash`, nothing is
+    /// downloaded.
     async fn compare_with_source(
         &self,
         resource: &Resource,
         source: CodeSource<'_>,
-        known: Option<&CodeHash>,
+        deployed_hash: Option<&CodeHash>,
     ) -> Result<CodeComparison> {
         let functions = self.functions();
         let live = LiveCode::from_response(&functions.describe(&resource.identifier).await?);
-        if live.hash.is_some() && live.hash.as_ref() == known {
+        if live.hash.is_some() && live.hash.as_ref() == deployed_hash {
             return Ok(CodeComparison::Same(live.hash));
         }
 

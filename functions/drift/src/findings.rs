@@ -1,4 +1,8 @@
-//! What a check finds out about one resource.
+//! The result of a drift check for one resource. `reading` produces it, `check` turns it into an entry of the report,
+//! and `accept` into changes of the state record.
+//!
+//! A *text* is a property value with a dynamic reference to a secret. It is *outdated* if the secret was rotated, and
+//! the resource still has the old value.
 
 use cdkd_core::drift::code::{self, CodeHash};
 use cdkd_core::drift::not_compared::NotCompared;
@@ -9,7 +13,7 @@ use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::{Code, Error};
 use serde_json::Value;
 
-/// What AWS has for a resource.
+/// The result of reading a resource from AWS.
 pub(crate) enum Seen {
     Deleted,
     Exists(Box<Findings>),
@@ -19,18 +23,19 @@ pub(crate) enum Seen {
 /// How a resource that exists compares with its record.
 #[derive(Default)]
 pub(crate) struct Findings {
+    /// The resource's properties as AWS returned them.
     pub model: Value,
     pub differences: Differences,
-    /// The texts whose current values a revert delivers. For a version, they are those of its function.
+    /// The outdated texts that reverting the drift would update. For a Lambda version, these are texts of its function.
     pub outdated: Vec<OutdatedText>,
-    /// The texts whose current values only a new resource could get, which might lose something.
+    /// The outdated texts that only a replacement could update, which might lose data.
     pub undeliverable: Vec<OutdatedText>,
     pub not_compared: Vec<NotCompared>,
-    /// The hash of the code, if that is as deployed.
+    /// The hash of a function's code, if the code is unchanged.
     pub code_hash: Option<CodeHash>,
-    /// Whether it is a function whose code is known to be as deployed, or known to differ.
+    /// Whether the resource is a Lambda function whose code could be compared.
     pub is_code_compared: bool,
-    /// Whether it is a version that was published while its function had other code than was deployed.
+    /// Whether the resource is a Lambda version that was published while its function had hand-patched code.
     pub has_frozen_patch: bool,
 }
 
@@ -43,7 +48,7 @@ impl Findings {
 
     /// Notes that a property was not compared because of an error.
     pub fn skip_after(&mut self, resource: &Resource, property: &str, error: &Error) {
-        // No permission and no second try would help with a secret that is gone, or that belongs to another account.
+        // Neither more permissions nor a retry helps if the secret is gone or belongs to another account.
         let is_lasting =
             [Code::SecretNotFound, Code::IntrinsicResolutionRefusalError].contains(&error.code());
         let whole = unreadable(resource, error);
@@ -69,6 +74,7 @@ pub(crate) fn deleted(resource: &Resource) -> ChangedResource {
     ChangedResource { deleted: true, ..unchanged(resource) }
 }
 
+/// Returns the report entry for a resource that could not be read.
 pub(crate) fn unreadable(resource: &Resource, error: &Error) -> NotCompared {
     let reason = format!("reading the resource failed: {}", error.message());
     NotCompared { unreadable: true, ..NotCompared::new(resource.name(), resource.type_name.clone(), &reason) }

@@ -1,4 +1,5 @@
-//! `finish` puts together what the batches have found.
+//! The action `finish`, the last step of a drift check, merges the results of all batches of stacks. It adds which
+//! stacks import from the drifted ones, and writes `report.json` and `report.txt` to the runs bucket.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -24,11 +25,13 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
             error.message()
         ));
     }
+
     let drifted = report.drifted();
     if drifted > 0 {
         // `infra/template.yaml` makes a metric of this number.
         tracing::warn!(drifted, "resources are not as they were deployed");
     }
+
     let [document, text] = ["report.json", "report.txt"].map(|name| run.document(&format!("drift/{name}")));
     invocation.runs.write_json(&document, &report.document(&run.execution)).await?;
     invocation.runs.write_text(&text, report.text()).await?;
@@ -38,23 +41,23 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     })
 }
 
-/// Returns what was found in a batch. Stacks that no invocation has come to count as not checked.
+/// Returns the results of a batch. A stack that no invocation reached is reported as failed.
 async fn checked_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<CheckedStack>> {
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let mut checked =
         documents.own_part::<BatchResult>(&part).await?.map(|result| result.checked).unwrap_or_default();
     let stacks = documents.own_part::<Batch>(&part).await?.map(|batch| batch.stacks).unwrap_or_default();
-    let left = stacks.into_iter().skip(checked.len()).map(|key| {
+    let unchecked = stacks.into_iter().skip(checked.len()).map(|key| {
         let error = Error::new(Code::InternalError, "the Lambda function that checked this stack failed")
             .hint("check the drift again; if that fails too, see the CloudWatch logs of the function `cdkd-drift`");
         CheckedStack::failed(key, &error)
     });
-    checked.extend(left);
+    checked.extend(unchecked);
     Ok(checked)
 }
 
-/// Finds the stacks that import from those in which something has changed.
+/// Adds to each drifted stack the stacks that import from it.
 async fn find_consumers(invocation: &Invocation, stacks: &mut [CheckedStack]) -> Result<()> {
     let mut changed = stacks.iter_mut().filter(|stack| stack.has_drifted()).peekable();
     if changed.peek().is_none() {

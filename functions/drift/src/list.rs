@@ -1,4 +1,5 @@
-//! `list` finds the stacks that have to be checked.
+//! The action `list`, the first step of a drift check, selects the stacks and divides them into batches. It writes one
+//! document per batch to the runs bucket. The state machine then invokes `check` for each batch.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     let stacks: BTreeSet<RecordKey> =
         catalog.into_keys().filter(|key| key.stack.parent().is_none()).collect();
     selection.check_names(stacks.iter())?;
-    forget_others(invocation, &stacks).await?;
+    delete_stale_observations(invocation, &stacks).await?;
 
     let documents = invocation.runs.documents(&run);
     let mut references = Vec::new();
@@ -38,14 +39,15 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     Ok(Listed { run: documents.write(&plan).await?, batches: references })
 }
 
-/// Deletes what was remembered of stacks that do not exist any more.
-async fn forget_others(invocation: &Invocation, stacks: &BTreeSet<RecordKey>) -> Result<()> {
+/// Deletes the observations (the AWS state remembered from earlier checks) of all stacks that are not in `stacks`,
+/// because those no longer exist.
+async fn delete_stale_observations(invocation: &Invocation, stacks: &BTreeSet<RecordKey>) -> Result<()> {
     let settings = &invocation.settings;
     let folder = observations::folder(&settings.prefix);
-    let known: BTreeSet<String> =
+    let keys_in_use: BTreeSet<String> =
         stacks.iter().map(|key| observations::object_key(&settings.prefix, key)).collect();
     for object in invocation.aws.store.list(&settings.state_bucket, &folder).await? {
-        if observations::is_place(&settings.prefix, &object.key) && !known.contains(&object.key) {
+        if observations::is_place(&settings.prefix, &object.key) && !keys_in_use.contains(&object.key) {
             invocation.aws.store.purge(&settings.state_bucket, &object.key, false).await?;
         }
     }

@@ -1,4 +1,6 @@
-//! Reads the resources of one stack, and compares them with its record.
+//! Reads the live resources of one stack, and compares them with the stack's state record. `check` uses the result for
+//! the report, and `accept` to update the record. The modules `code` and `rotation` add the comparisons of Lambda code
+//! and of secrets.
 
 use std::time::Duration;
 
@@ -12,12 +14,13 @@ use cdkd_core::drift::aliases::count_moves_by_hand;
 use cdkd_core::drift::not_compared::NotCompared;
 use cdkd_core::drift::observations::Observations;
 use cdkd_core::drift::secrets::{StackSecrets, secrets_of};
+use cdkd_core::stack_plan::changes::snapshots::published_function;
 use cdkd_core::stack_plan::live::compare::compare;
 use cdkd_core::stack_plan::live::owners::{
     concern_lists, listed_in, with_lists_of_others, without_other_resources,
 };
 use cdkd_core::stack_plan::live::resource::Resource;
-use cdkd_core::state::Record;
+use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Result, schema, services};
 use serde_json::Value;
@@ -36,16 +39,48 @@ pub(crate) struct StackReading<'r> {
     pub record: &'r Record,
     /// What AWS had at an earlier check.
     pub observations: &'r Observations,
-    /// All values that the secrets of the stack have had, which are hidden in what is read.
+    /// All values that the stack's secrets have had. They are masked in everything that is read.
     pub secrets: StackSecrets,
     pub current_secrets: SecretReader,
-    /// Large assets must leave time for the rest of the check.
+    /// The deadline for downloading assets, so that large ones leave time for the rest of the check.
     pub downloads_until: Timestamp,
-    /// The resources of the stack that AWS may list with others.
+    /// The stack's resources that AWS may also show inside another resource, such as an ingress rule inside its
+    /// security group.
     listed: Vec<Resource>,
 }
 
+/// A Lambda version, with the function from which it was published.
+pub(crate) struct PublishedVersion<'v> {
+    pub version: &'v Resource,
+    pub function: &'v Resource,
+    pub function_state: &'v ResourceState,
+    /// This is `None` if the function is deleted or could not be read.
+    pub function_findings: Option<&'v Findings>,
+}
+
+impl<'v> PublishedVersion<'v> {
+    /// Returns `None` unless `version` is a Lambda version whose function is among `resources`. `seen` has the result
+    /// for each of `resources`.
+    fn find(
+        record: &'v Record,
+        version: &'v Resource,
+        resources: &'v [Resource],
+        seen: &'v [Seen],
+    ) -> Option<Self> {
+        let (address, function_state) = published_function(record, &version.address)?;
+        let (function, seen) =
+            resources.iter().zip(seen).find(|(resource, _)| resource.address == *address)?;
+
+        let function_findings = match seen {
+            Seen::Exists(findings) => Some(&**findings),
+            Seen::Deleted | Seen::NotCompared(_) => None,
+        };
+        Some(Self { version, function, function_state, function_findings })
+    }
+}
+
 impl<'r> StackReading<'r> {
+    /// Prepares the pass by reading the stack's secrets.
     pub async fn begin(checker: &'r Checker<'r>, record: &'r Record, observations: &'r Observations) -> Self {
         let invocation = checker.invocation;
         let region = &checker.key.region;
@@ -69,38 +104,57 @@ impl<'r> StackReading<'r> {
             let seen = self.see(resource, others).await;
             seen.unwrap_or_else(|error| Seen::NotCompared(unreadable(resource, &error)))
         });
-        let mut all = concurrently(AT_ONCE, reads).await;
+        let mut seen_resources = concurrently(AT_ONCE, reads).await;
 
-        let reads = resources.iter().map(|resource| self.compare_version(resource, resources, &all));
-        let versions = concurrently(AT_ONCE, reads).await;
-        for (seen, version) in all.iter_mut().zip(versions) {
-            if let (Seen::Exists(findings), Some(version)) = (seen, version) {
-                findings.outdated.extend(version.outdated);
-                findings.not_compared.extend(version.not_compared);
+        // A Lambda version is compared after its function, because the comparison needs the function's findings.
+        let versions = self.published_versions(resources, &seen_resources);
+        let reads = versions
+            .iter()
+            .map(|version| async move { self.compare_secrets_of_version(version.as_ref()?).await });
+        let secret_findings = concurrently(AT_ONCE, reads).await;
+        let reads = versions
+            .iter()
+            .map(|version| async move { self.compare_code_of_version(version.as_ref()?).await });
+        let code_findings = concurrently(AT_ONCE, reads).await;
+
+        for ((seen, secrets), code) in seen_resources.iter_mut().zip(secret_findings).zip(code_findings) {
+            let Seen::Exists(findings) = seen else { continue };
+            if let Some(secrets) = secrets {
+                findings.outdated.extend(secrets.outdated);
+                findings.not_compared.extend(secrets.not_compared);
+            }
+            if let Some(code) = code {
+                findings.has_frozen_patch = code.has_frozen_patch;
+                findings.not_compared.extend(code.not_compared);
             }
         }
-
-        let reads = resources.iter().map(|resource| self.compare_code_of_version(resource, resources, &all));
-        let versions = concurrently(AT_ONCE, reads).await;
-        for (seen, version) in all.iter_mut().zip(versions) {
-            if let (Seen::Exists(findings), Some(version)) = (seen, version) {
-                findings.has_frozen_patch = version.has_frozen_patch;
-                findings.not_compared.extend(version.not_compared);
-            }
-        }
-        all
+        seen_resources
     }
 
+    /// Returns an entry for each resource, which is `None` unless the resource is a Lambda version.
+    fn published_versions<'v>(
+        &'v self,
+        resources: &'v [Resource],
+        seen: &'v [Seen],
+    ) -> Vec<Option<PublishedVersion<'v>>> {
+        resources
+            .iter()
+            .map(|resource| PublishedVersion::find(self.record, resource, resources, seen))
+            .collect()
+    }
+
+    /// Reads one resource, and compares it with the record.
     async fn see(&self, resource: &Resource, others: &OtherStacks<'_>) -> Result<Seen> {
         let state = self.record.view(&resource.address);
         let schedule = state.and_then(Schedule::from_state);
-        let mut found = self.read(resource, schedule.as_ref()).await?;
-        if found.is_none() {
+        let mut live_model = self.read(resource, schedule.as_ref()).await?;
+        if live_model.is_none() {
             // Cloud Control may not find a new resource at once.
             system::sleep(RECHECK_DELAY).await;
-            found = self.read(resource, schedule.as_ref()).await?;
+            live_model = self.read(resource, schedule.as_ref()).await?;
         }
-        let Some(mut model) = found else { return Ok(Seen::Deleted) };
+
+        let Some(mut model) = live_model else { return Ok(Seen::Deleted) };
         if services::is_only_way(&resource.type_name) {
             let reason = "AWS only reports that it exists";
             return Ok(Seen::NotCompared(NotCompared::new(
@@ -116,6 +170,8 @@ impl<'r> StackReading<'r> {
             without_other_resources(resource, &mut model, listed);
             compare(&schema, &with_lists_of_others(resource, listed).expected(earlier), earlier, &model)
         };
+
+        // List items that are resources of their own are not drift. Other stacks are read only if a list still differs.
         let mut differences = compare_without(&self.listed);
         if concern_lists(&resource.type_name, &differences.deployed) {
             differences = compare_without(others.listed().await?);

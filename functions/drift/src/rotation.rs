@@ -1,22 +1,24 @@
-//! Reads what it takes to compare properties with the current values of their dynamic references.
+//! Finds properties that still have the old value of a rotated secret. `reading` calls this for each resource.
+//!
+//! A *text* is a property value with a dynamic reference, such as `{{resolve:secretsmanager:db}}`. It is *outdated* if
+//! the resource's live value differs from what the reference resolves to now.
 
 use cdkd_core::drift::rotation::{
     OutdatedText, SecretComparison, SecretText, can_be_delivered, secret_texts,
 };
-use cdkd_core::stack_plan::changes::snapshots::published_function;
 use cdkd_core::stack_plan::live::compare::changed_properties;
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::ResourceState;
 use serde_json::json;
 
-use crate::findings::{Findings, Seen};
-use crate::reading::StackReading;
+use crate::findings::Findings;
+use crate::reading::{PublishedVersion, StackReading};
 
 /// The property of a function that its versions freeze, and that may have secrets.
 const ENVIRONMENT: &str = "Environment";
 
 impl StackReading<'_> {
-    /// Adds the outdated texts of a resource to its findings, whose model still has to have its plaintexts.
+    /// Adds the outdated texts of a resource to its findings. The secrets in `findings.model` must not be masked yet.
     pub async fn compare_secrets(&self, resource: &Resource, state: &ResourceState, findings: &mut Findings) {
         let texts = secret_texts(state);
         if texts.is_empty() {
@@ -33,21 +35,16 @@ impl StackReading<'_> {
         }
     }
 
-    /// Compares the variables of a version whose function has the current values. A deploy that changes only a tag gives these to the
-    /// function, and publishes no version. Returns `None` if there is nothing to compare.
-    pub async fn compare_version(
-        &self,
-        version: &Resource,
-        all: &[Resource],
-        seen: &[Seen],
-    ) -> Option<Findings> {
-        let (address, state) = published_function(self.record, &version.address)?;
-        let (function, seen) = all.iter().zip(seen).find(|(resource, _)| resource.address == *address)?;
+    /// Compares the environment variables of a Lambda version whose function is up to date. The two can differ, because
+    /// a deploy that changes only a tag updates the function's variables but publishes no version. Returns `None` if
+    /// there is nothing to compare.
+    pub async fn compare_secrets_of_version(&self, published: &PublishedVersion<'_>) -> Option<Findings> {
+        let version = published.version;
 
         // The revert of an outdated function renews its version anyway.
-        let mut texts = secret_texts(state);
+        let mut texts = secret_texts(published.function_state);
         texts.retain(|text| text.property() == ENVIRONMENT);
-        if texts.is_empty() || !matches!(seen, Seen::Exists(findings) if findings.outdated.is_empty()) {
+        if texts.is_empty() || !published.function_findings?.outdated.is_empty() {
             return None;
         }
 
@@ -55,7 +52,7 @@ impl StackReading<'_> {
         match self.functions().describe(&version.identifier).await {
             Ok(response) => {
                 let model = json!({ ENVIRONMENT: response["Configuration"][ENVIRONMENT] });
-                let comparison = SecretComparison::new(state, function, &model);
+                let comparison = SecretComparison::new(published.function_state, published.function, &model);
                 findings.outdated = self.outdated_texts(version, &comparison, &texts, &mut findings).await;
             }
             Err(error) => findings.skip_after(version, ENVIRONMENT, &error),
@@ -63,7 +60,7 @@ impl StackReading<'_> {
         Some(findings)
     }
 
-    /// Returns the texts for which AWS has other values, and notes in the findings those that cannot be compared.
+    /// Returns the texts whose live values are outdated. Adds the texts that cannot be compared to `findings`.
     async fn outdated_texts(
         &self,
         resource: &Resource,
