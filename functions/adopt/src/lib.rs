@@ -1,4 +1,5 @@
-//! `cdkd-adopt` takes the stacks that a run adopts away from CloudFormation.
+//! `cdkd-adopt` makes CloudFormation give up stacks that cdkd takes over (an *adoption*), without deleting their
+//! resources. The state machine `cdkd-deploy` invokes it with one of three actions.
 //!
 //! | payload | does |
 //! |---|---|
@@ -7,6 +8,9 @@
 //! | `{action: "delete", run, stacks}` | deletes the stacks of CloudFormation, which retains their resources; one with outputs in use or with unadopted resources becomes a proxy stack |
 //!
 //! A run can die between any two requests. The next adoption of the stacks continues from there.
+//!
+//! A *proxy stack* is a small CloudFormation stack that stays behind, so that other CloudFormation stacks can still
+//! import the exports.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -68,6 +72,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         Action::Retain => Box::pin(retain_all(&invocation, &run, stacks.clone())).await,
         Action::Delete => Box::pin(delete_all(&invocation, run, stacks.clone())).await,
     };
+
     match response {
         Ok(response) => respond(&response),
         Err(error) => Err(add_rollback_hint(error, &invocation, &stacks).await),
@@ -83,6 +88,7 @@ async fn add_rollback_hint(error: Error, invocation: &Invocation, stacks: &[Stac
             unfinished.push(name);
         }
     }
+
     let Some(stack) = stacks.first() else { return error };
     if unfinished.is_empty() {
         return error;
@@ -93,6 +99,7 @@ async fn add_rollback_hint(error: Error, invocation: &Invocation, stacks: &[Stac
     error.hint(format!("{retry_hint}; {rollback_hint}")).detail(UNFINISHED_STACKS, unfinished)
 }
 
+/// Fails with a list of everything that prevents the adoption.
 async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {
     let survey = invocation.runs.documents(&run).read::<Survey>().await?;
     let mut obstacles: Vec<Error> = survey.obstacles.iter().map(Cause::to_error).collect();
@@ -101,6 +108,7 @@ async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -
     Ok(Response { status: Status::Done, run })
 }
 
+/// Makes CloudFormation retain all resources of the stacks.
 async fn retain_all(invocation: &Invocation, run: &Run, stacks: Vec<StackTreeIds>) -> Result<Response> {
     let survey = invocation.runs.documents(run).read_if_written::<Survey>().await?.unwrap_or_default();
     let mut retention = Retention::new(&invocation.cloudformation, run, &survey).await?;
@@ -117,16 +125,16 @@ async fn delete_all(invocation: &Invocation, run: Run, stacks: Vec<StackTreeIds>
     Ok(Response { status, run })
 }
 
-/// Takes steps with each stack until all are done, or the time of the invocation is up.
+/// Calls `step` for each unfinished stack in rounds, until all stacks are done or the invocation runs out of time.
 async fn until_done(
     invocation: &Invocation,
     mut stacks: Vec<StackTreeIds>,
     mut step: impl AsyncFnMut(&StackTreeIds) -> Result<StackProgress>,
 ) -> Result<Status> {
-    let mut was_refused = false;
+    let mut were_all_refused = false;
     loop {
         let count = stacks.len();
-        let mut left = Vec::new();
+        let mut unfinished = Vec::new();
         let mut refusals = Vec::new();
         for stack in stacks {
             match step(&stack).await? {
@@ -134,15 +142,17 @@ async fn until_done(
                 StackProgress::UnderWay => {}
                 StackProgress::Imported(refusal) => refusals.push(refusal),
             }
-            left.push(stack);
+            unfinished.push(stack);
         }
-        stacks = left;
+        stacks = unfinished;
         if stacks.is_empty() {
             return Ok(Status::Done);
         }
-        // Stacks that import from each other are deleted in several rounds. If all are refused twice, others import from them.
-        let is_refused = refusals.len() == count;
-        if is_refused && was_refused {
+
+        // Stacks that import from each other are deleted over several rounds. If every stack is refused in two rounds
+        // in a row, the importers must be stacks outside the adoption.
+        let are_all_refused = refusals.len() == count;
+        if are_all_refused && were_all_refused {
             let message = format!(
                 "cdkd has adopted the resources, but cannot delete their old CloudFormation stacks, because other stacks \
                  import from them: {}",
@@ -151,7 +161,7 @@ async fn until_done(
             return Err(Error::new(Code::CannotAdopt, message)
                 .hint("run the adoption again, and name the importing stacks too"));
         }
-        was_refused = is_refused;
+        were_all_refused = are_all_refused;
         if invocation.left(MARGIN) < INTERVAL {
             return Ok(Status::More);
         }
@@ -159,7 +169,8 @@ async fn until_done(
     }
 }
 
-/// Deletes a stack and then its nested stacks, which it retains like its other resources.
+/// Deletes a CloudFormation stack and then its nested stacks. Deleting the parent retains the nested stacks, like all
+/// its other resources.
 async fn delete(
     invocation: &Invocation,
     run: &Run,

@@ -1,4 +1,5 @@
-//! Looks at the alarms of a deploy between the steps of an apply.
+//! Polls a deploy's rollback alarms (CloudWatch alarms) while resources are being changed. The lifecycle engine calls
+//! this between its steps, so that an alarm interrupts the deploy early.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use cdkd_core::timestamp::Timestamp;
 /// The shortest time between two polls of the alarms by one invocation.
 const PAUSE: Duration = Duration::from_secs(10);
 
+/// Polls the alarms, at most once per [`PAUSE`].
 pub(crate) struct Watch<'s> {
     session: &'s Session,
     triggers: Option<RollbackTriggers>,
@@ -26,7 +28,8 @@ impl<'s> Watch<'s> {
         Self { session, triggers, next_poll: Cell::new(Timestamp::EPOCH) }
     }
 
-    /// Fails if an alarm has gone off. A look that fails interrupts nothing, because the one after the apply reads the whole history.
+    /// Fails if an alarm has gone off. A failed poll is only logged, because the poll after the apply reads the alarms'
+    /// whole history.
     pub async fn check(&self) -> Result<()> {
         let now = settings::now();
         let Some(triggers) = self.triggers.as_ref() else {
@@ -36,7 +39,7 @@ impl<'s> Watch<'s> {
             return Ok(());
         }
         self.next_poll.set(now + PAUSE);
-        match Box::pin(self.look(triggers)).await {
+        match Box::pin(self.find_problem(triggers)).await {
             Ok(problem) => problem.map_or(Ok(()), |problem| Err(problem.during_deploy())),
             Err(error) => {
                 tracing::warn!(
@@ -49,7 +52,7 @@ impl<'s> Watch<'s> {
         }
     }
 
-    async fn look(&self, triggers: &RollbackTriggers) -> Result<Option<AlarmProblem>> {
+    async fn find_problem(&self, triggers: &RollbackTriggers) -> Result<Option<AlarmProblem>> {
         let Session { invocation, run, .. } = self.session;
         let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
         let Some(since) = prepared.watched_since else { return Ok(None) };

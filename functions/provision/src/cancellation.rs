@@ -1,4 +1,5 @@
-//! Looks whether somebody has [cancelled](cdkd_core::run::cancellation) the deploy, while a job is at work.
+//! Polls whether somebody has [cancelled](cdkd_core::run::cancellation) the deploy while `provision` runs a job, and
+//! tells the lifecycle engine, which makes the AWS calls. How the engine has to react depends on the job.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -13,7 +14,8 @@ use futures::future::{self, Either};
 
 use crate::jobs::Job;
 
-/// Does the work, and tells its engine of a cancellation. Work that takes less than the interval costs no request.
+/// Runs `work`, and meanwhile passes a cancellation on to `engine`. Work that ends within one polling interval causes
+/// no request.
 pub(crate) async fn while_watching<T>(
     session: &Session,
     engine: &Engine<'_>,
@@ -36,7 +38,7 @@ async fn watch(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infalli
         let Some(requested_at) = session.invocation.runs.cancelled_at(&session.run).await else { continue };
 
         match job {
-            // The calls are those of an earlier run.
+            // The job only waits for calls of an earlier run, so it stops waiting for all of them.
             Job::Recover => engine.give_up_calls(Timestamp::MAX),
             // The next invocation finds the cancellation before its first step, and leaves the deletes to a later run.
             Job::CleanUp => engine.interrupt(),
@@ -45,7 +47,7 @@ async fn watch(session: &Session, engine: &Engine<'_>, job: &Job<'_>) -> Infalli
                 engine.cancel(requested_at);
             }
             Job::Apply | Job::RollBack(_) | Job::FinishRollback(_) => engine.cancel(requested_at),
-            // Early creates end with their producers.
+            // Early creates (made while the stack's dependencies still deploy) stop when those dependencies do.
             Job::CreateEarly(_) | Job::PublishProxy => {}
         }
     }

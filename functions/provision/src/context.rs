@@ -1,4 +1,8 @@
-//! What the host and the providers of one invocation share.
+//! The state that all providers share during one invocation of `provision`: the AWS clients with the stack's role, the
+//! stack's state record, its secrets, and the rate limiters. A *provider* changes resources through one kind of API.
+//!
+//! The helpers here throttle requests, and mask secrets in the responses. A `rate` is the name of a rate limiter, and a
+//! *model* is a resource's properties as AWS returns them.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -28,10 +32,10 @@ use serde_json::Value;
 
 use crate::secrets::Secrets;
 
-/// Whose rate applies to reads of Cloud Control, which accepts more of them than changes.
+/// The rate limiter for Cloud Control reads. Cloud Control accepts more reads than changes.
 pub(crate) const READS: &str = "Cloud Control, reads";
 
-/// Returns whose rate applies to the changes that a provider makes to resources of a type.
+/// Returns the name of the rate limiter for the changes that a provider makes to resources of a type.
 pub(crate) fn rate(provider: ProviderKind, type_name: &ResourceType) -> &str {
     match provider {
         ProviderKind::CloudControl | ProviderKind::Expansion | ProviderKind::Nested => {
@@ -84,17 +88,19 @@ impl<'s> Context<'s> {
         &self.session.key.region
     }
 
+    /// Returns the client for the helper CloudFormation stacks that hold one resource each.
     pub fn stacks(&self) -> SingleResourceStacks<'_> {
         let Session { key, run, .. } = self.session;
         SingleResourceStacks { invocation: &self.acting, key, run, margin: self.margin }
     }
 
+    /// Waits until the rate limiter allows another request.
     pub async fn wait_for_turn(&self, rate: &str) {
         self.call_rates.wait_for_turn(rate, self.session.invocation.left(self.margin)).await;
     }
 
-    /// Notes whether the response to a request of the time `sent` asks for fewer calls. Cloud Control passes on what it
-    /// was told itself.
+    /// Tells the rate limiter whether the request sent at `sent` was throttled. Cloud Control reports throttling by the
+    /// underlying service as a failed status.
     pub fn note_rate(&self, rate: &str, sent: Timestamp, response: &ProviderResult<Progress>) {
         let is_throttled = match response {
             Err(refused) => refused.throttled,
@@ -106,7 +112,7 @@ impl<'s> Context<'s> {
         self.call_rates.note(rate, sent, is_throttled);
     }
 
-    /// Makes a request that counts for a rate, and masks the secrets in its response.
+    /// Sends a request, reports its outcome to the rate limiter, and masks the secrets in its response.
     pub async fn request(
         &self,
         rate: &str,
@@ -131,7 +137,7 @@ impl<'s> Context<'s> {
         self.secrets.status(progress)
     }
 
-    /// Returns the model of a resource as it may be kept.
+    /// Masks the secrets in a model, so that it can be stored.
     pub fn masked_model(&self, model: Value, address: Address<'_>) -> Value {
         if self.secrets.is_empty() {
             return model;
@@ -139,11 +145,13 @@ impl<'s> Context<'s> {
         self.secrets.model(&model, address.type_name, &self.flow(address))
     }
 
+    /// Returns which secrets can have reached a resource.
     pub fn flow(&self, address: Address<'_>) -> SecretFlow {
         address.secret_flow(self.account(), &self.session.key, &self.record.borrow())
     }
 
-    /// Returns the name of the attribute store that a resource has, or gets if it needs one.
+    /// Returns the name of a resource's attribute store, the secret in which cdkd keeps its sensitive attributes. A
+    /// resource without a store gets a new name.
     pub fn attribute_store(&self, address: Address<'_>) -> String {
         if let Some(name) = address.state.and_then(ResourceState::attribute_store) {
             return name.to_owned();
@@ -157,7 +165,7 @@ impl<'s> Context<'s> {
         ))
     }
 
-    /// Reads a resource itself, and masks its secrets.
+    /// Reads a resource from AWS, and masks its secrets. Returns `None` if the resource does not exist.
     pub async fn read(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let response = self.read_unmasked(address).await;
         self.secrets.gated(response, |model| model.map(|model| self.masked_model(model, address)))
@@ -175,12 +183,13 @@ impl<'s> Context<'s> {
             match self.secrets.gated(self.read_unmasked(address).await, |model| model) {
                 Ok(found) => model = found.unwrap_or_default(),
                 Err(refused) if refused.may_pass() => return Err(refused.error),
-                // A role may be allowed to update what it cannot read. Then only the secrets can tell.
+                // A role may be allowed to update a resource that it cannot read. The comparison then uses only the
+                // secrets.
                 Err(_) => {}
             }
         }
 
-        // A mask without a note may stand for any secret of the stack.
+        // A mask that does not name its secret may stand for any secret of the stack, so all of them are read.
         if values.iter().any(|value| has_bare_mask(&value.recorded)) {
             let properties =
                 Node::List(self.record.borrow().resource_states().map(|(_, state)| state.lifted()).collect());
@@ -197,6 +206,7 @@ impl<'s> Context<'s> {
         if schedule.is_none() && !services::is_only_way(type_name) {
             self.wait_for_turn(READS).await;
         }
+
         let live = LiveResources {
             cloud: &self.cloud,
             services: &self.services,
@@ -207,7 +217,8 @@ impl<'s> Context<'s> {
     }
 }
 
-/// Returns a schedule that Cloud Control does not find, because it is in a group (requirement P23).
+/// If the resource is an EventBridge Scheduler schedule in a group, returns it. Cloud Control does not find such
+/// schedules (requirement P23).
 pub(crate) fn schedule(address: Address<'_>) -> Option<Schedule> {
     Some(Schedule { name: address.identifier.to_string(), ..Schedule::from_state(address.state?)? })
 }

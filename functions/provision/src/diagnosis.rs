@@ -1,4 +1,5 @@
-//! Reads what explains a failed call, with the role of the stack.
+//! Finds out why a resource operation failed, by asking AWS for details with the stack's role. The core decides what to
+//! ask. This file implements its `Sources` trait, which sends the requests and masks secrets in the answers.
 
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use crate::context::Context;
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Context<'_> {
+    /// Returns lines that explain a failure, or none if the time runs out.
     pub fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
         Box::pin(async move {
             let time = self.session.invocation.left(self.margin).min(TIMEOUT);
@@ -37,6 +39,8 @@ impl Sources for Context<'_> {
         system::sleep(Duration::from_secs(1)).await;
     }
 
+    /// Reads the secret or SSM parameter with this ARN, so that its value can be masked. Returns whether that
+    /// succeeded.
     async fn learn(&self, arn: &str) -> bool {
         let is_parameter = Arn::parse(arn).is_some_and(|arn| arn.service == "ssm");
         let service = if is_parameter { "ssm-secure" } else { "secretsmanager" };

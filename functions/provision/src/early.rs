@@ -1,4 +1,9 @@
-//! Carries out a round of [early creates](cdkd_core::run::early) while it watches the producers, and rolls back such creates.
+//! Carries out [early creates](cdkd_core::run::early), and rolls them back after a failure.
+//!
+//! A stack normally waits for its *turn*, which comes when the stacks that it depends on (its *producers*) are
+//! deployed. A new stack may create some resources before that, as soon as the values that they need exist. This
+//! happens in *rounds*: `resolve` plans a round, and `provision` carries it out here while it polls the producers'
+//! progress.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -24,20 +29,23 @@ use crate::jobs::{Job, deploy_options, note_stack_id, roll_back};
 use crate::response::{Response, Status};
 use crate::session::{in_session, time_margin};
 
-/// The shortest and the longest pause between two reads of the producers. Between them, it is a fiftieth of the wait
+/// The limits of the pause between two polls of the producers. Within them, the pause is a fiftieth of the time waited
 /// so far.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
+/// One round of early creates for a stack.
 pub(crate) struct Round<'r> {
     invocation: &'r Invocation,
     run: &'r Run,
     plan: EarlyPlan,
     producers: RefCell<Producers>,
+    /// What follows this round. This is `None` until the round is over.
     next: Cell<Option<NextStep>>,
 }
 
-/// Creates what is ready, and returns when more is, when the turn has come, or when the time is over.
+/// Creates the resources that are ready. Returns when further resources are ready, the stack's turn has come, or time
+/// runs out.
 pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackRef) -> Result<Response> {
     let documents = invocation.runs.documents(run);
     let margin = time_margin(invocation);
@@ -45,7 +53,7 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
     let round = Round { invocation, run, plan, producers: RefCell::default(), next: Cell::new(None) };
     let mut is_done = true;
     if !round.plan.ready.is_empty() {
-        // Any earlier stack that has failed before this one has started does not wait with its rollback.
+        // Check all earlier stacks first. One that failed before this stack started rolls back without waiting for it.
         round.read(&config.before(&stack.key()).into_iter().collect()).await?;
         if round.next.get() != Some(NextStep::Turn) {
             let worked;
@@ -54,12 +62,14 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
             is_done = matches!(worked, Worked::Done { .. });
         }
     }
+
     if is_done && round.plan.is_last() {
         round.next.set(Some(NextStep::Turn));
     }
     if is_done && round.next.get().is_none() {
         let _in_time = system::timeout(invocation.left(margin), round.watch()).await;
     }
+
     let status = match round.next.get() {
         Some(NextStep::Turn) => Status::Done,
         Some(NextStep::Round) => Status::Outdated,
@@ -69,6 +79,7 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
 }
 
 impl Round<'_> {
+    /// Reads the progress of the given stacks, and decides from it whether the round is over.
     async fn read(&self, keys: &BTreeSet<RecordKey>) -> Result<()> {
         let mut producers = self.producers.borrow().clone();
         self.invocation
@@ -96,6 +107,7 @@ impl Round<'_> {
                 );
                 self.next.set(Some(NextStep::Turn));
             }
+
             if self.next.get().is_some() {
                 return;
             }
@@ -133,23 +145,25 @@ fn steps_of(round: &EarlyPlan) -> Result<PlanDocument> {
     })
 }
 
-/// A rollback that has waited for the early creates of later stacks.
+/// The rollback of a stack in a run with early creates. It starts after later stacks have rolled back their early
+/// creates.
 pub(crate) struct Rollback {
     error: Error,
-    /// How the stack ends if nothing is left of it.
+    /// The state in which the stack ends if the rollback succeeds.
     outcome: UnfinishedState,
-    /// Whether a later stack could not be rolled back.
+    /// Whether a later stack could not be rolled back, and so may still need this stack's resources.
     is_needed: bool,
 }
 
 impl Rollback {
-    /// `error` is that of the stack itself. There is none if its turn has not come.
+    /// `error` is the stack's own failure. It is `None` if the stack's turn has not come.
     pub fn new(stack: &StackRef, error: Option<Error>, is_needed: bool) -> Self {
         let outcome = match error {
             None => UnfinishedState::NotStarted,
             Some(_) if stack.documents.contains_key(PlanDocument::NAME) => UnfinishedState::RolledBack,
             Some(_) => UnfinishedState::Failed,
         };
+
         let error = error.unwrap_or_else(|| {
             let message = format!(
                 "{} had already started to create resources when a stack that it depends on failed",
@@ -161,12 +175,14 @@ impl Rollback {
         Self { error, outcome, is_needed }
     }
 
-    /// Returns the end of a stack that has nothing to roll back. It needs no role, which its producer may have failed to create.
+    /// Returns the result at once if the stack has nothing to roll back. This avoids assuming the stack's role, which a
+    /// failed producer may not have created.
     pub fn without_calls(&self, session: &Session, is_empty: bool) -> Option<Worked> {
         let is_untouched = is_empty && session.found.open.is_empty() && !self.has_had_turn();
         is_untouched.then(|| Worked::Failed(self.error.clone(), self.outcome))
     }
 
+    /// Whether the stack's regular apply had been planned, and not only early creates.
     pub fn has_had_turn(&self) -> bool {
         self.outcome == UnfinishedState::RolledBack
     }
@@ -185,6 +201,7 @@ impl Rollback {
         {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         }
+
         if self.is_needed {
             let message = format!(
                 "{} was not rolled back after the deploy failed. A stack that depends on it could not delete the resources that it \
@@ -195,6 +212,7 @@ impl Rollback {
                 .hint("fix the failure, and deploy again. To give up instead, destroy both stacks");
             return Ok(Worked::Failed(error.detail("rollback", reason.cause()), UnfinishedState::Failed));
         }
+
         if self.has_had_turn() {
             return Box::pin(roll_back(engine, host, config, stack, error, RollbackExtent::Whole)).await;
         }
@@ -203,18 +221,12 @@ impl Rollback {
         let Some(plan) = round.plan.clone().map(PlanDocument::into_plan) else {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         };
-        Ok(
-            match Box::pin(engine.roll_back(
-                &plan,
-                &deploy_options(session, config)?,
-                error,
-                RollbackExtent::Whole,
-            ))
-            .await?
-            {
-                Worked::Failed(error, UnfinishedState::RolledBack) => Worked::Failed(error, self.outcome),
-                worked => worked,
-            },
-        )
+
+        let options = deploy_options(session, config)?;
+        let worked = Box::pin(engine.roll_back(&plan, &options, error, RollbackExtent::Whole)).await?;
+        match worked {
+            Worked::Failed(error, UnfinishedState::RolledBack) => Ok(Worked::Failed(error, self.outcome)),
+            worked => Ok(worked),
+        }
     }
 }

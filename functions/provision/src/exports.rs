@@ -1,5 +1,9 @@
-//! Withdraws exports in the middle of a run: those that name a resource which turns out to be replaced, and in the clean-up
-//! those that were held for other stacks of the run. See [`cdkd_core::run::steps::clean_up`].
+//! Withdraws exports in the middle of a deploy. To *withdraw* an export is to mark it as going away in the stack's
+//! state record, and then to check that no other stack still uses it. This exchange is called the *handshake*.
+//!
+//! Two kinds of exports are withdrawn this late: those that name a resource which turns out to need replacement, and
+//! *held* exports, which stayed until their consumers in the same run were deployed. See
+//! [`cdkd_core::run::steps::clean_up`].
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -30,8 +34,8 @@ pub(crate) struct Exports<'a> {
 }
 
 impl Exports<'_> {
-    /// Withdraws the exports that were held, unless an earlier invocation has done so. In that case deletes
-    /// may have begun, and the exports must not be published again.
+    /// Withdraws the held exports, unless an earlier invocation has done so. Deletes may have begun since then, and a
+    /// second, refused handshake would publish the exports again.
     pub async fn withdraw_held(&self, stack: &StackRef, held: &[ExportName]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
@@ -42,12 +46,13 @@ impl Exports<'_> {
         documents.write_of(stack, &HeldExportsWithdrawn { execution: run.execution.clone() }).await.map(drop)
     }
 
-    /// Withdraws the exports that name the resource of a step. Fails while a stack outside of the run holds it.
+    /// Withdraws the exports that name the resource which `step` replaces. Fails while a stack outside the run uses
+    /// that resource. `neighbours` are the other stacks of the run.
     pub async fn withdraw_replaced(&self, step: &Step, neighbours: &[RecordKey]) -> Result<()> {
         let key = &self.session.key;
-        let inside = neighbours.iter().chain([key]).cloned().collect();
+        let stacks_of_run = neighbours.iter().chain([key]).cloned().collect();
         let intent = clean_up::withdrawal_of_replaced(key, step, &self.record.borrow());
-        self.withdraw(&step.exports, intent, inside).await?;
+        self.withdraw(&step.exports, intent, stacks_of_run).await?;
         Box::pin(self.retract(&step.exports)).await
     }
 
@@ -55,7 +60,7 @@ impl Exports<'_> {
         &self,
         names: &[ExportName],
         intent: StackIntent,
-        inside: Vec<RecordKey>,
+        stacks_of_run: Vec<RecordKey>,
     ) -> Result<()> {
         let mut records = self.records.lock().await;
         let withdrawal = Withdrawal {
@@ -64,11 +69,12 @@ impl Exports<'_> {
             records: Mutex::new(&mut records),
             others: CatalogEffects::new(&self.session.invocation),
         };
-        drive(&withdrawal, Handshake::new(vec![intent], inside, DroppedExports::new())).await.map(drop)
+        drive(&withdrawal, Handshake::new(vec![intent], stacks_of_run, DroppedExports::new())).await.map(drop)
     }
 }
 
-/// The handler for the effects of one handshake, on the records of this stack and on all others.
+/// Does the reads and writes that the core's handshake asks for. It handles this stack's records itself, and passes the
+/// rest to `others`.
 struct Withdrawal<'a> {
     record: &'a RefCell<Record>,
     names: &'a [ExportName],
@@ -84,6 +90,7 @@ impl EffectHandler for Withdrawal<'_> {
                 self.records.lock().await.index().await;
                 return Ok(Reply::Done);
             };
+
             let mut records = self.records.lock().await;
             records.record = self.record.borrow().clone();
             match draft {

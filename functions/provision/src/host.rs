@@ -1,4 +1,8 @@
-//! Gives the lifecycle its clock, its journal, its secrets and its providers.
+//! Connects the core's lifecycle engine to AWS. The engine decides how resources change, but does no I/O itself: it
+//! calls the `Host` trait for the time, the journal (the write-ahead log of AWS calls), secrets, other stacks' records,
+//! and the providers that send the calls.
+//!
+//! [`AwsHost`] implements that trait, mostly by delegating to the other modules. The trait documents each method.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -144,9 +148,10 @@ impl Host for AwsHost<'_> {
         Box::pin(async move {
             let secrets = &self.context.secrets;
             let body = request.placeholders.node(&request.body);
-            // Only the secrets that are sent have to be readable. An unchanged property may have one that is
-            // not kept (requirement S18).
+            // Only the secrets that are sent have to be readable. An unchanged property may have a secret that cdkd did
+            // not keep (requirement S18).
             let versions = secrets.reader.read_secrets(body.secrets()).await?;
+
             // AWS may also repeat secrets that the resource was given before.
             let state = self.context.record.borrow().resource(&request.address);
             if let Some(state) = state
@@ -189,6 +194,7 @@ impl Host for AwsHost<'_> {
                 state: Some(state),
                 call: None,
             };
+
             let store = self.context.attribute_store(address);
             let used = uses_of_exposed(&self.context.record.borrow(), state);
             let response = Response {
@@ -254,7 +260,8 @@ impl Host for AwsHost<'_> {
 
     fn claim<'a>(&'a self, identity: &'a ResourceIdentity, overwrites: bool) -> Pending<'a, Result<bool>> {
         Box::pin(async move {
-            // Between separate runs, AWS itself refuses the second create, unless it overwrites.
+            // A claim keeps two stacks from creating the same resource. Between separate runs none is needed, because
+            // AWS refuses the second create, unless creates of this type overwrite.
             let is_needless = self.neighbours.is_empty() && !overwrites;
             Ok(is_needless || owners::claim(self.context.session, identity).await?)
         })
@@ -281,6 +288,7 @@ impl Host for AwsHost<'_> {
                 return Ok(());
             }
 
+            // The search covers the whole account. The other stacks of a destroy may be skipped, because they go too.
             let skips_neighbours = is_destroy && reach == Reach::StackCatalog;
             let is_other =
                 |root: RecordKey| root != *own && !(skips_neighbours && self.neighbours.contains(&root));

@@ -1,4 +1,8 @@
-//! The jobs of `provision`. Each reads the plan of the stack, hands it to the engine, and keeps the proxy stack in step.
+//! The jobs of `provision`, one for each action of its payload. Most read the stack's plan and hand it to the core's
+//! lifecycle engine, which makes the AWS calls.
+//!
+//! Around that, a job updates the stack's *proxy stack*, if it has one: a small CloudFormation stack through which the
+//! stack shares exports and imports with stacks that CloudFormation manages.
 
 use cdkd_aws::store::stack::Session;
 use cdkd_core::address::StackPath;
@@ -21,15 +25,21 @@ use crate::host::AwsHost;
 
 /// What an invocation does under the lock of its stack.
 pub(crate) enum Job<'j> {
+    /// Finishes the calls that a dead run left open.
     Recover,
+    /// Creates resources while the stack's dependencies are still deploying.
     CreateEarly(&'j early::Round<'j>),
     Apply,
+    /// Rolls back early creates, or an apply whose rollback had to wait for later stacks.
     RollBack(early::Rollback),
+    /// Rolls back after an alarm or a cancellation.
     FinishRollback(RollbackExtent),
     PublishProxy,
+    /// Deletes resources: the obsolete ones in a deploy, and all in a destroy.
     CleanUp,
 }
 
+/// Runs a job, and returns how far it came.
 pub(crate) async fn work(
     engine: &Engine<'_>,
     host: &AwsHost<'_>,
@@ -46,7 +56,7 @@ pub(crate) async fn work(
                 engine.give_up_calls(Timestamp::MAX);
             }
 
-            // All stacks of a run are recovered in one state, so only the error can say which has failed.
+            // One state of the state machine recovers all stacks of a run, so the error has to name the stack.
             let recovered = engine.recover().await;
             recovered.map_err(|error| {
                 error.detail("stack", key.stack.as_str()).detail("region", key.region.as_str())
@@ -190,7 +200,7 @@ async fn delete_left_over(
     Ok(worked)
 }
 
-/// Gives the proxy stack, if there is one, what the stack has published. Returns the stack with its plan.
+/// Copies the stack's published exports to its proxy stack, if it has one. Returns the stack with its plan.
 async fn publish_proxy(
     host: &AwsHost<'_>,
     config: &RunConfig,
@@ -227,14 +237,14 @@ pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) ->
     })
 }
 
-/// Returns the stack with its plan, and puts its id on record.
+/// Returns the stack with its plan, and stores the stack id in the record.
 async fn read_plan(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> Result<PlannedStack> {
     let session = host.exports.session;
     let stack_id = note_stack_id(host).await;
     session.invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await
 }
 
-/// Returns the `AWS::StackId`, which it puts on record.
+/// Stores the `AWS::StackId` in the record, and returns it.
 pub(crate) async fn note_stack_id(host: &AwsHost<'_>) -> String {
     let session = host.exports.session;
     let is_stored = host.exports.records.lock().await.stored(&StackPath::ROOT).is_some();

@@ -14,6 +14,9 @@
 //! Each invocation has a time budget. If work is left near its time limit, it answers `more` and is invoked
 //! again. The journal always says what has been done, so an invocation may die at any time.
 //! [`cdkd_core::lifecycle`] makes all decisions, and this function connects it to AWS.
+//!
+//! The *journal* is the stack's write-ahead log of AWS calls. *Producers* are the stacks that a stack depends on. A
+//! *proxy stack* is a small CloudFormation stack that offers the stack's exports to stacks that CloudFormation manages.
 
 mod alarm_monitoring;
 mod cancellation;
@@ -55,7 +58,8 @@ struct Payload {
     stack: StackRef,
     /// For `rollBack`: the error of the stack, if it has one of its own.
     error: Option<CaughtError>,
-    /// For `rollBack` and `undo`: whether the resources have to stay for a later stack.
+    /// For `rollBack` and `undo`: whether the resources must stay, because a later stack could not be rolled back and
+    /// may use them.
     #[serde(default, rename = "isNeeded")]
     is_needed: bool,
 }

@@ -1,4 +1,6 @@
-//! Confirms the results of macros once for all steps of an invocation.
+//! Confirms the result of a CloudFormation macro during an apply. A macro first runs at planning time, when some values
+//! are still unknown, so it runs again with the actual values before its resources change. All resources of a template
+//! need the same confirmation, so its outcome is cached for the invocation.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +18,7 @@ use crate::context::Context;
 pub(crate) struct ConfirmedMacros(Mutex<BTreeMap<String, Result<End>>>);
 
 impl ConfirmedMacros {
+    /// Returns `End::Unfinished` if time ran out, so that the next invocation has to try again.
     pub async fn confirm(&self, context: &Context<'_>, confirmation: &Confirmation<'_>) -> Result<End> {
         let Session { invocation, run, key, .. } = context.session;
         let digest = confirmation.with_values.digest(&run.execution).to_string();
@@ -24,6 +27,7 @@ impl ConfirmedMacros {
         if let Some(outcome) = outcomes.get(&digest) {
             return outcome.clone();
         }
+
         let outcome = match macros::confirm(invocation, run, key, confirmation, context.margin).await {
             Ok(()) => Ok(End::Done),
             Err(error) if error.kind() == Kind::Retryable && invocation.left(context.margin).is_zero() => {

@@ -1,4 +1,6 @@
-//! Stores the values that a stack offers to those that [start early](cdkd_core::run::early).
+//! Stores the output values that a stack already knows in the middle of its apply, in a document of the run. Dependent
+//! stacks poll that document, so that they can [create resources early](cdkd_core::run::early), before this stack has
+//! finished.
 
 use cdkd_aws::store::stack::Session;
 use cdkd_core::Result;
@@ -10,26 +12,29 @@ use tokio::sync::Mutex;
 
 use crate::exports::Exports;
 
-/// The document as it is stored, once it has been read.
+/// A cache of the stored document. It is `None` until the document has been read.
 #[derive(Default)]
 pub(crate) struct OfferedValues(Mutex<Option<EarlyValues>>);
 
 impl OfferedValues {
+    /// Adds values to the document, and writes it if any of them are new.
     pub async fn add(&self, exports: &Exports<'_>, values: Published) -> Result<()> {
         let Session { invocation, run, key, .. } = exports.session;
         let documents = invocation.runs.documents(run);
         let mut stored = self.0.lock().await;
         // After a failed write, the document is read again.
-        let known = match stored.take() {
-            Some(known) => Some(known),
+        let current = match stored.take() {
+            Some(current) => Some(current),
             None => documents.own_of(key).await?,
         };
-        let mut document = known.unwrap_or_else(|| EarlyValues {
+
+        let mut document = current.unwrap_or_else(|| EarlyValues {
             execution: run.execution.clone(),
             values: Published::default(),
         });
         if document.add(values) {
-            // No export on record names these resources. If the run dies, only this mark makes a delete look for their holders.
+            // No export in the state record names these resources yet. If the run dies, only this mark makes a later
+            // delete look for stacks that use them.
             if Safeguard::ExposeEarlyValues.is_on() {
                 let mut records = exports.records.lock().await;
                 exports.record.borrow_mut().expose(&document.resources());

@@ -1,4 +1,6 @@
-//! Finds out whether a resource in AWS belongs to another stack, or is about to.
+//! Keeps two stacks from owning the same AWS resource, for example two that declare the same fixed name. Before a
+//! create, a stack writes a *claim* on the resource to the runs bucket. Another stack's claim counts if it comes from
+//! the same run, or while its run still holds that stack's lock.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
@@ -9,27 +11,28 @@ use cdkd_core::state::Record;
 use cdkd_core::state::lock::Lock;
 use cdkd_core::{Code, Error, Result, format};
 
-/// Reserves a resource for the stack. Returns `false` if another one is about to create it.
+/// Claims a resource for the session's stack. Returns `false` if another stack is about to create it.
 pub(crate) async fn claim(session: &Session, identity: &ResourceIdentity) -> Result<bool> {
     let Invocation { aws, settings, .. } = &session.invocation;
-    let own = Claim { stack: session.key.clone(), execution: session.run.execution.clone() };
-    let key = own.key(identity);
-    let take = async |found: Option<&[u8]>| {
-        if let Some(found) = found {
-            let found: Claim = format::read(found)
+    let own_claim = Claim { stack: session.key.clone(), execution: session.run.execution.clone() };
+    let key = own_claim.key(identity);
+    let take_if_free = async |existing: Option<&[u8]>| {
+        if let Some(existing) = existing {
+            let existing: Claim = format::read(existing)
                 .map_err(|error| error.into_error(&format!("`{key}`"), "delete it from the runs bucket"))?;
-            let lock = aws.store.get(&settings.state_bucket, &found.stack.lock(&settings.prefix)).await?;
-            let lock = lock.map(|lock| Lock::parse(&lock.body, &found.stack)).transpose()?;
-            if found.excludes(&own, lock.as_ref().and_then(Lock::execution)) {
+            let lock = aws.store.get(&settings.state_bucket, &existing.stack.lock(&settings.prefix)).await?;
+            let lock = lock.map(|lock| Lock::parse(&lock.body, &existing.stack)).transpose()?;
+            if existing.excludes(&own_claim, lock.as_ref().and_then(Lock::execution)) {
                 return Ok(None);
             }
         }
-        Ok(Some(format::write(&own)))
+        Ok(Some(format::write(&own_claim)))
     };
-    aws.store.change(&settings.runs_bucket, &key, take).await
+    aws.store.change(&settings.runs_bucket, &key, take_if_free).await
 }
 
-/// Returns what a record owns that could not be read. Fails unless it was only too new, because it may own anything.
+/// Handles the `error` of reading another stack's state record. If a newer cdkd version wrote the record, returns just
+/// its resources. Any other error is returned, because an unreadable record may own any resource.
 pub(crate) async fn read_newer(invocation: &Invocation, key: &RecordKey, error: Error) -> Result<Record> {
     let Invocation { aws, settings, .. } = invocation;
     if error.code() != Code::UnsupportedStateVersion {

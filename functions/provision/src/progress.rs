@@ -1,4 +1,6 @@
-//! Writes `progress.json` while the steps of an invocation run.
+//! Writes a stack's `progress.json` to the runs bucket while `provision` works. The document lists the running and
+//! finished steps (resource operations), so that the client can show live progress. A failed write never fails the
+//! deploy.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -13,25 +15,27 @@ use cdkd_core::run::documents::progress::Progress;
 use futures::future::{self, Either};
 use tokio::sync::OnceCell;
 
-/// How often the document is written at most. An invocation that takes no longer does not write it, unless its stack waits next.
+/// The minimum time between two writes. A shorter invocation writes nothing, unless its stack has to wait for others
+/// next.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) struct Reporter<'r> {
     session: &'r Session,
     log: &'r StepLog,
     is_written: Cell<bool>,
-    /// The document of the invocation before, if its steps stay listed.
+    /// The previous invocation's document, if its steps are to stay listed. It is read at the first write.
     earlier: OnceCell<Option<Progress>>,
 }
 
 impl<'r> Reporter<'r> {
-    /// `continues` says whether the invocation follows another so closely that people may not have seen the steps of that one.
+    /// With `continues`, the previous invocation's steps stay listed, because it ended so recently that users may not
+    /// have seen them.
     pub fn new(session: &'r Session, log: &'r StepLog, continues: bool) -> Self {
         let earlier = if continues { OnceCell::new() } else { OnceCell::from(None) };
         Self { session, log, is_written: Cell::new(false), earlier }
     }
 
-    /// Does the work, and writes meanwhile how far its steps are. The work never waits for that.
+    /// Runs `work`, and meanwhile writes its progress. The work never waits for a write.
     pub async fn follow<T>(&self, work: impl Future<Output = T>) -> T {
         match future::select(pin!(work), pin!(self.keep_writing())).await {
             Either::Left((done, _)) => done,
@@ -44,17 +48,18 @@ impl<'r> Reporter<'r> {
         loop {
             system::sleep(INTERVAL).await;
             let now = self.now();
-            // A step may have begun before the first poll, and still be the only one.
-            let is_known = now == last && (self.is_written.get() || now.running.is_empty());
-            if !is_known {
+            // Unchanged progress is still written once if a step is running, because that step may have begun before
+            // the first poll.
+            let is_up_to_date = now == last && (self.is_written.get() || now.running.is_empty());
+            if !is_up_to_date {
                 self.write(now.clone()).await;
                 last = now;
             }
         }
     }
 
-    /// Says that the steps have ended, while the records are saved. If the stack `waits_next` for others, nothing else tells people
-    /// for a while what it has done, so that write is awaited.
+    /// Runs `save`, and meanwhile writes the final progress. The write is awaited only if the stack `waits_next` for
+    /// other stacks, because nothing else reports its steps for a while.
     pub async fn end<T>(&self, waits_next: bool, save: impl Future<Output = T>) -> T {
         if !waits_next && !self.is_written.get() {
             return save.await;
@@ -84,6 +89,7 @@ impl<'r> Reporter<'r> {
         if let Some(earlier) = earlier.await {
             progress.keep_steps_of(earlier);
         }
+
         if let Err(error) = documents.write_of(&StackRef::from(key), &progress).await {
             tracing::warn!(
                 error = error.message(),

@@ -1,5 +1,9 @@
-//! Keeps the [proxy stack](cdkd_core::references::proxy) in step with a run. Every invocation repeats the steps of its phase, and
-//! one that is done already changes nothing.
+//! Updates a stack's [proxy stack](cdkd_core::references::proxy) during a run. That is a small CloudFormation stack
+//! which repeats the stack's exports for CloudFormation stacks to import. It also imports the CloudFormation exports
+//! that the stack uses, so that they cannot be deleted.
+//!
+//! A deploy calls `open_proxy` before the apply, `publish_proxy` after it, and `close_proxy` after the deletes. All
+//! methods are idempotent, because every invocation of a phase repeats them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +27,7 @@ impl Exports<'_> {
         ProxyStack { session: self.session, margin: self.margin }
     }
 
-    /// Stores what the proxy stack may hold, so that every later run looks after it.
+    /// Saves in the record whether the proxy stack may have exports and imports, so that later runs maintain it.
     pub async fn note_proxy(&self, settings: ProxySettings) -> Result<()> {
         let mut records = self.records.lock().await;
         if self.record.borrow().proxy() != settings {
@@ -34,7 +38,7 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Stores which outputs an adoption leaves in the proxy stack for their readers.
+    /// Saves in the record which outputs an adoption leaves in the proxy stack, because other stacks read them.
     pub async fn note_read_outputs(&self, names: &BTreeSet<String>) -> Result<()> {
         let mut records = self.records.lock().await;
         if self.record.borrow().proxy_outputs() != *names {
@@ -45,7 +49,8 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Stores that an adoption leaves a proxy stack for the sake of its id, so that a destroy deletes it.
+    /// Saves in the record that an adoption leaves a proxy stack only to keep the stack id, so that a destroy deletes
+    /// it.
     pub async fn note_kept_id(&self) -> Result<()> {
         let mut records = self.records.lock().await;
         if !self.record.borrow().proxy_keeps_id() {
@@ -72,6 +77,7 @@ impl Exports<'_> {
             next.imports.extend(imports.clone().map(|(name, _)| name.clone()));
             next
         };
+
         let outputs = self.proxy().change(&change).await?;
         // A value may have changed before the import began to protect it. CloudFormation may garble letters outside of ASCII.
         for (name, planned) in imports.clone().filter(|(_, planned)| planned.value.is_ascii()) {
@@ -89,7 +95,7 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Takes out exports before what they name is replaced.
+    /// Removes exports from the proxy stack before the resources that they name are replaced.
     pub async fn retract(&self, names: &[ExportName]) -> Result<()> {
         // CloudFormation changes a stack for one caller at a time.
         let _turn = self.records.lock().await;
@@ -99,18 +105,22 @@ impl Exports<'_> {
         Ok(())
     }
 
-    /// Gives the proxy stack what the records publish, except the exports that are only held until the clean-up. Before the
-    /// clean-up, it also lacks those that come from other stacks.
+    /// Copies the published exports to the proxy stack, except those that stay only until the clean-up. Exports that
+    /// move here from other stacks are added only with `cleans_up`.
     pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan, cleans_up: bool) -> Result<()> {
         let records = self.records.lock().await;
         let published: Vec<&Record> = records.own().map(|(_, record)| record).collect();
         let change = |present: &Proxy| {
-            let mut later = plan.coordination.exports_kept_until_clean_up.clone();
-            let has = present.exports();
-            later.extend(
-                proxy.arriving.iter().filter(|name| !cleans_up && !has.contains_key(name.as_str())).cloned(),
+            let mut left_out = plan.coordination.exports_kept_until_clean_up.clone();
+            let present_exports = present.exports();
+            left_out.extend(
+                proxy
+                    .arriving
+                    .iter()
+                    .filter(|name| !cleans_up && !present_exports.contains_key(name.as_str()))
+                    .cloned(),
             );
-            present.publishing(proxy, &published).without(&later).with_read_outputs(proxy, &published)
+            present.publishing(proxy, &published).without(&left_out).with_read_outputs(proxy, &published)
         };
         self.proxy().change(&change).await.map(drop)
     }
@@ -122,6 +132,7 @@ impl Exports<'_> {
             if !record.was_deployed() && record.is_empty() {
                 return self.proxy().change(&|_| Proxy::default()).await.map(drop);
             }
+
             let begun =
                 self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
             let as_before = |(path, record): (&StackPath, &Record)| {
@@ -129,11 +140,13 @@ impl Exports<'_> {
                 republish_except(&mut record, begun.withdrawn(path));
                 record
             };
+
             let before: Vec<Record> = self.records.lock().await.own().map(as_before).collect();
             let before: Vec<&Record> = before.iter().collect();
             self.proxy().change(&|present| present.rolled_back(proxy, &before)).await?;
             self.note_proxy(record.proxy().without(proxy.added)).await
         };
+
         if let Err(error) = restored.await {
             tracing::warn!(
                 error = error.message(),
@@ -143,13 +156,15 @@ impl Exports<'_> {
         }
     }
 
-    /// After the deletes: drops the imports on which no resource is built any more.
+    /// After the deletes: removes the imports that no resource uses any more.
     pub async fn close_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
         let is_held = |name: &ExportName| {
-            // A resource that stays for a retired export may be built on any earlier import.
+            // A retired export has left the template, but stays for its consumers. Its resource may use any earlier
+            // import.
             proxy.settings.imports
                 && (plan.imports.foreign_exports.contains_key(name) || !plan.retired.is_empty())
         };
+
         let change = |present: &Proxy| Proxy {
             imports: present.imports.iter().filter(|name| is_held(name)).cloned().collect(),
             ..present.clone()
@@ -158,7 +173,8 @@ impl Exports<'_> {
         self.note_proxy(proxy.settings).await
     }
 
-    /// Destroys a stack with a proxy stack. That loses its exports before `delete` begins, and its imports afterwards.
+    /// Destroys a stack that has a proxy stack: removes the proxy's exports, runs `delete`, and then removes the
+    /// proxy's imports.
     pub async fn destroy_with_proxy(&self, delete: impl Future<Output = Result<Worked>>) -> Result<Worked> {
         let without_outputs = |present: &Proxy| Proxy { outputs: BTreeMap::new(), ..present.clone() };
         match self.proxy().change(&without_outputs).await {
@@ -168,6 +184,7 @@ impl Exports<'_> {
             }
             other => other?,
         };
+
         let worked = delete.await?;
         if let Worked::Done { .. } = worked {
             self.proxy().change(&|_| Proxy::default()).await?;

@@ -1,4 +1,5 @@
-//! The response of `provision`, by which the state machine chooses the next state.
+//! The response of `provision`. The state machine reads it to choose the next state: invoke the function again, go on
+//! to the deletes, or end the stack with an error.
 
 use cdkd_aws::edge::CaughtError;
 use cdkd_core::Error;
@@ -14,7 +15,8 @@ pub(crate) struct Response {
     /// The error with which the stack fails. With `done`, the stack is rolled back, and stays locked because the run watches alarms.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<CaughtError>,
-    /// Whether the stack has an error, and is not rolled back yet because later stacks may have started early.
+    /// Whether the stack has failed, but postpones its rollback because dependent stacks may have started to create
+    /// resources.
     #[serde(rename = "awaitsConsumers", skip_serializing_if = "std::ops::Not::not")]
     pub awaits_consumers: bool,
     pub stack: StackRef,
@@ -25,7 +27,7 @@ pub(crate) struct Response {
 pub(crate) enum Status {
     /// Work is left, so the function has to be invoked again.
     More,
-    /// Further early creates have their values, so the next round has to be planned.
+    /// More resources can now be created ahead of the stack's dependencies, so `resolve` has to plan another round.
     Outdated,
     Done,
     Failed,
@@ -36,12 +38,13 @@ impl Response {
         Self { status, deletes: 0, error: None, awaits_consumers: false, stack }
     }
 
+    /// Converts the outcome of a job to a response.
     pub fn from_work(worked: Worked, stack: StackRef) -> Self {
         match worked {
             Worked::Unfinished { deletes } => Self { deletes, ..Self::new(Status::More, stack) },
             Worked::Done { deletes } => Self { deletes, ..Self::new(Status::Done, stack) },
-            Worked::Failed(error, left) => {
-                Self::new(Status::Failed, stack).with_error(&error.detail("outcome", left.name()))
+            Worked::Failed(error, state) => {
+                Self::new(Status::Failed, stack).with_error(&error.detail("outcome", state.name()))
             }
             Worked::Restored(error) => Self::new(Status::Done, stack).with_error(&error),
             Worked::AwaitsConsumers(error) => {

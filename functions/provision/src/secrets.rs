@@ -1,4 +1,9 @@
-//! The secrets of calls: they are read just before a call, and masked in what AWS answers.
+//! Keeps secrets out of everything that `provision` stores or logs. Plans have only dynamic references such as
+//! `{{resolve:secretsmanager:…}}`. Their values are read just before an AWS call, and masked wherever AWS repeats them
+//! in a response.
+//!
+//! Masking needs the value. If a secret can no longer be read, AWS messages are hidden entirely, and most properties of
+//! the affected models (a resource's properties as AWS returns them) are masked.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,14 +28,15 @@ pub(crate) struct Secrets {
     pub reader: SecretReader,
     /// Whether a call contained a secret that cannot be read any more. AWS may repeat such a secret, so messages of AWS are then
     /// not shown.
-    blind: Cell<bool>,
-    /// By type, the properties of the resources on record that have such a secret. It is not in the models of other types.
-    blind_for: RefCell<BTreeMap<ResourceType, Vec<Value>>>,
+    sent_unreadable: Cell<bool>,
+    /// The recorded properties of the resources that have an unreadable secret, by resource type. Models of other types
+    /// cannot contain that secret.
+    unreadable_by_type: RefCell<BTreeMap<ResourceType, Vec<Value>>>,
 }
 
 impl Secrets {
     pub fn new(reader: SecretReader) -> Self {
-        Self { reader, blind: Cell::new(false), blind_for: RefCell::default() }
+        Self { reader, sent_unreadable: Cell::new(false), unreadable_by_type: RefCell::default() }
     }
 
     /// Whether the invocation has met no secret so far.
@@ -39,11 +45,11 @@ impl Secrets {
     }
 
     pub fn has_unreadable_secret(&self) -> bool {
-        self.blind.get() || !self.blind_for.borrow().is_empty()
+        self.sent_unreadable.get() || !self.unreadable_by_type.borrow().is_empty()
     }
 
-    /// Returns the properties whose secrets can be read. They tell a handler about a resource that it updates
-    /// or deletes.
+    /// Returns only the properties whose secrets can be read. A custom resource handler gets them as the old properties
+    /// in an update or delete.
     pub async fn readable(&self, properties: Node) -> Result<Node> {
         let Node::Map(properties) = properties else { return Ok(properties) };
         let mut readable = IndexMap::new();
@@ -63,15 +69,15 @@ impl Secrets {
         match self.reader.read_versions(node.secrets(), &intent.versions).await {
             Err(error) if error.kind() == Kind::Retryable => Err(error),
             Err(_) => {
-                self.blind.set(true);
+                self.sent_unreadable.set(true);
                 Ok(())
             }
             Ok(()) => Ok(()),
         }
     }
 
-    /// Reads the secrets to which the handler of a custom resource gets references, to recognize them when it repeats them. Those
-    /// that only the handler may read cannot be recognized.
+    /// Reads the secrets whose references are sent to a custom resource handler, so that they can be masked if the
+    /// handler echoes them. A secret that only the handler may read cannot be masked.
     pub async fn read_secrets_of_handler(&self, type_name: &ResourceType, sent: &Node) -> Result<()> {
         if !schema::is_custom(type_name) {
             return Ok(());
@@ -88,7 +94,7 @@ impl Secrets {
             if self.reader.read_secrets([secret]).await.is_err() {
                 let parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
                 for type_name in parts.chain([state.type_name().to_owned()]) {
-                    self.blind_for
+                    self.unreadable_by_type
                         .borrow_mut()
                         .entry(type_name)
                         .or_default()
@@ -107,8 +113,9 @@ impl Secrets {
         self.reader.redact(|redactor| redactor.text(text))
     }
 
-    pub fn gated<T>(&self, response: ProviderResult<T>, gate: impl FnOnce(T) -> T) -> ProviderResult<T> {
-        response.map(gate).map_err(|mut refused| {
+    /// Masks secrets in a response: `mask` handles a successful one, and the messages of a refusal are masked here.
+    pub fn gated<T>(&self, response: ProviderResult<T>, mask: impl FnOnce(T) -> T) -> ProviderResult<T> {
+        response.map(mask).map_err(|mut refused| {
             if refused.error.message().contains(&refused.message) {
                 let message = self.redacted(refused.error.message());
                 refused.error = refused.error.with_message(message);
@@ -126,21 +133,22 @@ impl Secrets {
         progress
     }
 
-    /// Returns the data of a handler as it may be kept. It responds only once, so the secrets in it go to an attribute store.
+    /// Returns the `Data` of a custom resource response in a form that can be stored. The handler responds only once,
+    /// so secrets in the data are moved to a separate secret (the attribute store).
     pub async fn data(&self, data: Value, flow: &SecretFlow, response: &Response<'_>) -> Result<Value> {
-        if self.blind.get() && !flow.given.is_empty() && data.get(NO_ECHO).is_none() {
+        if self.sent_unreadable.get() && !flow.given.is_empty() && data.get(NO_ECHO).is_none() {
             return Ok(self.model(&data, "", flow));
         }
         self.reader.conceal_data(data, flow, response).await
     }
 
-    /// Returns a model as it may be kept. Secrets in it are masked, and are read again when they are needed.
+    /// Returns a model in a form that can be stored. Its secrets are masked, and are read again when needed.
     pub fn model(&self, model: &Value, type_name: &str, flow: &SecretFlow) -> Value {
-        let on_record = self.blind_for.borrow().get(type_name).cloned().unwrap_or_default();
-        if flow.given.is_empty() || !self.blind.get() && on_record.is_empty() {
+        let on_record = self.unreadable_by_type.borrow().get(type_name).cloned().unwrap_or_default();
+        if flow.given.is_empty() || !self.sent_unreadable.get() && on_record.is_empty() {
             return self.reader.redactor_for(flow).value(model, None);
         }
-        // Nobody knows which secrets were sent. Properties that name the resource never contain one.
+        // A secret is unreadable, so any property may contain it. Only properties that identify the resource never do.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let names = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
         let is_address =
@@ -150,10 +158,10 @@ impl Secrets {
         let properties = model.as_object().into_iter().flatten();
         let kept = properties.map(|(name, value)| {
             // The rules of a security group have no secrets, and have to be known to change them.
-            let plain = names.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
+            let is_safe = names.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
             (
                 name.clone(),
-                if plain { value.clone() } else { masked_but_for_marks(&schema, name, value, &on_record) },
+                if is_safe { value.clone() } else { masked_but_for_marks(&schema, name, value, &on_record) },
             )
         });
         Value::Object(kept.collect())

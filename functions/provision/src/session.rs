@@ -1,4 +1,6 @@
-//! What surrounds each job of `provision`: the lock and the role of the stack before it, and the save of its records after it.
+//! Runs a job of `provision` inside a *session*, the time in which one invocation may work on a locked stack. Before
+//! the job, this checks the lock, loads the state record and assumes the stack's role. Afterwards it saves the record
+//! and the list of finished steps, even if the job has failed.
 
 use std::time::Duration;
 
@@ -29,7 +31,7 @@ pub(crate) fn time_margin(invocation: &Invocation) -> Duration {
     (invocation.left(Duration::ZERO) / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15))
 }
 
-/// Does a job under the lock of the stack. Returns its end, and the stack as the next step needs it.
+/// Runs a job under the stack's lock. Returns its outcome, and the stack reference to pass to the next step.
 pub(crate) async fn in_session(
     invocation: &Invocation,
     run: &Run,
@@ -44,7 +46,7 @@ pub(crate) async fn in_session(
         if let Job::RollBack(rollback) = job
             && let Some(worked) = rollback.without_calls(session, records.record.is_empty())
         {
-            // Leaving the session says that the journal is on record.
+            // Leaving the session declares that the journal's changes are in the record, so they must be saved.
             if !session.found.changes.is_empty() {
                 records.save().await?;
             }
@@ -91,7 +93,8 @@ pub(crate) async fn in_session(
     Ok((worked, stack.with_journal(journal)))
 }
 
-/// Returns the invocation with the role of this step. That role is on record before the first call, for whoever finishes the calls.
+/// Returns the invocation with the IAM role for this job. The role is saved in the record before the first call, so
+/// that a later run can finish open calls with the same role.
 async fn assume_role(
     session: &Session,
     config: &RunConfig,
@@ -114,7 +117,7 @@ async fn assume_role(
     };
     let acting = invocation.acting_as(role.as_ref()).await?;
 
-    // The mark is stored before the first delete, so that it is there however the run ends.
+    // The record is marked as being destroyed before the first delete, so that the mark is there however the run ends.
     let begins_destroy = run.operation == RunOperation::Destroy
         && records.stored(&StackPath::ROOT).is_some_and(|record| !record.is_being_destroyed());
     if begins_destroy {
@@ -143,6 +146,7 @@ async fn save(
     saved.and(written)
 }
 
+/// Writes the steps that this invocation has finished or failed to a document of the run.
 async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Result<StackRef> {
     let steps = log.done.take();
     let failed = log.failed.take();

@@ -1,4 +1,9 @@
-//! Reads the stacks that a run takes over from CloudFormation.
+//! Reads the CloudFormation stacks that a run *adopts*, that is, takes over from CloudFormation. Their deployed
+//! templates take the place of a cloud assembly. Every reason to refuse the adoption (an *obstacle*) is collected, so
+//! that the user sees all of them at once.
+//!
+//! Outputs that other stacks still use stay in CloudFormation, in a small *proxy stack*. A stack is *on record* if cdkd
+//! already has a state record for it, which happens after an interrupted adoption.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,7 +42,8 @@ pub(crate) struct Adoption {
     pub obstacles: Vec<Error>,
 }
 
-/// Finds the stacks. Returns them with the place of an assembly that has those which are not on record.
+/// Reads the stacks that the input names. Returns the descriptions of the stacks that are not on record yet, and what
+/// the adoption has to do.
 pub(crate) async fn read_stacks(
     invocation: &Invocation,
     run: &Run,
@@ -49,13 +55,16 @@ pub(crate) async fn read_stacks(
         let found = read_stack(invocation, &key).await?;
         Ok::<_, Error>((key, found))
     });
+
     let mut stacks = BTreeMap::new();
     let mut adoption = Adoption::default();
     let mut found = Vec::new();
     for result in concurrently(UNLIMITED, read).await {
-        found.extend(adoption.note(result)?);
+        found.extend(adoption.note_obstacle(result)?);
     }
-    // These stacks are gone from CloudFormation when the run has ended, so what they import or read does not count.
+
+    // The adopted stacks leave CloudFormation in this run, so their own imports and output reads are no reason to keep
+    // an output.
     let all_ids: Vec<String> = found.iter().flat_map(|(_, found)| found.ids()).collect();
     let adopted: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
     let search = if found.iter().any(|(_, found)| found.has_outputs()) {
@@ -65,14 +74,17 @@ pub(crate) async fn read_stacks(
     } else {
         ReaderSearch::default()
     };
+
     for (key, found) in found {
         let ids = found.ids();
         let (last_update, kept_outputs) = match found {
             Found::ToAdopt(mut stack) => {
                 stack.restore_texts(&input.texts);
                 let given = input.parameters.for_stack([key.stack.as_str(); 3]);
-                adoption.note(check_parameters(&mut stack, &key, |name| given.contains_key(name)))?;
-                let in_use = adoption.note(outputs_in_use(invocation, &key, &stack, &adopted).await)?;
+                adoption
+                    .note_obstacle(check_parameters(&mut stack, &key, |name| given.contains_key(name)))?;
+                let in_use =
+                    adoption.note_obstacle(outputs_in_use(invocation, &key, &stack, &adopted).await)?;
                 let kept_outputs = adoption.add(&key, &mut stack, &in_use.unwrap_or_default(), &search)?;
                 let last_update = stack.last_update;
                 stacks.insert(key, *stack);
@@ -80,10 +92,10 @@ pub(crate) async fn read_stacks(
             }
             Found::OnRecord { record, mut outputs, .. } => {
                 let kept_outputs =
-                    adoption.note(outputs_to_keep(invocation, &key, &record, &adopted).await)?;
+                    adoption.note_obstacle(outputs_to_keep(invocation, &key, &record, &adopted).await)?;
                 let kept_outputs = kept_outputs.unwrap_or_default();
                 outputs.retain(|name| !kept_outputs.contains(name));
-                adoption.note(search.check_unread(&key, &outputs))?;
+                adoption.note_obstacle(search.check_unread(&key, &outputs))?;
                 (None, kept_outputs)
             }
         };
@@ -113,8 +125,8 @@ impl Adoption {
         list_obstacles(all).err().unwrap_or(error)
     }
 
-    /// Notes the error of a check as an obstacle. Fails only if the whole step has to be tried again.
-    fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+    /// Records the error of a check as an obstacle, and returns `None` for it. Fails only with a retryable error.
+    fn note_obstacle<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Ok(value) => Ok(Some(value)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),
@@ -125,7 +137,8 @@ impl Adoption {
         }
     }
 
-    /// Adds a stack that is not on record. Returns its outputs that stay in CloudFormation: those `in_use`, and those that are read.
+    /// Adds a stack that is not on record. Returns the outputs that stay in CloudFormation: those in `in_use`, and
+    /// those that other stacks read with `Fn::GetStackOutput`.
     fn add(
         &mut self,
         key: &RecordKey,
@@ -133,18 +146,21 @@ impl Adoption {
         in_use: &BTreeSet<String>,
         search: &ReaderSearch,
     ) -> Result<Vec<String>> {
-        let read = self.note(search.outputs_of(key, stack))?.unwrap_or_default();
+        let read_outputs = self.note_obstacle(search.outputs_of(key, stack))?.unwrap_or_default();
         stack.note_cloudformation();
-        if !read.names.is_empty() || stack.exports.values().any(|output| in_use.contains(output)) {
+        if !read_outputs.names.is_empty() || stack.exports.values().any(|output| in_use.contains(output)) {
             stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
         }
         self.warnings.extend(proxy_warning(key, in_use));
-        self.warnings.extend(read.warnings);
-        let (secret, kept_outputs): (Vec<String>, Vec<String>) =
-            (in_use | &read.names).into_iter().partition(|name| may_have_secret(stack, name));
-        self.obstacles.extend(secret.iter().map(|name| secret_in_use(&key.to_string(), name)));
-        let adopted =
-            AdoptedStack { kept_outputs: kept_outputs.clone(), read_outputs: read.names, ..stack.adopted() };
+        self.warnings.extend(read_outputs.warnings);
+        let (secret_outputs, kept_outputs): (Vec<String>, Vec<String>) =
+            (in_use | &read_outputs.names).into_iter().partition(|name| may_have_secret(stack, name));
+        self.obstacles.extend(secret_outputs.iter().map(|name| secret_in_use(&key.to_string(), name)));
+        let adopted = AdoptedStack {
+            kept_outputs: kept_outputs.clone(),
+            read_outputs: read_outputs.names,
+            ..stack.adopted()
+        };
         self.warnings.extend(policy_warnings(key, stack, &adopted));
         if adopted.keeps_id {
             self.warnings.push(format!(
@@ -157,7 +173,7 @@ impl Adoption {
     }
 }
 
-/// Says what becomes of the denials of a stack policy.
+/// Returns warnings that explain how cdkd treats the `Deny` statements of a stack policy.
 fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedStack) -> Vec<String> {
     let mut warnings = Vec::new();
     if !adopted.protected.is_empty() {
@@ -166,6 +182,7 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
             several(adopted.protected.len(), "resource")
         ));
     }
+
     if stack.has_frozen_resources() {
         warnings.push(format!(
             "the stack policy of {key} denies `Update:Modify` for some resources, which cdkd does not enforce: after the adoption, a \
@@ -175,6 +192,7 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
     warnings
 }
 
+/// A stack that the input names.
 enum Found {
     ToAdopt(Box<StackDescription>),
     /// An earlier run has put the stack on record.
@@ -218,6 +236,7 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
         };
         return stack.map(Box::new).map(Found::ToAdopt).ok_or_else(missing);
     };
+
     let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
     let known_id = invocation.cloudformation.stack_id(region, name).await?;
     let has_resources = known_id.is_some() && invocation.cloudformation.has_resources(region, name).await?;
@@ -230,6 +249,7 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
             that they share no resources",
         ));
     }
+
     let nested = record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
     let nested = nested.map(|(_, state)| state.id().to_string());
     let ids = std::iter::once(stack_id).chain(nested).collect();
@@ -237,8 +257,8 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
     Ok(Found::OnRecord { ids, record: Box::new(record), outputs })
 }
 
-/// Refuses a stack with parameters whose values nobody knows. Their defaults may not be what was deployed. They get a
-/// placeholder, so that a dry run can go on.
+/// Refuses a stack with `NoEcho` parameters for which the input has no value, because their defaults may not be what
+/// was deployed. Each gets a placeholder, so that a dry run can continue.
 fn check_parameters(
     stack: &mut StackDescription,
     key: &RecordKey,
@@ -265,30 +285,33 @@ async fn outputs_in_use(
 ) -> Result<BTreeSet<String>> {
     let importers = invocation.cloudformation.importers(key, stack.all_exports()).await?;
     let importers = importers.without(|importer| adopted.contains(&importer.key.stack.as_str())).consumers;
-    let of_nested = importers.iter().filter(|importer| !stack.exports.contains_key(&importer.export));
-    let of_nested =
-        Vec::from_iter(of_nested.map(|importer| importer.key.stack.as_str()).collect::<BTreeSet<_>>());
-    if !of_nested.is_empty() {
+    let importers_of_nested =
+        importers.iter().filter(|importer| !stack.exports.contains_key(&importer.export));
+    let importers_of_nested = Vec::from_iter(
+        importers_of_nested.map(|importer| importer.key.stack.as_str()).collect::<BTreeSet<_>>(),
+    );
+    if !importers_of_nested.is_empty() {
         let message = format!(
             "{key} cannot be adopted alone, because these CloudFormation stacks import from one of its nested stacks: {}",
-            of_nested.join(", ")
+            importers_of_nested.join(", ")
         );
         return Err(Error::new(Code::CannotAdopt, message)
-            .hint(format!("adopt them together: add {} to the command", of_nested.join(" ")))
-            .detail("consumers", of_nested));
+            .hint(format!("adopt them together: add {} to the command", importers_of_nested.join(" ")))
+            .detail("consumers", importers_of_nested));
     }
+
     let template = Template::parse(stack.template.to_string().as_bytes(), key.stack.as_str());
-    let read = template
+    let read_by_others = template
         .iter()
         .filter(|template| has_reader_role(template))
         .flat_map(|template| template.outputs.keys());
-    let read = read.filter(|name| name.starts_with(READ_BY_OTHERS));
+    let read_by_others = read_by_others.filter(|name| name.starts_with(READ_BY_OTHERS));
     let imported = importers.iter().filter_map(|importer| stack.exports.get(&importer.export));
-    Ok(imported.chain(read).cloned().collect())
+    Ok(imported.chain(read_by_others).cloned().collect())
 }
 
-/// Does the same as [`outputs_in_use`] for a stack that an earlier run has put on record. Only what the record protects can stay.
-/// It lists the outputs for which that run has found readers.
+/// Like [`outputs_in_use`], for a stack that an earlier run has put on record. Exports stay only if the record says
+/// that the proxy stack has exports. The record also lists the outputs for which that run found readers.
 async fn outputs_to_keep(
     invocation: &Invocation,
     key: &RecordKey,
@@ -308,7 +331,7 @@ async fn outputs_to_keep(
     }
 }
 
-/// Says so if a part of a stack stays in CloudFormation.
+/// Returns a warning if outputs stay in a proxy stack.
 fn proxy_warning(key: &RecordKey, kept_outputs: &BTreeSet<String>) -> Option<String> {
     (!kept_outputs.is_empty()).then(|| {
         format!(

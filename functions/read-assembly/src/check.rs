@@ -1,4 +1,6 @@
-//! Finds everything that can be known to be wrong with the selected stacks without their records.
+//! Validates the selected stacks before a run changes anything: their asset manifests, templates, parameters and
+//! resource types. These checks use no state records, so errors that a value from the last deploy could fix are ignored
+//! here and left to the plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +22,8 @@ use serde_json::{Map, Value};
 
 use crate::IN_FLIGHT;
 
-/// Leaves out stacks without resources (requirement T16). Returns those that are on record, which count as having left the app.
+/// Removes the stacks without resources from the selection (requirement T16). Returns those of them that are deployed,
+/// which are treated as removed from the app.
 pub(crate) async fn leave_out_empty(
     invocation: &Invocation,
     selection: &mut Selection,
@@ -52,13 +55,15 @@ pub(crate) async fn check(
             stack.admit_readers();
         }
     }
+
     let changes_registry = selection.stacks.iter().any(SelectedStack::changes_registry);
     let checks = selection.stacks.iter().map(|stack| check_stack(invocation, stack, input, changes_registry));
     let assets = Error::collect(concurrently(1, checks).await)?;
     Ok(assets.iter().flat_map(Assets::paths).map(str::to_owned).collect())
 }
 
-/// `changes_registry` says whether a stack of the run does so.
+/// Checks one stack, and returns its assets. `changes_registry` says whether any stack of the run adds types to the
+/// CloudFormation registry.
 async fn check_stack(
     invocation: &Invocation,
     stack: &SelectedStack,
@@ -74,8 +79,8 @@ async fn check_stack(
     let sources = stack.sources(&input.parameters);
     let template = Template::parse(&stack.template, stack.name.as_str());
     if input.options.publish_only {
-        // Publishing needs no parameters, but a secret in plain text was given away all the same (requirement S21). Assets can
-        // also be published for a template that cdkd cannot deploy.
+        // Publishing needs no parameters, but a plaintext secret is still refused, because it has been exposed
+        // (requirement S21). Assets can be published even for a template that cdkd cannot deploy.
         if let Some(template) = template.ok()
             && stack.skipped().is_none()
         {
@@ -90,7 +95,7 @@ async fn check_stack(
         let check = || check_template(stack, &template, &sources, &lookups);
         let mut unlisted = invocation.lookups.evaluate(&stack.region, &lookups, check).await?;
         if changes_registry {
-            // The run may add all but those of AWS.
+            // The run itself may register any type outside the `AWS::` namespace.
             unlisted.retain(|type_name, _| type_name.starts_with("AWS::"));
         }
         check_registry(invocation, &stack.region, unlisted).await?;
@@ -98,7 +103,7 @@ async fn check_stack(
     Ok(Assets { files, images })
 }
 
-/// Refuses types that the registry of the account does not have either.
+/// Refuses resource types that neither cdkd nor the account's CloudFormation registry knows.
 async fn check_registry(invocation: &Invocation, region: &Region, types: UnlistedTypes) -> Result<()> {
     let ask = |(type_name, location): (ResourceType, TemplateLocation)| async move {
         let registered = invocation.cloudformation.registered_type(region, &type_name).await;
@@ -110,7 +115,7 @@ async fn check_registry(invocation: &Invocation, region: &Region, types: Unliste
     Error::collect(concurrently(IN_FLIGHT, types.into_iter().map(ask)).await).map(drop)
 }
 
-/// Types that only the registry of the account may know, each with the place of a resource.
+/// The resource types that cdkd does not know, each with the location of a resource that uses it.
 type UnlistedTypes = BTreeMap<ResourceType, TemplateLocation>;
 
 /// Checks what can be checked without the record. A secret in plain text is refused before it is written anywhere (requirement
@@ -127,6 +132,7 @@ fn check_template(
         // The record may have the missing value.
         Err(error) => {
             ignore(Code::MissingParameter, error)?;
+
             // Without all parameters, no condition can be evaluated. So only resources without a condition are checked.
             let conditions = std::iter::empty().collect();
             return stack_plan::check_types(&stack.key(), template, &conditions);
@@ -147,6 +153,7 @@ fn check_template(
         assets: &AssetRedirections::default(),
         lookups,
     };
+
     let tree = StackTree::unread(root, |path| {
         let nested = format!("/{}-{}/", stack.name, flatten(path));
         pseudo.stack_id.replace(&format!("/{}/", stack.name), &nested)
@@ -158,13 +165,14 @@ fn check_template(
         }
         checked => checked?,
     }
+
     let types = tree
         .stacks()
         .map(|(_, stack)| stack_plan::check_types(&stack.key, &stack.template, &stack.conditions));
     Ok(Error::collect(types)?.into_iter().flatten().collect())
 }
 
-/// Returns the error unless it and all of its parts have this code.
+/// Succeeds if the error, and every error combined in it, has this code. Otherwise returns the error.
 fn ignore(code: Code, error: Error) -> Result<()> {
     let all = error.details().get("errors").and_then(Value::as_array);
     let has_only_code =

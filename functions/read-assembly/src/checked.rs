@@ -1,4 +1,6 @@
-//! Reads the stacks of the source of a run, and refuses all that can be known to be wrong with them.
+//! The middle phase of `read-assembly`, after `origin` has found the templates. [`select()`] picks the stacks that the
+//! input asks for. [`read()`] expands their macros, and runs all checks that need no plan: on the input, the templates,
+//! and who owns the stacks. `documents` then writes the resulting [`Findings`].
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -29,7 +31,7 @@ use crate::origin::Origin;
 use crate::templates::Templates;
 use crate::{check, owners};
 
-/// What the checks have found out, and what the documents of the run have to say.
+/// The results of the checks, from which the documents of the run are written.
 pub(crate) struct Findings<'f> {
     pub templates: Templates<'f>,
     pub upload: Upload,
@@ -62,6 +64,7 @@ pub(crate) async fn select(
         publish_only: input.options.publish_only,
         exporters: Exporters::All,
     };
+
     let exports = View::before_task(invocation, run, &input.options);
     let selection = origin.templates.select(request, &exports).await?;
     check_size(selection.stacks.len(), MOST_STACKS)?;
@@ -82,11 +85,11 @@ pub(crate) async fn read<'i>(
     let deploys_app = will_deploy && matches!(input.source, AssemblySource::Upload(_));
     let constructs = Constructs::new(&run.execution, &selection);
 
-    // The deploy of a saved plan has to get the expansions of macros that the plan has had.
+    // Deploying a saved plan must use the same macro expansions as the dry run that made the plan.
     let expanded_by = approved.and_then(|plan| plan.expanded_by.as_ref()).unwrap_or(&run.execution).clone();
     let macros = Box::pin(macros::expand(invocation, run, &expanded_by, &mut selection, input)).await?;
 
-    // The input and the templates are checked.
+    // Check the input and the templates.
     input.parameters.check(&selection, Code::UnknownParameter, "parameters")?;
     input.existing.check(&selection, Code::InvalidInput, "existing resources")?;
     let emptied =
@@ -100,7 +103,7 @@ pub(crate) async fn read<'i>(
     if rollback.is_none() {
         owners::check_owners(invocation, &selection, input).await?;
     }
-    let notices = lasting_stacks(input, &selection, &records, &invocation.settings.rules);
+    let notices = notices_of_non_expiring(input, &selection, &records, &invocation.settings.rules);
     selection.notices.extend(notices);
 
     // A deploy reports a missing asset only if it has to publish it, and a dry run cannot know that.
@@ -128,14 +131,15 @@ async fn task(
         Error::all(refusals)?;
     }
 
-    // Unless the input names alarms, each stack brings those of its last deploy.
+    // Unless the input names rollback alarms, each stack keeps the alarms of its last deploy.
     let triggers = |(_, record): &(_, Option<Record>)| {
         input.rollback_triggers.clone().or_else(|| record.as_ref()?.deploy()?.rollback_triggers)
     };
     let triggers = RollbackTriggers::together(records.iter().filter_map(triggers));
 
     Ok(DeployTask {
-        // The rollback of a deploy deletes what it has created. An adoption has created nothing.
+        // An adoption is never rolled back automatically: a rollback deletes what the run has created, and an adoption
+        // creates nothing.
         options: Options { rollback: input.options.rollback && adoption.stacks.is_empty(), ..input.options },
         guards: Guards { triggers, ..Guards::from_input(input) },
         requests: ResourceRequests::from_input(input),
@@ -153,8 +157,9 @@ async fn task(
     })
 }
 
-/// Returns a notice for each stack that the input wants to expire, and that cannot.
-fn lasting_stacks(
+/// If the input sets an expiry date (after which stacks are destroyed automatically), returns a notice for each stack
+/// that will not or may not expire.
+fn notices_of_non_expiring(
     input: &DeployInput,
     selection: &Selection,
     records: &Records,
@@ -163,14 +168,14 @@ fn lasting_stacks(
     if !matches!(input.expiry(), Some(Expiry::After(_))) {
         return Vec::new();
     }
-    let lasts = |record: &Record| !record.is_new() && record.expiry().is_none();
+    let is_permanent = |record: &Record| !record.is_new() && record.expiry().is_none();
     let is_dependency = |key: &RecordKey| {
         selection.stacks.iter().any(|stack| stack.included_as_dependency && stack.key() == *key)
     };
 
     let mut notices = Vec::new();
     for (key, record) in records {
-        if record.as_ref().is_some_and(lasts) {
+        if record.as_ref().is_some_and(is_permanent) {
             notices.push(format!(
                 "{key} does not expire: it already exists, and only the deploy that creates a stack can give it an expiry date"
             ));

@@ -1,4 +1,8 @@
-//! Reads what the [selection](cdkd_core::run::selection) has to know about stacks that the source of the run does not have.
+//! Adds deployed stacks to a run, beyond those that the user selected from the app: stacks that have left the app and
+//! are to be deleted, and *followers*, which are redeployed to pick up changed values that they import.
+//!
+//! The core makes that [selection](cdkd_core::run::selection). This file reads the state records and *revisions* (the
+//! last deployed templates and settings) that it needs.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -9,7 +13,7 @@ use cdkd_core::run::selection::{DeployedStacks, FollowerSearch, RunStacks, Sourc
 use crate::IN_FLIGHT;
 use crate::redeploy::read_stack;
 
-/// Reads the deployed stacks that may join those of the source, and lets the core select the stacks of the run.
+/// Reads the deployed stacks that may join the run, and lets the core select the final stacks.
 pub(crate) async fn read_and_select(invocation: &Invocation, source: SourceStacks<'_>) -> Result<RunStacks> {
     let regions =
         if source.needs_references() { View::new(invocation).all_extracts().await? } else { Vec::new() };
@@ -21,6 +25,7 @@ pub(crate) async fn read_and_select(invocation: &Invocation, source: SourceStack
             deployed.records.insert(key, record);
         }
     }
+
     if let Some(search) = source.possible_followers(&deployed) {
         read_revisions(invocation, &source, search, &mut deployed).await;
     }
@@ -28,7 +33,8 @@ pub(crate) async fn read_and_select(invocation: &Invocation, source: SourceStack
     select_stacks(source, &deployed)
 }
 
-/// Reads the revisions of all consumers that the search finds. An error counts only if the selection needs that revision.
+/// Reads the revisions of the consumers, then of their consumers, and so on. A read error is stored, and matters only
+/// if the selection needs that revision.
 async fn read_revisions(
     invocation: &Invocation,
     source: &SourceStacks<'_>,

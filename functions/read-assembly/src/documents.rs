@@ -1,4 +1,6 @@
-//! Writes `assembly.json`, `constructs.json` and the templates, which the next steps of the run read.
+//! The last phase of `read-assembly`: writes what the next steps of the run need to the runs bucket. That is
+//! `assembly.json` (the configuration of the run and its stacks), `constructs.json` (the CDK construct paths, for
+//! messages), and the templates.
 
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::Result;
@@ -21,8 +23,8 @@ use crate::checked::Findings;
 /// What the caller has asked for.
 pub(crate) struct RunRequest<'r> {
     pub run: &'r Run,
-    /// The input as a saved plan keeps it.
-    pub given: &'r Value,
+    /// The input as JSON, in the form in which a saved plan stores it.
+    pub input_json: &'r Value,
     pub input: &'r DeployInput,
     /// The saved plan that the run deploys.
     pub approved: Option<SavedPlan>,
@@ -31,7 +33,7 @@ pub(crate) struct RunRequest<'r> {
 /// Writes the documents of the run, and returns the response of the step.
 pub(crate) async fn write(
     invocation: &Invocation,
-    RunRequest { run, given, input, approved }: RunRequest<'_>,
+    RunRequest { run, input_json, input, approved }: RunRequest<'_>,
     mut stacks: RunStacks,
     Findings { templates, upload, mut task, constructs, adoption, macros, expanded_by }: Findings<'_>,
 ) -> Result<Response> {
@@ -44,6 +46,7 @@ pub(crate) async fn write(
             stacks.selection.warnings.extend(stack.role_warning(allowed_roles));
         }
     }
+
     let settings = StackSettings {
         stacks: &stacks,
         input,
@@ -51,6 +54,7 @@ pub(crate) async fn write(
         adopted: &adoption.stacks,
         now: settings::now(),
     };
+
     let (configs, templates_to_write) = settings.configs(run);
     if input.keep_owners && !run.dry_run && approved.is_none() {
         judge_owners(&configs, &stacks.records)?;
@@ -63,14 +67,15 @@ pub(crate) async fn write(
         task.guards.rules = rules.clone();
     }
 
-    // A dry run saves its plan under an id. One of an adoption or a redeploy does so only if a rule demands such a plan.
+    // A dry run saves its plan, so that it can be deployed later by id. For an adoption or a redeploy, it does so only
+    // if a rule of the installation requires a saved plan.
     let saves_plan = !matches!(input.source, AssemblySource::CloudFormation | AssemblySource::Records)
         || keys.iter().any(|key| rules.needs_saved_plan(key));
     if let Some(approved) = approved {
         approved.check_upload(&upload.version)?;
         task.guards.approved = Some(ApprovedPlan::Deploy(approved.stacks));
     } else if run.dry_run && saves_plan {
-        let mut plan = SavedPlan::new(given, upload.version.clone())?;
+        let mut plan = SavedPlan::new(input_json, upload.version.clone())?;
         if macros.may_differ() {
             plan.expanded_by = Some(expanded_by);
         }
@@ -84,6 +89,7 @@ pub(crate) async fn write(
         notices: selection.notices.clone(),
         warnings: [&input.warnings[..], &selection.warnings[..], &adoption.warnings[..]].concat(),
     };
+
     let document = AssemblyDocument {
         publish_only: input.options.publish_only,
         use_cdk_bootstrap_assets: templates.stays_with_cdk_bootstrap(input, selection).await?,
@@ -127,7 +133,7 @@ async fn store(
     Ok(run)
 }
 
-/// Returns the levels of the run, producers first.
+/// Groups the stacks into levels. A stack depends only on stacks of earlier levels.
 fn levels(selection: &Selection) -> Vec<Vec<StackOfLevel>> {
     let stack = |stack: &&SelectedStack| StackOfLevel::new(&stack.key(), &stack.dependencies);
     selection.levels().iter().map(|level| level.iter().map(stack).collect()).collect()

@@ -1,5 +1,6 @@
-//! A deploy that has waited in line selects its stacks again when its turn comes. The runs before it may have added stacks to prune,
-//! finished a rename, or changed owners, alarms and consumers.
+//! Handles the second call of `read-assembly` for a deploy that had to queue for its locks. When its turn comes, the
+//! deploy normally selects its stacks again, because the runs before it may have added stacks to prune, finished a
+//! rename, or changed owners, alarms and consumers.
 
 use std::rc::Rc;
 
@@ -12,7 +13,7 @@ use cdkd_core::{Code, Error, Result};
 
 use crate::source::StoredAssembly;
 
-/// What the run has selected before it waited.
+/// The stacks that the run selected before it queued.
 pub(crate) struct EarlierSelection {
     pub run: Run,
     document: Rc<AssemblyDocument>,
@@ -24,7 +25,8 @@ impl EarlierSelection {
         Ok(Self { run, document })
     }
 
-    /// Whether the selection has to stay, because somebody has approved it, or because another app may be at its address by now.
+    /// Whether the earlier selection must be kept: because somebody has approved it, or because the uploaded assembly
+    /// may have been replaced since.
     pub async fn is_final(&self, invocation: &Invocation, input: &DeployInput) -> Result<bool> {
         if self.document.config.deploy()?.guards.approved.is_some() {
             return Ok(true);
@@ -43,21 +45,22 @@ impl EarlierSelection {
         }
     }
 
-    /// Refuses to roll back another deploy than the one that was the last when the rollback was started.
-    pub fn check_last_deploy(&self, now: &RollbackPoint) -> Result<()> {
+    /// For a rollback of the last deploy: fails if another deploy has become the last one while the rollback was
+    /// queued.
+    pub fn check_last_deploy(&self, current_point: &RollbackPoint) -> Result<()> {
         let stacks = &self.document.config.deploy()?.stacks;
-        let meant = stacks.iter().find_map(|stack| stack.rollback_resources.as_ref());
+        let intended = stacks.iter().find_map(|stack| stack.rollback_resources.as_ref());
 
-        match meant {
-            Some(meant) if meant.point != *now => {
+        match intended {
+            Some(intended) if intended.point != *current_point => {
                 let message = format!(
                     "nothing was rolled back, because the newer run `{}` deployed while this rollback \
                     was waiting",
-                    now.run
+                    current_point.run
                 );
                 let hint = format!(
                     "to undo the newer run too, repeat the rollback and add `--to {}`",
-                    meant.point.name()
+                    intended.point.name()
                 );
                 Err(Error::new(Code::PlanOutdated, message).hint(hint))
             }

@@ -1,4 +1,6 @@
-//! `cdkd-read-assembly` opens the assembly, checks it, selects the stacks and orders them.
+//! `cdkd-read-assembly` is the first step of a deploy. It opens the cloud assembly (the output of `cdk synth`), checks
+//! it, selects the stacks and orders them. For an adoption, a redeploy or a rollback, the templates come from
+//! CloudFormation or from cdkd's state instead.
 //!
 //! It reports everything that can be known to be wrong with the input, before anything is touched. The next step reads
 //! `assembly.json` and the templates, which are in the runs bucket under `runs/{name}/`.
@@ -43,7 +45,7 @@ struct Payload {
     execution: String,
     name: String,
     input: Value,
-    /// The run, if it has waited in line since it has first selected its stacks.
+    /// The run, if this is the second call because it had to queue for its locks.
     waited: Option<Run>,
 }
 
@@ -57,19 +59,20 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
 
     // An execution of `cdkd-plan` is a dry run, whatever its input says.
     let run_of_plan_machine = Run::from_execution(&payload.execution).filter(|run| run.dry_run);
-    let (mut given, approved) =
+    let (mut input_json, approved) =
         saved_plan::complete(&invocation, payload.input, run_of_plan_machine.is_some()).await?;
-    let mut input = DeployInput::parse(&given)?;
+    let mut input = DeployInput::parse(&input_json)?;
     let run = run_of_plan_machine.unwrap_or(Run {
         dry_run: input.options.dry_run,
         ..Run::new(payload.execution, payload.name, RunOperation::Deploy)
     });
 
-    // A run that has waited in line keeps its first selection, unless the runs before it may have changed that.
+    // A run that has queued selects its stacks again, unless its first selection is final.
     let earlier = match payload.waited {
         Some(waited) => Some(EarlierSelection::read(&invocation, waited).await?),
         None => None,
     };
+
     if let Some(earlier) = &earlier
         && earlier.is_final(&invocation, &input).await?
     {
@@ -83,27 +86,28 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         Found::NoTemplates(response) => return respond(&response),
     };
 
-    // `previous` means another run after the next deploy, so a saved plan names the run and its stacks.
+    // After the next deploy, `previous` would mean a different run. So the input that a saved plan stores names the run
+    // and its stacks explicitly.
     if let Some(rollback) = &origin.rollback {
         if rolls_back_last_deploy {
-            given["stacks"] = rollback.names.clone().into();
+            input_json["stacks"] = rollback.names.clone().into();
             if let Some(earlier) = earlier {
                 earlier.check_last_deploy(&rollback.point)?;
             }
         }
-        given["rollbackTo"] = rollback.point.name().into();
+        input_json["rollbackTo"] = rollback.point.name().into();
     }
 
     let selection = Box::pin(checked::select(&invocation, &run, &input, &origin)).await?;
     Box::pin(moves::resolve_paths(&invocation, &mut input.moves, &selection)).await?;
 
-    // The stacks of the source are checked, others join them, and the documents of the run are written.
+    // Check the selected stacks, add the deployed stacks that have to join them, and write the documents of the run.
     let (source, findings) =
         Box::pin(checked::read(&invocation, &run, &input, approved.as_ref(), origin, selection)).await?;
     let stacks = Box::pin(deployed::read_and_select(&invocation, source)).await?;
     findings.macros.check_inherited(&stacks.selection, &stacks.inherited)?;
 
-    let request = RunRequest { run: &run, given: &given, input: &input, approved };
+    let request = RunRequest { run: &run, input_json: &input_json, input: &input, approved };
     respond(&Box::pin(documents::write(&invocation, request, stacks, findings)).await?)
 }
 
@@ -116,7 +120,7 @@ struct Response {
     /// The stacks that CloudFormation has to delete, because the run takes them over.
     #[serde(rename = "cloudFormationStacks")]
     cloudformation_stacks: Vec<StackTreeIds>,
-    /// The stacks that the run takes over from the command line tool.
+    /// The stacks that the run takes over from the separate `cdkd` command line tool (npm).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tool_stacks: Vec<StackRef>,
     notices: Vec<String>,

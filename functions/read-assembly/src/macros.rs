@@ -1,4 +1,6 @@
-//! Replaces the templates with macros by what CloudFormation makes of them, and adds the nested templates and included files that lie in S3.
+//! Completes the templates of the selected stacks before they are checked. It lets CloudFormation expand their macros
+//! (`Transform`), and downloads the nested templates and `AWS::Include` files that are in S3. Each result may reveal
+//! further macros or files, so this repeats until nothing is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,28 +21,30 @@ use cdkd_core::run::selection::InheritedParameters;
 use cdkd_core::template::{BoundParameters, Lookups, Reads};
 use cdkd_core::{Error, Result};
 
-/// How many stacks, and how many templates of each, are expanded at once. An account may ask CloudFormation only some times a second.
+/// How many stacks, and how many templates of each, are expanded at once. CloudFormation allows an account only a few
+/// requests per second.
 const IN_FLIGHT: usize = 4;
 
-/// The stacks whose macros have run.
+/// What the expansion has used and found.
 #[derive(Default)]
 pub(crate) struct Expanded {
+    /// The parameter values with which each stack's macros ran.
     parameters: BTreeMap<RecordKey, BoundParameters>,
-    /// The names of the macros of the user.
-    own: BTreeSet<String>,
+    /// The names of the user-defined macros that ran.
+    user_macros: BTreeSet<String>,
     /// Whether a template or a part of one comes from S3.
     has_downloads: bool,
-    /// The stacks whose values are part of the addresses of such templates.
+    /// The stacks whose outputs are used in the URLs of such templates.
     producers: BTreeSet<RecordKey>,
 }
 
 impl Expanded {
     /// Whether another run could get other templates.
     pub fn may_differ(&self) -> bool {
-        !self.own.is_empty() || self.has_downloads
+        !self.user_macros.is_empty() || self.has_downloads
     }
 
-    /// Refuses renamed stacks whose macros have run without the values that they inherit.
+    /// A renamed stack inherits parameter values from its old name. Fails if its macros ran without those values.
     pub fn check_inherited(&self, selection: &Selection, inherited: &InheritedParameters) -> Result<()> {
         selection.stacks.iter().try_for_each(|stack| {
             let both = inherited.get(&stack.key()).zip(self.parameters.get(&stack.key()));
@@ -49,11 +53,12 @@ impl Expanded {
     }
 }
 
-/// Expands all templates of the selection. `first` is the execution whose results count, see [`macros::expand`].
+/// Expands all templates of the selection. `expanded_by` is the execution whose results are reused, see
+/// [`macros::expand`].
 pub(crate) async fn expand(
     invocation: &Invocation,
     run: &Run,
-    first: &str,
+    expanded_by: &str,
     selection: &mut Selection,
     input: &DeployInput,
 ) -> Result<Expanded> {
@@ -64,13 +69,16 @@ pub(crate) async fn expand(
     let stacks =
         selection.stacks.iter_mut().filter(|stack| !input.options.publish_only && is_incomplete(stack));
     let all =
-        concurrently(IN_FLIGHT, stacks.map(|stack| expand_stack(invocation, run, first, stack, input))).await;
-    for one in Error::collect(all)? {
-        expanded.parameters.extend(one.parameters);
-        expanded.own.extend(one.own);
-        expanded.has_downloads |= one.has_downloads;
-        expanded.producers.extend(one.producers);
+        concurrently(IN_FLIGHT, stacks.map(|stack| expand_stack(invocation, run, expanded_by, stack, input)))
+            .await;
+
+    for stack_result in Error::collect(all)? {
+        expanded.parameters.extend(stack_result.parameters);
+        expanded.user_macros.extend(stack_result.user_macros);
+        expanded.has_downloads |= stack_result.has_downloads;
+        expanded.producers.extend(stack_result.producers);
     }
+
     for stack in selection.stacks.iter().filter(|stack| expanded.producers.contains(&stack.key())) {
         selection.warnings.push(format!(
             "the `TemplateURL` of a nested stack uses an output of `{}`. cdkd reads nested templates first, so it used the value \
@@ -78,9 +86,11 @@ pub(crate) async fn expand(
             stack.name
         ));
     }
-    if !expanded.own.is_empty() {
+
+    if !expanded.user_macros.is_empty() {
         for stack in &selection.stacks {
-            for name in stack.provided_macros().into_iter().filter(|name| expanded.own.contains(name)) {
+            for name in stack.provided_macros().into_iter().filter(|name| expanded.user_macros.contains(name))
+            {
                 selection.warnings.push(format!(
                 "macros run before any stack is deployed, so the macro `{name}` ran in the version from before this deploy. If \
                  this deploy of `{}` changes the macro, deploy once more",
@@ -92,10 +102,11 @@ pub(crate) async fn expand(
     Ok(expanded)
 }
 
+/// Completes the templates of one stack, in rounds.
 async fn expand_stack(
     invocation: &Invocation,
     run: &Run,
-    first: &str,
+    expanded_by: &str,
     stack: &mut SelectedStack,
     input: &DeployInput,
 ) -> Result<Expanded> {
@@ -106,6 +117,7 @@ async fn expand_stack(
     {
         sources.previous = found.record.deploy().unwrap_or_default().parameters.into_iter().collect();
     }
+
     let lookups = &if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
     let service = &invocation.lookups;
     let allowed = &invocation.settings.macros;
@@ -122,39 +134,44 @@ async fn expand_stack(
             imports: &imported,
             included_files: &included_files,
         };
-        let next = service.evaluate(&key.region, lookups, || stack.missing_templates(known, allowed)).await?;
-        if next.is_empty() {
+
+        let missing =
+            service.evaluate(&key.region, lookups, || stack.missing_templates(known, allowed)).await?;
+        if missing.is_empty() {
             return Ok(Expanded { parameters: BTreeMap::from([(key, bound)]), ..expanded });
         }
-        let expansions = next
+
+        let expansions = missing
             .expansions
             .iter()
-            .map(|(_, expansion)| macros::expand(invocation, run, first, &key, expansion));
+            .map(|(_, expansion)| macros::expand(invocation, run, expanded_by, &key, expansion));
         let results = Error::collect(concurrently(IN_FLIGHT, expansions).await)?;
-        for ((path, expansion), template) in next.expansions.iter().zip(results) {
-            expanded.own.extend(expansion.own_macros().map(str::to_owned));
+        for ((path, expansion), template) in missing.expansions.iter().zip(results) {
+            expanded.user_macros.extend(expansion.own_macros().map(str::to_owned));
             stack.set_expanded(path, expansion.keep_in(template))?;
         }
+
         let downloads =
-            next.downloads.iter().map(|(_, url)| templates::download(invocation, first, &key, url));
+            missing.downloads.iter().map(|(_, url)| templates::download(invocation, expanded_by, &key, url));
         let results = Error::collect(concurrently(IN_FLIGHT, downloads).await)?;
-        for ((path, url), template) in next.downloads.iter().zip(results) {
+        for ((path, url), template) in missing.downloads.iter().zip(results) {
             expanded.has_downloads = true;
             stack.set_downloaded(path, url, template)?;
         }
 
-        for (uri, url) in next.files_to_include {
-            let file = Box::pin(templates::download(invocation, first, &key, &url)).await;
+        for (uri, url) in missing.files_to_include {
+            let file = Box::pin(templates::download(invocation, expanded_by, &key, &url)).await;
             let file = file.map_err(|error| error.location(&TemplateLocation::stack(key.stack.as_str())))?;
             included_files.insert(uri, file);
             expanded.has_downloads = true;
         }
-        for (path, template) in next.completed {
+
+        for (path, template) in missing.completed {
             stack.set_expanded(&path, template)?;
         }
 
-        if !next.reads.is_empty() {
-            reads.extend(next.reads);
+        if !missing.reads.is_empty() {
+            reads.extend(missing.reads);
             imported = Box::pin(import(invocation, run, input, &key, &reads)).await?;
             expanded.producers.extend(imported.exports.values().map(|found| lock_of(&found.producer)));
             expanded.producers.extend(imported.outputs.keys().map(|read| read.source.clone()));
@@ -162,7 +179,7 @@ async fn expand_stack(
     }
 }
 
-/// Reads the values that the addresses of templates need, as other stacks have them now.
+/// Reads the current exports and outputs that the URLs of nested templates use.
 async fn import(
     invocation: &Invocation,
     run: &Run,

@@ -1,5 +1,6 @@
-//! Resolves the [construct paths](cdkd_core::run::moves::paths) of mapping files. The service does that, because a role that may only
-//! plan cannot read the state.
+//! Translates the [construct paths](cdkd_core::run::moves::paths) in a mapping file to logical ids. A mapping file
+//! lists the resources that were renamed or moved between stacks. The old paths are only in cdkd's state, so this
+//! happens here and not in the client, whose role may not be allowed to read the state.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,7 @@ pub(crate) async fn resolve_paths(
     Ok(())
 }
 
-/// Returns `None` if the stack is not on record.
+/// Returns the construct path of each deployed resource, or `None` if the stack has no state record.
 async fn deployed_paths(
     invocation: &Invocation,
     key: &RecordKey,

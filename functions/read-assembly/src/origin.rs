@@ -1,4 +1,6 @@
-//! Finds the templates of a run: in an upload, in CloudFormation, or in the stored revisions of its stacks.
+//! The first phase of `read-assembly`: finds the templates of a run. A deploy has them in an uploaded cloud assembly,
+//! and an adoption in the CloudFormation stacks that it takes over. A redeploy or a rollback uses *revisions*, the
+//! templates and settings that cdkd stores with each deploy.
 
 use cdkd_aws::Invocation;
 use cdkd_core::Result;
@@ -14,12 +16,12 @@ use crate::source::StoredAssembly;
 use crate::templates::Templates;
 use crate::{Response, redeploy, tool};
 
-/// The templates of a run, and what is known about them besides.
+/// The templates of a run, with the details that their source adds.
 pub(crate) struct Origin<'o> {
     pub templates: Templates<'o>,
     /// The region for stacks that do not name one.
     pub region: Region,
-    /// What is known about stacks that come from their revisions.
+    /// The settings of the stacks that come from revisions.
     pub members: Members,
     pub adoption: Adoption,
     pub rollback: Option<Rollback>,
@@ -79,14 +81,15 @@ async fn read_adopted_stacks(
     check_size(input.stacks.len(), MOST_ADOPTED)?;
     let without_stacks = |notices| Response::without_stacks(run.clone(), notices, input.warnings.clone());
 
-    // The stacks of the cdkd command line tool have records already, which only have to be converted.
+    // Stacks of the separate `cdkd` command line tool already have state records, which only have to be converted.
     let tool_stacks = tool::to_convert(invocation, &input.stacks, &region).await?;
     if !tool_stacks.is_empty() {
         let response = without_stacks(tool_stacks.iter().map(tool::notice).collect());
         return Ok(Found::NoTemplates(Box::new(Response { tool_stacks, ..response })));
     }
 
-    // An earlier run may have put all stacks on record. Then CloudFormation only has to let go of them.
+    // An earlier run may have written the state records of all stacks. Then they only have to be removed from
+    // CloudFormation.
     let (stacks, adoption) = adoption::read_stacks(invocation, run, input, &region).await?;
     if adoption.stacks.is_empty() && !adoption.cloudformation_stacks.is_empty() {
         let response = without_stacks(vec![
@@ -98,7 +101,7 @@ async fn read_adopted_stacks(
         return Ok(Found::NoTemplates(Box::new(Response { cloudformation_stacks, ..response })));
     }
 
-    // The source lacks the stacks that an earlier run has put on record.
+    // Drop the stacks that an earlier run has already adopted, because no templates were read for them.
     input.retain_stacks(|name| adoption.stacks.keys().any(|key| key.stack.as_str() == name));
     Ok(Found::Templates(Box::new(Origin { adoption, ..Origin::new(Templates::Deployed(stacks), region) })))
 }

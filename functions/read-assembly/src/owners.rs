@@ -1,5 +1,6 @@
-//! Finds out to whom stacks and existing resources belong before a run deploys them or takes them over. Nothing may have two
-//! owners, and nothing is created twice.
+//! Checks who owns the stacks and resources of a run before it starts. A stack that CloudFormation has deployed is
+//! refused, because cdkd would create its resources a second time. An existing resource that the input asks to import
+//! is refused if another stack owns it.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::owners::{Wanted, check_unowned};
@@ -31,22 +32,25 @@ pub(crate) async fn stacks_of_cloudformation(
     invocation: &Invocation,
     records: &Records,
 ) -> Result<Vec<Error>> {
-    // CloudFormation may still have a stack that cdkd has taken over, because an adoption deletes it there last.
+    // Only stacks that cdkd has never deployed are checked. CloudFormation may still have an adopted stack, because an
+    // adoption deletes it there last.
     let new = records.iter().filter(|(_, record)| !record.as_ref().is_some_and(Record::was_deployed));
     let checks = new.map(|(key, _)| async move {
         match invocation.cloudformation.has_resources(&key.region, key.stack.as_str()).await {
-            Ok(has_other) => Ok(has_other.then_some(key)),
+            Ok(has_resources) => Ok(has_resources.then_some(key)),
             Err(error) if error.kind() == Kind::Retryable => Err(error),
             // Without the permission to ask, cdkd deploys as if there were no CloudFormation.
             Err(_) => Ok(None),
         }
     });
-    let found: Vec<&RecordKey> = try_concurrently(IN_FLIGHT, checks).await?.into_iter().flatten().collect();
+    let in_cloudformation: Vec<&RecordKey> =
+        try_concurrently(IN_FLIGHT, checks).await?.into_iter().flatten().collect();
 
     let mut errors = Vec::new();
-    for key in &found {
+    for key in &in_cloudformation {
         // The next deploy would be refused for the other stacks, so the command names all that one adoption can take.
-        let adopt = NextCommand::adopt(found.iter().copied().filter(|other| other.region == key.region));
+        let adopt =
+            NextCommand::adopt(in_cloudformation.iter().copied().filter(|other| other.region == key.region));
         let is_being_adopted = invocation.cloudformation.is_being_adopted(key).await.unwrap_or(false);
         let hint = if is_being_adopted {
             format!(
@@ -83,6 +87,7 @@ pub(crate) async fn check_owners(
         if existing.is_empty() {
             continue;
         }
+
         let template: Value = serde_json::from_slice(&stack.template).unwrap_or_default();
         wanted.extend(existing.into_iter().map(|(logical_id, physical_id)| Wanted {
             key: stack.key(),

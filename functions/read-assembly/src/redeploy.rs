@@ -1,4 +1,6 @@
-//! Reads the revisions of stacks, so that a run can deploy them again. Resources that the run shall forget are left out.
+//! Reads the stacks of a redeploy, which needs no cloud assembly. It uses each stack's *revision*, the templates and
+//! settings that cdkd stored with its last deploy. The input may name resources to *forget*: cdkd stops managing them
+//! without deleting them, so they are removed from the templates.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::revisions::Fetched;
@@ -37,13 +39,13 @@ pub(crate) async fn read_stacks(
     Ok((stacks, members))
 }
 
-/// Refuses to forget what no template has. Otherwise a mistyped name would have no effect.
-fn check_found(wanted: &[String], found: &[String], stacks: &Descriptions) -> Result<()> {
+/// Fails if a resource to forget was not found. Otherwise a mistyped name would silently have no effect.
+fn check_found(to_forget: &[String], forgotten: &[String], stacks: &Descriptions) -> Result<()> {
     let sections = stacks.values().filter_map(|stack| stack.template["Resources"].as_object());
-    let known: Vec<&String> = sections.flat_map(|resources| resources.keys()).collect();
+    let logical_ids: Vec<&String> = sections.flat_map(|resources| resources.keys()).collect();
 
     let mut errors = Vec::new();
-    for name in wanted.iter().filter(|name| !found.contains(name)) {
+    for name in to_forget.iter().filter(|name| !forgotten.contains(name)) {
         let message = format!(
             "cdkd cannot stop managing `{name}`: the named stacks have no resource with that logical id, and no undeleted old \
              resource with that physical id"
@@ -55,7 +57,7 @@ fn check_found(wanted: &[String], found: &[String], stacks: &Descriptions) -> Re
                 NextCommand::resources(stack)
             ));
         }
-        errors.push(error.suggest(name, known.iter().copied()));
+        errors.push(error.suggest(name, logical_ids.iter().copied()));
     }
     Error::all(errors)
 }

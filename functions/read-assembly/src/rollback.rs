@@ -1,4 +1,9 @@
-//! Reads what the stacks of a rollback [go back to](cdkd_core::run::rollback).
+//! Prepares a [rollback](cdkd_core::run::rollback), which deploys the stacks as they were at an earlier *point*: just
+//! before or after a given run.
+//!
+//! It finds that point in the log of deploys, and then reads each stack's history and its *revision* (the stored
+//! templates and settings) of that time. A stack that did not exist then is destroyed, and a stack that was removed
+//! since is created again.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +38,7 @@ use crate::templates::Descriptions;
 /// What a rollback needs besides the templates.
 pub(crate) struct Rollback {
     pub point: RollbackPoint,
-    /// The names of the stacks that runs have changed since.
+    /// The names of the stacks that have changed since the point.
     pub names: Vec<String>,
     pub stacks: RollbackStacks,
 }
@@ -92,7 +97,7 @@ pub(crate) async fn read_stacks(
     Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
     scope.check_has_earlier_deploy(&stacks)?;
 
-    // Resources that were retained since come back, unless another stack has taken them over.
+    // Resources that were removed but retained since the point are reused, unless another stack has taken them over.
     let mut given = Given::new();
     for key in stacks.keys() {
         given.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
@@ -147,7 +152,8 @@ fn describe(
         rollback.notices.extend(notice_of_lookups(&key, &revision));
         descriptions.insert(key.clone(), revision.description());
 
-        // No revision has the alarms and the expiry of a stack. The entry of the run that has removed it keeps them.
+        // Revisions do not store a stack's alarms and expiry date. The history entry of the run that removed the stack
+        // does.
         let mut member = member(scope, &key, &record, revision);
         if comes_back
             && let Some((_, removal)) =
@@ -162,7 +168,7 @@ fn describe(
     (descriptions, members)
 }
 
-/// Returns the stacks that go back, and a warning for each stack of the target deploy that does not.
+/// Returns the stacks to roll back, and a warning for each stack of the target deploy that is left out.
 async fn select(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
@@ -173,17 +179,19 @@ async fn select(
     });
     let joined = try_concurrently(IN_FLIGHT, joining).await?.into_iter().flatten().collect();
     let reads = scope.candidates(&joined).into_iter().map(|(key, history)| async move {
-        Ok::<_, Error>((key, returning(invocation, scope, key, history).await?))
+        Ok::<_, Error>((key, role_of_stack(invocation, scope, key, history).await?))
     });
+
     let mut stacks = BTreeMap::new();
     let mut warnings = scope.unselected();
-    for (key, part) in try_concurrently(IN_FLIGHT, reads).await? {
-        match part {
-            Part::GoesBack(stack) => drop(stacks.insert(key.clone(), *stack)),
-            Part::Excluded(warning) => warnings.push(warning),
-            Part::AsThen => {}
+    for (key, role) in try_concurrently(IN_FLIGHT, reads).await? {
+        match role {
+            StackRole::GoesBack(stack) => drop(stacks.insert(key.clone(), *stack)),
+            StackRole::Excluded(warning) => warnings.push(warning),
+            StackRole::Unchanged => {}
         }
     }
+
     for key in scope.without_history() {
         if !invocation.state.records().knows(&key).await? {
             warnings.push(scope.left_behind(&key, "cdkd no longer manages it"));
@@ -192,30 +200,32 @@ async fn select(
     Ok((stacks, warnings))
 }
 
-/// The part that a stack has in a rollback.
-enum Part {
+/// What a rollback does with a stack.
+enum StackRole {
     GoesBack(Box<Returning>),
-    /// It stays as it is, with this warning.
+    /// The stack is left out, with this warning.
     Excluded(String),
-    /// No run has changed it since, or it is gone and did not exist then either.
-    AsThen,
+    /// The stack is already as it was at the point: unchanged since, or absent both then and now.
+    Unchanged,
 }
 
-async fn returning(
+/// Decides whether a stack is rolled back, and reads the revision to which it returns.
+async fn role_of_stack(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
     key: &RecordKey,
     history: &History,
-) -> Result<Part> {
+) -> Result<StackRole> {
     let revisions = invocation.state.revisions(key);
     let keys = scope.rolled_back(key, history)?;
-    let Some(first) = keys.first() else { return Ok(Part::AsThen) };
+    let Some(first_undone) = keys.first() else { return Ok(StackRole::Unchanged) };
     let revision = async {
-        let Some(digest) = RollbackScope::revision(key, first)? else { return Ok(None) };
+        let Some(digest) = RollbackScope::revision(key, first_undone)? else { return Ok(None) };
         let Some(revision) = revisions.read_earlier(digest).await? else {
-            let kept = Box::pin(last_with_revision(invocation, key, history, first)).await?;
-            return Err(revision_is_gone(key, first, kept));
+            let last_available = Box::pin(last_with_revision(invocation, key, history, first_undone)).await?;
+            return Err(revision_is_gone(key, first_undone, last_available));
         };
+
         // A stack gets an empty revision while it is pruned.
         let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
         Ok::<_, Error>(exists.then_some(revision))
@@ -232,12 +242,13 @@ async fn returning(
     let is_on_record = found.is_some();
     let record = found.unwrap_or_else(|| Record::new(key));
     if let Some(warning) = scope.exclusion(key, &record, &rolled_back) {
-        return Ok(Part::Excluded(warning));
+        return Ok(StackRole::Excluded(warning));
     }
+
     // This error comes only now, because an excluded stack needs no revision.
     let revision = revision?;
-    // The history was listed before the record was read. A deploy in between has added an entry, and then the
-    // two do not fit.
+    // The history was listed before the record was read. If a deploy has added an entry in between, the two are
+    // inconsistent.
     if revisions.history().await?.entries.last() != history.entries.last() {
         return Err(Error::new(
             Code::PlanOutdated,
@@ -245,17 +256,18 @@ async fn returning(
         )
         .hint("wait for that deploy to finish, and start the rollback again"));
     }
+
     if revision.is_none() && !is_on_record && !invocation.state.records().knows(key).await? {
-        return Ok(Part::AsThen);
+        return Ok(StackRole::Unchanged);
     }
-    if first.before == Before::New && had_predecessor(invocation, scope, key, first).await? {
+    if first_undone.before == Before::New && had_predecessor(invocation, scope, key, first_undone).await? {
         let why = "an earlier stack had the same name, and cdkd cannot tell whether it still existed before that deploy";
-        return Ok(Part::Excluded(scope.left_behind(key, why)));
+        return Ok(StackRole::Excluded(scope.left_behind(key, why)));
     }
-    Ok(Part::GoesBack(Box::new(Returning { record, revision, rolled_back })))
+    Ok(StackRole::GoesBack(Box::new(Returning { record, revision, rolled_back })))
 }
 
-/// Returns the last entry before `first` that has found a revision which still exists.
+/// Returns the last deploy before `first` whose preceding revision is still stored.
 async fn last_with_revision<'h>(
     invocation: &Invocation,
     key: &RecordKey,
@@ -272,7 +284,7 @@ async fn last_with_revision<'h>(
     Ok(None)
 }
 
-/// Whether a stack of this name was deployed before the rollback point. Nothing tells when it was destroyed.
+/// Whether an earlier stack of this name was deployed before the rollback point. Nothing records when it was destroyed.
 async fn had_predecessor(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
@@ -290,25 +302,28 @@ async fn had_predecessor(
     Ok(false)
 }
 
-/// Adds the other stacks of moves that are not finished, as they are.
+/// If a resource move between stacks is unfinished, adds the other stack of the move, with its current revision.
 async fn add_partners(
     invocation: &Invocation,
     stacks: &mut BTreeMap<RecordKey, Returning>,
     scope: &RollbackScope<'_>,
 ) -> Result<()> {
     for key in scope.missing_partners(stacks) {
-        stacks.extend(as_it_is(invocation, &key).await?.map(|stack| (key, stack)));
+        stacks.extend(with_current_revision(invocation, &key).await?.map(|stack| (key, stack)));
     }
     for (key, ids) in scope.missing_sources(stacks) {
-        // A resource that the source has no place for would be deleted.
-        let has_places = |stack: &Returning| ids.iter().all(|id| stack.earlier_type(id).is_some());
-        stacks.extend(as_it_is(invocation, &key).await?.filter(has_places).map(|stack| (key, stack)));
+        // The source stack joins only if its template declares all resources that move back. Otherwise they would be
+        // deleted.
+        let declares_all = |stack: &Returning| ids.iter().all(|id| stack.earlier_type(id).is_some());
+        stacks.extend(
+            with_current_revision(invocation, &key).await?.filter(declares_all).map(|stack| (key, stack)),
+        );
     }
     Ok(())
 }
 
 /// Reads a stack that takes part in the rollback with its present revision.
-async fn as_it_is(invocation: &Invocation, key: &RecordKey) -> Result<Option<Returning>> {
+async fn with_current_revision(invocation: &Invocation, key: &RecordKey) -> Result<Option<Returning>> {
     let tree = invocation.state.records().tree(key, &[]).await?;
     let revisions = invocation.state.revisions(key);
     let Some(record) = tree.merged() else { return Ok(None) };
@@ -336,6 +351,7 @@ async fn check_owners(
     check_unowned(invocation, &wanted).await
 }
 
+/// Returns the settings with which a stack takes part in the rollback.
 fn member(scope: &RollbackScope<'_>, key: &RecordKey, record: &Record, revision: Revision) -> Member {
     let mut member = Member {
         assets: revision.assets,
@@ -343,10 +359,11 @@ fn member(scope: &RollbackScope<'_>, key: &RecordKey, record: &Record, revision:
         restored_parameters: Some(revision.parameters),
         ..Member::new(StackReason::Chosen, key, record)
     };
+
     if record.is_new() {
         member.app = revision.app;
     }
-    // A revision does not say on which stacks it has depended, but the order of its run does.
+    // A revision does not store the stack's dependencies, but the logged summary of its run does.
     if !scope.point.is_before {
         member.depends_on.extend(scope.summary.needs_of(key));
     } else if let Some(stack) = scope.summary.stack(key) {

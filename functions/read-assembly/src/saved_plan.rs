@@ -1,11 +1,13 @@
-//! Finds out what a run has to do: what its input says, or the plan that the input names.
+//! Completes the input of a run that deploys a *saved plan*. A dry run stores its plan and its input under an id. A
+//! later deploy gives that id, and this file replaces the id with the stored input.
 
 use cdkd_aws::Invocation;
 use cdkd_core::Result;
 use cdkd_core::run::guards::saved_plan::{SavedPlan, requested_id};
 use serde_json::Value;
 
-/// Returns the complete input, and the plan from which it comes. With `only_plans`, it is that of a dry run whatever it says.
+/// Returns the complete input, and the saved plan if the input names one. `only_plans` forces a dry run, whatever the
+/// input says.
 pub(crate) async fn complete(
     invocation: &Invocation,
     mut input: Value,
@@ -18,7 +20,8 @@ pub(crate) async fn complete(
         input = saved.input_of(&input);
         plan = Some(saved);
     }
-    // An input of another form is refused when it is parsed.
+
+    // A malformed input is left alone here, and is refused when it is parsed.
     if only_plans && input.is_object() && matches!(input["options"], Value::Null | Value::Object(_)) {
         input["options"]["dryRun"] = true.into();
     }

@@ -1,4 +1,6 @@
-//! Reads an assembly from S3, where it is a zip or the objects below a prefix.
+//! Reads the cloud assembly that the client has uploaded to S3. The upload is either a zip, whose assets may be in
+//! further zips (*parts*), or plain objects below a prefix. Only the manifests and templates that the core asks for are
+//! fetched, and the version of the upload is recorded, so that later steps notice if it was replaced.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +42,8 @@ impl<'a> StoredAssembly<'a> {
         Ok(source)
     }
 
-    /// Returns the current version of the upload with the assets at the given paths, and a warning for each that it lacks.
+    /// Returns the current version of the upload, covering the assets at the given paths, and a warning for each
+    /// missing asset.
     pub async fn upload(&self, assets: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
         let (found, missing) = if let Some(zip) = &self.zip {
             let files =
@@ -72,52 +75,57 @@ impl<'a> StoredAssembly<'a> {
             let target = DeployTarget { account: &stack.account, region: &stack.region };
             AssetRedirections::is_needed(&stack.asset_manifests, target)
         });
+
         let is_read = option.is_none() && has_assets_there;
         let cdk_json = if is_read { self.document(CDK_JSON).await? } else { None };
         opted_out(option, cdk_json.as_deref())
     }
 
-    /// Selects the stacks. One that only the name of an export ties to them joins if that export does not exist yet. Otherwise the
-    /// run would deploy its pending edits, for which nobody has asked.
+    /// Selects the stacks. A stack that is related to them only by an export name is added only if that export does not
+    /// exist yet. Otherwise the run would deploy changes to that stack that nobody asked for.
     pub async fn select(&self, request: Request, exports: &View<'_>) -> Result<Selection> {
         let mut missing = BTreeSet::new();
         loop {
             let exporters = Exporters::OfMissing(missing.clone());
             let selection = self.read(Request { exporters, ..request.clone() }).await?;
 
-            let known = missing.len();
+            let missing_before = missing.len();
             for export in &selection.expected_exports {
                 if !exports.has_export(&export.producer.region, &export.name).await? {
                     missing.insert(export.clone());
                 }
             }
-            if missing.len() == known {
+
+            if missing.len() == missing_before {
                 return Ok(selection);
             }
         }
     }
 
+    /// Fetches the files that the core's reader asks for, until it can make the selection.
     async fn read(&self, request: Request) -> Result<Selection> {
-        let mut opening = AssemblyReader::new(request);
+        let mut reader = AssemblyReader::new(request);
         let mut first = true;
         loop {
-            let needed = opening.need();
+            let needed = reader.need();
             if needed.is_empty() {
-                return opening.finish();
+                return reader.finish();
             }
+
             let documents = concurrently(IN_FLIGHT, needed.iter().map(|path| self.document(path))).await;
             for (path, document) in needed.iter().zip(documents) {
                 // If there is nothing at all below the prefix, the error is about the address, not about a
                 // missing manifest.
-                if first && matches!(document, Ok(None)) && self.is_nothing().await? {
+                if first && matches!(document, Ok(None)) && self.is_empty_prefix().await? {
                     return Err(assembly_not_found(&self.location.to_string()));
                 }
-                opening.supply_fetched(path, document)?;
+                reader.supply_fetched(path, document)?;
             }
             first = false;
         }
     }
 
+    /// Returns a file of the assembly, or `None` if it does not exist.
     async fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
         if let Some(part) = self.parts.containing(path) {
             return UploadedZip::open(self.invocation, self.location.bucket(), part.clone())
@@ -125,6 +133,7 @@ impl<'a> StoredAssembly<'a> {
                 .document(path)
                 .await;
         }
+
         if let Some(zip) = &self.zip {
             return zip.document(path).await;
         }
@@ -134,7 +143,7 @@ impl<'a> StoredAssembly<'a> {
         Ok(object.map_err(|error| unreadable(&self.location, error))?.map(|object| object.body))
     }
 
-    async fn is_nothing(&self) -> Result<bool> {
+    async fn is_empty_prefix(&self) -> Result<bool> {
         let Location::Prefix { bucket, prefix } = &self.location else { return Ok(false) };
         Ok(self.invocation.aws.store.list(bucket, prefix).await?.is_empty())
     }

@@ -1,4 +1,6 @@
-//! Gives the same access to the templates of a run, whether they are uploaded or come from stacks that exist.
+//! Hides where the templates of a run come from, so that the rest of `read-assembly` treats all runs alike. A deploy
+//! has an uploaded cloud assembly. An adoption, a redeploy and a rollback use the templates of stacks that are already
+//! deployed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +21,7 @@ pub(crate) type Descriptions = BTreeMap<RecordKey, StackDescription>;
 
 pub(crate) enum Templates<'t> {
     Uploaded(Box<StoredAssembly<'t>>),
-    /// The stacks as their revisions or CloudFormation describe them. They have no assets to publish.
+    /// The stacks as CloudFormation or cdkd's stored templates describe them. They have no assets to publish.
     Deployed(Descriptions),
 }
 
@@ -31,7 +33,8 @@ impl Templates<'_> {
         }
     }
 
-    /// Returns the current version of the upload with the assets at the given paths, and a warning for each that it lacks.
+    /// Returns the current version of the upload, covering the assets at the given paths, and a warning for each
+    /// missing asset.
     pub async fn upload(
         &self,
         invocation: &Invocation,
@@ -42,13 +45,13 @@ impl Templates<'_> {
             return assembly.upload(assets).await;
         }
 
-        // The document of the run needs an address, and no step reads anything from this one.
-        let nowhere = Location::Prefix {
+        // There is no upload, but `assembly.json` needs an address. No step reads from this placeholder.
+        let placeholder = Location::Prefix {
             bucket: invocation.settings.runs_bucket.clone(),
             prefix: run.document("deployed/"),
         };
         let empty = FoundUpload::Prefix(Listing::default());
-        Ok((Upload::new(nowhere.to_string(), &empty, []), Vec::new()))
+        Ok((Upload::new(placeholder.to_string(), &empty, []), Vec::new()))
     }
 
     /// Whether assets stay in the storage of `cdk bootstrap`.

@@ -1,4 +1,6 @@
-//! Finds the stacks that a run takes over from a newer version of the cdkd command line tool.
+//! Finds the stacks of an adoption that were deployed by the separate `cdkd` command line tool (npm), and not by
+//! CloudFormation. Newer versions of that tool write state records in another format. Adopting such a stack only
+//! converts its records, which `save-state` does.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::tasks::{UNLIMITED, try_concurrently};
@@ -7,8 +9,8 @@ use cdkd_core::run::StackRef;
 use cdkd_core::state::conversion;
 use cdkd_core::{Code, Error, NextCommand, Result};
 
-/// Returns those of the stacks whose records have to be converted. Refuses them if that is not possible, or if CloudFormation
-/// has others of the run.
+/// Returns the named stacks whose records have to be converted. Fails if a conversion is impossible, or if the run
+/// mixes such stacks with stacks that have to be adopted from CloudFormation.
 pub(crate) async fn to_convert(
     invocation: &Invocation,
     names: &[String],
@@ -20,12 +22,21 @@ pub(crate) async fn to_convert(
         let newer = tree.to_convert(&key);
         let account = &invocation.settings.account;
         Error::collect(newer.iter().map(|(key, loaded)| conversion::convert(account, key, &loaded.record)))?;
-        Ok::<_, Error>((!newer.is_empty(), key))
+        Ok::<_, Error>((key, !newer.is_empty()))
     });
-    let (newer, others): (Vec<_>, Vec<_>) =
-        try_concurrently(UNLIMITED, checks).await?.into_iter().partition(|(is, _)| *is);
-    if !newer.is_empty() {
-        for (_, key) in &others {
+
+    let mut tool_stacks: Vec<RecordKey> = Vec::new();
+    let mut others: Vec<RecordKey> = Vec::new();
+    for (key, needs_conversion) in try_concurrently(UNLIMITED, checks).await? {
+        if needs_conversion {
+            tool_stacks.push(key);
+        } else {
+            others.push(key);
+        }
+    }
+
+    if !tool_stacks.is_empty() {
+        for key in &others {
             // An earlier run may have converted it.
             let is_on_record = invocation.state.records().read(key).await?.is_some();
             if !is_on_record || invocation.cloudformation.has_resources(region, key.stack.as_str()).await? {
@@ -41,10 +52,10 @@ pub(crate) async fn to_convert(
             }
         }
     }
-    Ok(newer.iter().map(|(_, key)| key.into()).collect())
+    Ok(tool_stacks.iter().map(StackRef::from).collect())
 }
 
-/// Says what becomes of a stack.
+/// Returns the notice that tells the user about the conversion of a stack.
 pub(crate) fn notice(stack: &StackRef) -> String {
     format!(
         "{} is adopted from the separate tool `cdkd` (npm), which must not deploy it any more; its resources do not change",

@@ -1,5 +1,6 @@
-//! `cdkd-resolve` makes the plan of a stack: it resolves parameters, conditions and references, and compares
-//! the result with the record.
+//! `cdkd-resolve` makes the plan of a stack: it resolves parameters, conditions and references, and compares the result
+//! with the stack's state record. To *judge* a plan is to run all checks that can refuse it. A stack's *producers* are
+//! the stacks that it depends on.
 //!
 //! | payload | does |
 //! |---|---|
@@ -11,11 +12,11 @@
 //! | `{run, stack}` | plans one stack, and records how its exports and imports change before it looks at other stacks |
 //! | `{run, stacks}` in a dry run | plans all stacks |
 //!
-//! `provision` reads the plan from `plan.json` in the runs bucket. It is in stored form, so it contains no
-//! secret.
+//! `provision` reads the plan from `plan.json` in the runs bucket. The plan has only dynamic references to secrets,
+//! never their values.
 //!
-//! Each of the `actions` reads, decides and writes. Only `read` and `write` have the invocation, and the decisions are plain functions
-//! of the core. Where a read depends on a decision, `rounds` lets the two take turns.
+//! Each module in `actions` reads, decides and writes. Only `read` and `write` send requests, and the decisions are
+//! pure functions of the core. `rounds` has the loops in which a decision leads to further reads.
 
 mod actions;
 mod read;
@@ -48,7 +49,8 @@ enum Payload {
         action: Action,
         run: Run,
         stacks: Vec<StackRef>,
-        /// Whether new stacks may start early. An execution that an earlier version of cdkd has begun has no steps for that.
+        /// Whether new stacks may create resources before their producers are done. An execution that an older version
+        /// of cdkd started has no states for that.
         #[serde(default)]
         early: bool,
     },
@@ -98,7 +100,8 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     }
 }
 
-/// An outdated plan is easier to understand with the run that has come in between. Any other error stays as it is.
+/// If a saved plan is outdated, adds to the error which run has changed the stack since. Returns other errors
+/// unchanged.
 async fn explain_outdated(reader: &Reader, error: Error) -> Error {
     let Some(stack) = changed_stack(&error) else { return error };
 

@@ -1,4 +1,6 @@
-//! `cdkd-save-state` begins and ends a run, and its part in each stack.
+//! `cdkd-save-state` does the bookkeeping of a run: it locks the stacks, lets runs and stacks wait for each other,
+//! saves the state records, and unlocks. The *line* is the queue of runs that wait for locks. A stack's *turn* comes
+//! when the stacks that it depends on are done, and *early creates* are those that it makes before then.
 //!
 //! | action | does |
 //! |---|---|
@@ -152,7 +154,7 @@ async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
             respond_empty(early::signal_producers(invocation, &run, &stack).await)
         }
 
-        // It writes down what it has done.
+        // The run saves what it has done.
         Payload::Move { run, stacks } => {
             Box::pin(moves::make(invocation, &run, &stacks)).await?;
             Ok(json!({ "run": run }))
@@ -163,7 +165,7 @@ async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
         Payload::Commit(payload) => respond(&Box::pin(commit::commit(payload, invocation)).await?),
         Payload::Convert(payload) => respond(&Box::pin(convert::convert(payload, invocation)).await?),
 
-        // With alarms, it publishes only after the monitoring time.
+        // A run with rollback alarms publishes its outputs only after the monitoring time.
         Payload::Stage { run, stack } => {
             let stack = Box::pin(stage::stage(invocation, &run, &stack)).await?;
             respond(&commit::PublishResponse { stack })
@@ -176,7 +178,7 @@ async fn carry_out(payload: Payload, invocation: &Invocation) -> Result<Value> {
             respond_empty(stage::publish_all(invocation, &run, &stacks).await)
         }
 
-        // It ends.
+        // The run ends.
         Payload::Abort(payload) => respond(&abort::abort(payload, invocation).await?),
         Payload::UnlockUnused(payload) => respond_empty(abort::unlock_unused(&payload, invocation).await),
         Payload::Finish(payload) => respond(&finish::finish(payload, invocation).await?),

@@ -1,4 +1,6 @@
-//! Tells whether a stack could be destroyed, or give up some of its exports, without taking them from another stack.
+//! Answers a person's or a pipeline's question: could this stack (the *producer*) be destroyed, or drop some exports,
+//! without breaking another stack? It looks for *consumers*, which import its exports. These can be cdkd stacks, or
+//! CloudFormation stacks that import from the *proxy stack* in which cdkd repeats the exports.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +97,8 @@ async fn check_holders(
     view.dependents(producer, &deleted).await?.refuse(producer)
 }
 
-/// Returns warnings about names that are not on record, because a misspelt name has no consumers either.
+/// Warns about a stack or export that cdkd does not know, because a misspelt name would otherwise look free of
+/// consumers.
 fn warnings_of_unknown_names(
     producer: &RecordKey,
     exports: Option<&[ExportName]>,

@@ -1,4 +1,5 @@
-//! Returns the graph of the references among all stacks.
+//! The action `graph` returns which stacks import or read values from which other stacks, as JSON, DOT, Mermaid or
+//! HTML. The core builds the graph from the state records. This file reads them, and adds the facts that they lack.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -22,7 +23,8 @@ pub(crate) async fn graph(invocation: &Invocation, format: Option<&str>) -> Resu
     let producers = readers::all(&records).map(|reader| reader.source).collect();
     picture.compare_reads(&records, &view.outputs(producers).await?);
 
-    // No record names the stacks of CloudFormation for which a retired export waits.
+    // A retired export has left its template, but stays while stacks import it. No record lists the importers in
+    // CloudFormation, so ask for them.
     for (producer, export, importers) in picture.retired_in_proxies() {
         let found = invocation.cloudformation.importers(&producer, vec![export]).await?;
         importers.extend(found.consumers.into_iter().map(|consumer| consumer.key));

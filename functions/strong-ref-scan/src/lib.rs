@@ -1,8 +1,10 @@
-//! `cdkd-strong-ref-scan` is the step of a run that lets no clean-up delete what another stack holds.
+//! `cdkd-strong-ref-scan` finds the stacks that use another stack's values. Its main job is a step of each run: just
+//! before the deletes, it refuses to delete a resource that another stack still uses through an import (a *strong
+//! reference*).
 //!
-//! It also tells people and pipelines who has values of a stack, and returns the graph of all references. Such a
-//! response is what a destroy, or a deploy that drops exports, would say now. It changes no stack and protects none. If
-//! a scan had to read many records, it keeps what they say in `references.json`.
+//! People and pipelines can also invoke it, to ask who uses a stack or to get the graph of all references. The answer
+//! is what a destroy, or a deploy that drops exports, would say now. Such a query changes and protects no stack. If it
+//! had to read many state records, it caches their references in `references.json`.
 
 mod consumers;
 mod graph;

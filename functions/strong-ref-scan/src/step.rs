@@ -1,5 +1,8 @@
-//! The step before a clean-up. The run has refused its plan already if a stack outside of it held a resource. Since then, a stack may
-//! have begun to import a value that was passed on, or one of the run may have kept an old value.
+//! The last check before a run deletes a stack's resources (the *clean-up*). It fails if another stack still *holds*
+//! one of them, that is, uses its value directly or through a chain of imports.
+//!
+//! The plan was already checked for this. But since then another stack may have begun to import the value, or a stack
+//! of this run may have kept an old value.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::parse_payload;
@@ -52,22 +55,23 @@ async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<(
     Ok(())
 }
 
-/// Refuses the clean-up while a reader in the run has an old value.
+/// Refuses the clean-up while a stack of the run still has an old output that it read with `Fn::GetStackOutput`.
 async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let (config, prepared) =
         futures::try_join!(documents.read::<RunConfig>(), documents.read_if_written::<Prepared>())?;
-    // A stack that leaves has no new values to wait for. The order of the run has let its readers go first.
+    // A stack that is being removed has no new values to wait for, and the run has already handled its readers.
     if config.deploy()?.stack(key)?.reason.leaves() {
         return Ok(());
     }
+
     let view = View::new(invocation);
     let regions = view.all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let mut stacks = config.stacks();
     stacks.retain(|stack| prepared.as_ref().is_none_or(|prepared| !prepared.for_stack(stack).unchanged));
-    let counts = |reader: &RecordKey| stacks.contains(reader);
-    let downstream = Downstream::new(key, &records, counts);
+    let is_changed_in_run = |reader: &RecordKey| stacks.contains(reader);
+    let downstream = Downstream::new(key, &records, is_changed_in_run);
     downstream.check(&view.outputs(downstream.sources()).await?)
 }
 
@@ -78,9 +82,10 @@ async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<
     if all_users.is_empty() {
         return Ok(());
     }
+
     let records = invocation.state.records();
-    let Some(own) = records.tree(&plan.key, &[]).await?.merged() else { return Ok(()) };
-    let deleted = all_deletes(plan, &own);
+    let Some(producer_record) = records.tree(&plan.key, &[]).await?.merged() else { return Ok(()) };
+    let deleted = all_deletes(plan, &producer_record);
     for users in all_users {
         if let Some(record) = records.tree(&users.key, &[]).await?.merged() {
             users.check(&record, &plan.key, &deleted)?;
@@ -96,6 +101,7 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
     if !plan.steps().any(|step| step.is_exposed) {
         return Ok(());
     }
+
     let record = invocation.state.records().tree(key, &[]).await?.merged();
     let Some(deleted) =
         record.map(|record| exposed_deletes(plan, &record)).filter(|deletes| !deletes.is_empty())
@@ -109,6 +115,7 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         found.take(|dependent| destroyed.contains(&lock_of(&dependent.consumer.key)));
     }
+
     let Err(error) = found.refuse(key) else { return Ok(()) };
     if run.operation == RunOperation::Deploy {
         return Err(with_hint_of_leftovers(invocation, error, &found).await);
@@ -116,7 +123,8 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
     Err(error)
 }
 
-/// The run has deployed its consumers by now. So one of them may hold the old value only in a resource that it could not delete.
+/// Adds a hint if a consumer has a resource that it failed to delete. The run has deployed its consumers by now, so
+/// that resource may be the only one with the old value.
 async fn with_hint_of_leftovers(invocation: &Invocation, error: Error, found: &Dependents) -> Error {
     let Some(first) = found.dependents.first() else { return error };
     let consumer = lock_of(&first.consumer.key);
@@ -128,9 +136,9 @@ async fn with_hint_of_leftovers(invocation: &Invocation, error: Error, found: &D
         return error;
     };
 
-    let others = error.hint_text().unwrap_or_default().to_owned();
+    let earlier_hint = error.hint_text().unwrap_or_default().to_owned();
     let release = NextCommand::release_resource(&consumer, state.id());
     error.hint(format!(
-        "{consumer} could not delete `{address}`; if only that resource uses the value, leave it in AWS with {release}, and deploy again. Otherwise {others}"
+        "{consumer} could not delete `{address}`; if only that resource uses the value, leave it in AWS with {release}, and deploy again. Otherwise {earlier_hint}"
     ))
 }

@@ -1,4 +1,6 @@
-//! Changes resources through Cloud Control.
+//! The default provider: it creates, updates and deletes resources through the AWS Cloud Control API. `send` starts an
+//! operation, and `follow` and `poll` check on it by its request token. Secrets are resolved just before a request, and
+//! masked in the response.
 
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
@@ -13,6 +15,7 @@ use crate::context::{Context, READS, rate};
 pub(crate) struct CloudControlProvider<'s>(pub &'s Context<'s>);
 
 impl CloudControlProvider<'_> {
+    /// Sends `intent`, the operation as the journal describes it. The inner error is a refusal by AWS.
     async fn send_once(&self, call: Sent<'_>, intent: &Intent) -> Result<ProviderResult<Progress>> {
         let Intent { operation, type_name, client_token, .. } = intent;
         let cloud = &self.0.cloud;
@@ -29,20 +32,22 @@ impl CloudControlProvider<'_> {
         Ok(self.0.request(rate(ProviderKind::CloudControl, type_name), Some(call), Box::pin(request)).await)
     }
 
-    /// A patch can remove only what exists, and a try that has failed may have removed it. Returns `None` if that is not the case.
+    /// Returns the update without the `remove` operations whose properties are already gone, or `None` if there are
+    /// none. A JSON patch can remove only what exists, and an earlier failed attempt may have removed the property.
     async fn without_done_removals(&self, call: Sent<'_>) -> Option<Intent> {
-        let removed = |operation: &Value| schema::patched(operation).filter(|_| operation["op"] == "remove");
+        let removed_property =
+            |operation: &Value| schema::patched(operation).filter(|_| operation["op"] == "remove");
         let patch = call
             .intent
             .body
             .as_array()
-            .filter(|patch| patch.iter().any(|operation| removed(operation).is_some()))?;
+            .filter(|patch| patch.iter().any(|operation| removed_property(operation).is_some()))?;
         let live = self.0.read(Address::from_call(call, None)).await.ok()??;
 
-        let mut rest = patch.clone();
-        rest.retain(|operation| removed(operation).is_none_or(|name| live.get(name).is_some()));
-        (rest != *patch).then(|| Intent {
-            body: rest.into(),
+        let mut remaining = patch.clone();
+        remaining.retain(|operation| removed_property(operation).is_none_or(|name| live.get(name).is_some()));
+        (remaining != *patch).then(|| Intent {
+            body: remaining.into(),
             client_token: format!("{}-rest", call.intent.client_token),
             ..call.intent.clone()
         })

@@ -1,4 +1,6 @@
-//! Changes custom resources through their handlers.
+//! The provider for custom resources. It invokes the resource's handler, and then polls S3 for the response that the
+//! handler uploads, as CloudFormation would. A handler may echo secrets, so each response is masked before it is
+//! stored.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -33,7 +35,8 @@ impl<'s> CustomProvider<'s> {
         Self { context, handlers, responses: RefCell::default() }
     }
 
-    /// Masks the secrets in a response. Once it is complete, it is remembered, so that it can be deleted.
+    /// Masks the secrets in a handler's response. Also remembers the S3 key of a final response, so that `forget` can
+    /// delete it.
     async fn masked(
         &self,
         call: Option<Sent<'_>>,
@@ -73,15 +76,20 @@ impl<'s> CustomProvider<'s> {
         Ok(Ok(progress))
     }
 
-    /// Reads the secrets in the environments of functions, which a handler may repeat: those of the stack, and those of its producers if
-    /// the handler is not its own.
+    /// Reads the secrets in Lambda environment variables, so that they can be masked if a handler echoes them. This
+    /// covers the functions of this stack, and, if the handler is in another stack, those of the stacks that this one
+    /// imports from.
     async fn read_secrets_of_functions(&self, call: Option<Sent<'_>>) -> Result<()> {
-        let token = call.and_then(|call| call.intent.new_state()?.properties()["ServiceToken"].as_str());
+        let service_token =
+            call.and_then(|call| call.intent.new_state()?.properties()["ServiceToken"].as_str());
         let (mut functions, producers) = {
             let record = self.context.record.borrow();
-            let is_own = token.is_none() || record.resource_states().any(|(_, state)| state.arn() == token);
-            let fields =
-                (!is_own).then(|| record.content().as_object().cloned()).flatten().unwrap_or_default();
+            let is_handler_in_stack = service_token.is_none()
+                || record.resource_states().any(|(_, state)| state.arn() == service_token);
+            let fields = (!is_handler_in_stack)
+                .then(|| record.content().as_object().cloned())
+                .flatten()
+                .unwrap_or_default();
             (with_environment(&record), producers(&fields, self.context.region()))
         };
 
@@ -114,8 +122,8 @@ impl<'s> CustomProvider<'s> {
     fn stack_id(&self, address: &ResourceAddress) -> String {
         let record = self.context.record.borrow();
         let nested = record.resource(&address.stack()).map(|state| state.id().to_string());
-        let own = || record.deploy().map(|deploy| deploy.stack_id);
-        nested.or_else(own).unwrap_or_else(|| self.context.session.stack_id.clone())
+        let root_id = || record.deploy().map(|deploy| deploy.stack_id);
+        nested.or_else(root_id).unwrap_or_else(|| self.context.session.stack_id.clone())
     }
 }
 
@@ -167,6 +175,7 @@ impl Provider for CustomProvider<'_> {
     }
 }
 
+/// Returns the properties of all resources in a record that have an `Environment`.
 fn with_environment(record: &Record) -> Vec<Node> {
     let functions =
         record.resource_states().filter(|(_, state)| state.properties().get("Environment").is_some());

@@ -1,4 +1,8 @@
-//! Changes resources through the APIs of their own services.
+//! The provider that calls a service's own API directly, for the resource types and operations that Cloud Control
+//! handles badly or not at all. Besides those, it covers deletes with options (such as a final snapshot) and
+//! EventBridge Scheduler schedules in a group.
+//!
+//! `self.0` is the shared context. `secrets.gated` masks secrets in a response before the engine sees it.
 
 use cdkd_core::Result;
 use cdkd_core::lifecycle::Pending;
@@ -29,6 +33,7 @@ impl Provider for ServiceProvider<'_> {
                 // A refusal may repeat a secret that the resource has, although the call does not send it.
                 secrets.recognize(state).await;
             }
+
             let schedule = schedule(Address::from_call(call, Some(identifier)));
             let is_update_of_schedule = schedule.is_some() && task.operation == Operation::Update;
             let patch = if is_update_of_schedule { Some(secrets.live(call.intent)?) } else { None };
@@ -65,6 +70,7 @@ impl Provider for ServiceProvider<'_> {
         call: Sent<'a>,
         request_token: &'a str,
     ) -> Pending<'a, Result<ProviderResult<Progress>>> {
+        // An operation of several requests has a checkpoint as its token. Any other token belongs to a running delete.
         let Some(checkpoint) = Checkpoint::parse(request_token) else { return self.poll(request_token) };
         Box::pin(async move {
             let Context { services, secrets, .. } = self.0;
@@ -72,6 +78,7 @@ impl Provider for ServiceProvider<'_> {
                 // Another invocation may have sent the call, and a failure may repeat a secret that the resource has.
                 secrets.recognize(state).await;
             }
+
             let states = call.states()?;
             let task = Task {
                 checkpoint: Some(&checkpoint),
@@ -105,6 +112,7 @@ impl Provider for ServiceProvider<'_> {
             if !deletes::takes_time(address.type_name) {
                 return Ok(None);
             }
+
             let response =
                 services.find_delete(&session.key.region, address.type_name, address.identifier).await;
             secrets.gated(response, |found| found)
@@ -115,7 +123,8 @@ impl Provider for ServiceProvider<'_> {
         Box::pin(async move {
             match self.0.services.ask(&dynamodb_indexes::request(table), self.0.region()).await {
                 Ok(response) => dynamodb_indexes::are_changing(&response, desired),
-                // After any other failure, the update says what is wrong.
+                // Only throttling is a reason to wait. After any other failure the update is sent, and reports the
+                // problem.
                 Err(failure) => failure.throttled(),
             }
         })

@@ -1,4 +1,8 @@
-//! Lets CloudFormation change resources, each in a stack that has nothing else.
+//! The provider for resource types that only CloudFormation can provision. Each such resource lives in a CloudFormation
+//! stack of its own, a *single-resource stack*.
+//!
+//! It also handles *unadopted* resources, which stayed in their original CloudFormation stack when cdkd took that stack
+//! over, and wait conditions, which must stop waiting for signals when the deploy fails.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -31,11 +35,11 @@ use crate::context::{Context, READS, rate};
 
 pub(crate) struct StackProvider<'s> {
     context: &'s Context<'s>,
-    /// The URLs of the handles at which wait conditions are waiting, by the request tokens of their calls.
+    /// The handle URL of each wait condition that is waiting, by the request token of its call.
     waiting: RefCell<BTreeMap<String, String>>,
     /// Whether the deploy has failed, so that nothing may wait for signals any more.
     has_failed: Cell<bool>,
-    /// See [`UnadoptedResource::turn`].
+    /// Serializes the changes to unadopted resources. See [`UnadoptedResource::turn`].
     turn: Mutex<()>,
 }
 
@@ -85,8 +89,8 @@ impl Provider for StackProvider<'_> {
     ) -> Pending<'a, ProviderResult<Option<Progress>>> {
         Box::pin(async move {
             let secrets = &self.context.secrets;
-            // The delete of an unadopted resource can be sent again at any time. If the resource is gone, that does
-            // not happen, so nothing else would delete its stack.
+            // The delete of an unadopted resource can safely be sent again, so there is no need to find it. But no
+            // delete is sent for a resource that is already gone, so its empty stack has to be deleted here.
             if let Some(unadopted_address) = unadopted::Address::parse(address.identifier) {
                 secrets
                     .gated(self.unadopted_resource(unadopted_address).delete_empty_stack().await, |()| ())?;
@@ -158,13 +162,14 @@ impl<'s> StackProvider<'s> {
             }
             None => self.context.stacks().follow(request_token).await,
         };
+
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             self.waiting.borrow_mut().remove(request_token);
         }
         Ok(self.complete(call, response).await)
     }
 
-    /// Returns the attributes of a remaining custom resource after its update, as they go on record.
+    /// Returns the attributes of an unadopted custom resource after its update, with secrets concealed for the record.
     async fn probed_attributes(
         &self,
         call: Sent<'_>,
@@ -174,7 +179,7 @@ impl<'s> StackProvider<'s> {
         if used.is_empty() {
             return Ok(serde_json::Map::new());
         }
-        // The resource may have got another logical id since it has remained.
+        // The resource's logical id in cdkd may have changed since the adoption, so use the one in CloudFormation.
         for attribute in &mut used {
             attribute.logical_id = unadopted_address.logical_id.parse()?;
         }
@@ -189,8 +194,8 @@ impl<'s> StackProvider<'s> {
         self.context.secrets.reader.conceal_probes(&probed, &self.context.attribute_store(address)).await
     }
 
-    /// Completes a response, and masks the secrets in its message. CloudFormation never shows those to which a template
-    /// refers.
+    /// Adds the resource's attributes to a response, and masks the secrets in its message. CloudFormation itself never
+    /// shows the secrets that a template refers to.
     async fn complete(
         &self,
         call: Option<Sent<'_>>,
@@ -203,8 +208,10 @@ impl<'s> StackProvider<'s> {
         self.context.secrets.gated(response, |progress| self.context.secrets.status(progress))
     }
 
+    /// Starts an operation. Before an update, a resource that has no stack yet is imported into one.
     async fn begin(&self, mut intent: Intent, desired: &Value) -> Result<ProviderResult<Progress>> {
         let Context { record, session, .. } = self.context;
+        // A wait condition shares the stack of its handle, so look for the handle's resource.
         let handle = single_resource_stack::handle(&intent.type_name, desired).and_then(|url| {
             let record = record.borrow();
             record
@@ -212,11 +219,13 @@ impl<'s> StackProvider<'s> {
                 .find(|(_, state)| state.stack().is_some() && state.id() == url)
                 .map(|(id, state)| (id.to_owned(), state.clone()))
         });
+
         let state = if intent.operation == Operation::Update {
             record.borrow().resource(&intent.address)
         } else {
             None
         };
+
         if let Some(mut state) = state {
             // An earlier try may have imported it.
             if state.stack().is_none() {
@@ -233,6 +242,8 @@ impl<'s> StackProvider<'s> {
                 return Ok(Err(refused));
             }
         }
+
+        // An unadopted resource is updated or deleted in its original stack.
         let address = intent.identifier.as_deref().and_then(unadopted::Address::parse);
         if let Some(address) = address
             && intent.operation != Operation::Create
@@ -246,16 +257,17 @@ impl<'s> StackProvider<'s> {
                 .send(&intent, for_handler.as_ref().unwrap_or(desired))
                 .await);
         }
+
         if let Some(address) = handle.as_ref().and_then(|(_, state)| unadopted::Address::from_state(state)) {
             return Ok(self.unadopted_resource(address).refuse_new_wait());
         }
         match self.context.stacks().send(&intent, desired, handle.as_ref()).await {
-            Ok(progress) => self.roll_back_changes(&intent, progress).await,
+            Ok(progress) => self.revert_manual_changes(&intent, progress).await,
             refused => Ok(refused),
         }
     }
 
-    /// Notes that a call has begun, in case it is that of a wait condition.
+    /// If the call belongs to a wait condition, remembers its handle so that the wait can be stopped.
     async fn note_wait(&self, type_name: &ResourceType, properties: &Value, request_token: &str) {
         let Some(url) = single_resource_stack::handle(type_name, properties) else { return };
         self.waiting.borrow_mut().insert(request_token.to_owned(), url.to_owned());
@@ -264,10 +276,10 @@ impl<'s> StackProvider<'s> {
         }
     }
 
-    /// Reverts what somebody has changed by hand. CloudFormation does not do that if the template has stayed the same. It then answers that
-    /// there is nothing to update. A template with a macro is updated in any case, so there the record tells whether anything was
-    /// changed.
-    async fn roll_back_changes(
+    /// Reverts manual changes through Cloud Control. CloudFormation does not revert them: for an unchanged template, it
+    /// answers that there is nothing to update. A template with a macro is always updated, so in that case the record
+    /// tells whether there are manual changes.
+    async fn revert_manual_changes(
         &self,
         intent: &Intent,
         progress: Progress,
@@ -275,32 +287,39 @@ impl<'s> StackProvider<'s> {
         let type_name = &intent.type_name;
         let is_update = intent.operation == Operation::Update && !is_made_by_cloudformation(type_name);
         let has_ended = progress.status == Status::Success;
+
+        // An update that has ended at once is one in which CloudFormation found nothing to do.
         let state = self.context.record.borrow().resource(&intent.address).filter(|state| {
             let has_macro = state.properties().get(TRANSFORM).is_some();
             is_update && (has_ended || has_macro && state.changed_by_hand().next().is_some())
         });
+
         let Some(state) = state else { return Ok(Ok(progress)) };
         let identifier = state.id();
-        let found = match self.context.cloud.read(type_name, identifier).await {
-            Ok(found) => found,
+        let live_model = match self.context.cloud.read(type_name, identifier).await {
+            Ok(live_model) => live_model,
             Err(refused) => return Ok(Err(refused)),
         };
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let body = if let Some(live) = &found {
+
+        // Patch the resource back, or create it again if somebody has deleted it.
+        let body = if let Some(live) = &live_model {
             single_resource_stack::rollback_patch(&intent.body, live)
         } else {
             let desired = services::patched(state.properties(), &intent.body);
             single_resource_stack::made_again(&schema, desired, identifier)
         };
+
         if body.as_array().is_some_and(Vec::is_empty) {
             return Ok(Ok(progress));
         }
         let live = self.context.secrets.live(&Intent { body, ..intent.clone() })?;
         let token = &intent.client_token;
-        let sent = match found {
+        let sent = match live_model {
             Some(_) => self.context.cloud.update(type_name, identifier, &live, token).await,
             None => self.context.cloud.create(type_name, &live, token).await,
         };
+
         let status = match sent {
             Ok(sent) => self.context.stacks().wait(&self.context.cloud, sent).await,
             Err(refused) => Err(refused),
@@ -311,13 +330,11 @@ impl<'s> StackProvider<'s> {
         }))
     }
 
-    /// Lets CloudFormation forget a resource that stays in AWS. If this fails, the resource stays in its stack. Returns `false` if
-    /// the next invocation has to go on.
+    /// Removes a retained resource from its CloudFormation stack without deleting it. If that fails, the resource stays
+    /// in the stack. Returns `false` if time ran out, and the next invocation has to continue.
     async fn leave_resource(&self, state: &ResourceState) -> bool {
-        let stack = state.stack();
-        let is_own = !single_resource_stack::is_in_stack_of_handle(state);
-        let Some(stack) = stack else { return true };
-        if !is_own {
+        let Some(stack) = state.stack() else { return true };
+        if single_resource_stack::is_in_stack_of_handle(state) {
             return true;
         }
         loop {
@@ -325,6 +342,7 @@ impl<'s> StackProvider<'s> {
                 Some(address) => self.unadopted_resource(address).leave().await.map(|()| true),
                 None => self.context.stacks().leave_resource(stack).await,
             };
+
             match response {
                 Ok(is_done) => return is_done,
                 Err(refused) if refused.may_pass() => {}
@@ -338,6 +356,7 @@ impl<'s> StackProvider<'s> {
                     return true;
                 }
             }
+
             if self.context.session.invocation.left(self.context.margin).is_zero() {
                 return false;
             }
@@ -345,7 +364,7 @@ impl<'s> StackProvider<'s> {
         }
     }
 
-    /// Returns the schema of a type. Only the registry of the account has those that the table lacks.
+    /// Returns the schema of a type, from cdkd's built-in table or else from the account's CloudFormation registry.
     async fn schema(&self, type_name: &ResourceType) -> ProviderResult<Option<TypeSchema>> {
         if schema::is_listed(type_name) || schema::is_custom(type_name) {
             return Ok(schema::lookup(type_name).map(Cow::into_owned));
@@ -366,6 +385,7 @@ impl<'s> StackProvider<'s> {
 
     /// Adds the attributes of a resource in a single-resource stack, if Cloud Control can read them.
     async fn with_attributes(&self, call: Sent<'_>, mut progress: Progress) -> ProviderResult<Progress> {
+        // The third field of the request token is the resource type.
         let type_name = &ResourceType::from(progress.request_token.split('|').nth(2).unwrap_or_default());
         let reported = progress.model.as_mut().and_then(Value::as_object_mut);
         if progress.status == Status::Success
@@ -380,15 +400,16 @@ impl<'s> StackProvider<'s> {
                 Err(refused) if refused.may_pass() => return Err(refused),
                 response => response.ok().flatten().unwrap_or_default(),
             };
+
             let model = self
                 .context
                 .masked_model(model, Address::from_call(call, Some(PhysicalId::borrowed(&reference))));
             let mut read = attributes(&schema, &model);
-            // Nobody reads such a resource later, when a template asks for one of these.
+            // The resource is not read again when a template later asks for one of these attributes, so store them now.
             let more = schema.more_attributes.iter();
             read.extend(more.filter_map(|name| Some((name.clone(), model.get(name)?.clone()))));
             if !schema::is_listed(type_name) {
-                // Nobody has reviewed which of them are secrets.
+                // The type is not in cdkd's table, so nobody has reviewed which of its attributes are secrets.
                 read.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
             }
             reported.extend(read);

@@ -1,4 +1,8 @@
-//! Lets CloudFormation make the updates and deletes that Cloud Control cannot make.
+//! The provider for updates and deletes that Cloud Control cannot make. It imports the resource into a temporary
+//! CloudFormation stack, and lets CloudFormation make the change.
+//!
+//! The work has several stages. The current `Stage` serves as the request token, which the journal stores, so that
+//! another invocation can continue. Each call of `follow` advances it.
 
 use std::time::Duration;
 
@@ -14,7 +18,7 @@ use serde_json::Value;
 
 use crate::context::Context;
 
-/// The time between two polls. An account may ask for stacks only some times a second.
+/// The time between two polls. CloudFormation allows an account only a few such requests per second.
 const NEXT_POLL: Duration = Duration::from_secs(1);
 
 pub(crate) struct TemporaryStackProvider<'s>(pub &'s Context<'s>);
@@ -32,7 +36,8 @@ impl TemporaryStackProvider<'_> {
 }
 
 impl Provider for TemporaryStackProvider<'_> {
-    /// Changes nothing yet, so that a stack exists only while the journal has its stage.
+    /// Only checks access and returns the first stage. So a temporary stack never exists before the journal has its
+    /// stage.
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
             let access = self.update(call)?.check_access().await;
@@ -57,6 +62,7 @@ impl Provider for TemporaryStackProvider<'_> {
             }
 
             let response = self.update(call)?.advance(&stage).await;
+            // Mask the message of a failure that has just occurred.
             let response = secrets.gated(response, |mut next| {
                 if let (
                     Stage::Changing | Stage::Importing | Stage::Deleting,

@@ -1,4 +1,6 @@
-//! Finds all that speaks against an adoption before CloudFormation gives anything up.
+//! The actions `survey` and `adopt`. They find every reason to refuse an adoption (taking stacks over from
+//! CloudFormation) while CloudFormation still owns the stacks. `survey` reads each resource from AWS, over several
+//! invocations if necessary. `adopt` plans the run, and applies the same checks as for any deploy.
 
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
@@ -22,7 +24,7 @@ pub(crate) struct SurveyResponse {
     run: Run,
 }
 
-/// Plans and judges the adoption.
+/// The action `adopt`: plans the adoption, and fails if a check refuses the plan.
 pub(crate) async fn judge(reader: &Reader, run: &Run, stacks: &[StackRef]) -> Result<PrepareResponse> {
     let config = reader.config(run).await?;
     // Nothing is locked yet, so the records are read as in a dry run.
@@ -33,7 +35,8 @@ pub(crate) async fn judge(reader: &Reader, run: &Run, stacks: &[StackRef]) -> Re
     Ok(run.clone().into())
 }
 
-/// Reads the resources, as many as there is time for. Notes all obstacles that earlier steps and this one have found.
+/// The action `survey`: reads as many resources as the time allows. When all are read, stores the obstacles that this
+/// and earlier steps have found.
 pub(crate) async fn survey(
     reader: &Reader,
     writer: &Writer,
@@ -79,25 +82,27 @@ async fn survey_stack(
 ) -> Result<bool> {
     let key = deployment.stack.key();
     let readings = survey.readings.remove(&id_in_run(key)).unwrap_or_default();
-    let Some(mut of_stack) = StackSurvey::new(deployment, readings)? else { return Ok(true) };
+    let Some(mut stack_survey) = StackSurvey::new(deployment, readings)? else { return Ok(true) };
     let mut is_in_time = true;
     while is_in_time {
-        let reads = of_stack.next_reads();
+        let reads = stack_survey.next_reads();
         if reads.is_empty() {
             break;
         }
+
         for (read, models) in reads.iter().zip(resources.read(key, &reads).await) {
             match models {
-                Some(Ok(models)) => of_stack.note(&read.id, models),
-                // Only the role of the stack may be allowed to read it, which this function cannot use.
+                Some(Ok(models)) => stack_survey.note(&read.id, models),
+                // The stack's own role may be the only one allowed to read the resource, and this function cannot
+                // assume it.
                 Some(Err(_)) if deployment.stack.stack.inputs.config.role.is_some() => {}
                 Some(Err(refused)) => obstacles.push(unreadable(key, read, &refused.message)),
                 None => is_in_time = false,
             }
         }
     }
-    obstacles.extend(of_stack.conclude(survey).err());
-    survey.readings.insert(id_in_run(key), of_stack.readings);
+    obstacles.extend(stack_survey.conclude(survey).err());
+    survey.readings.insert(id_in_run(key), stack_survey.readings);
     Ok(is_in_time)
 }
 

@@ -1,7 +1,8 @@
-//! `check` finds out without any lock whether a deploy has nothing to do at all.
+//! The action `check` ends a deploy early if none of its stacks has changed. It takes no locks, which makes such a
+//! deploy fast.
 //!
-//! It looks for other runs on its stacks before it reads the records, and again afterwards. If there is none, the result is
-//! the same as if the deploy had locked the stacks for a moment.
+//! It looks for other runs on the stacks both before and after it reads their state records. If there are none, the
+//! result is the same as if it had held the locks.
 
 use cdkd_core::Result;
 use cdkd_core::lifecycle::needs_recovery;
@@ -14,8 +15,8 @@ use crate::rounds;
 use crate::rounds::verdict::survey_and_judge;
 use crate::write::Writer;
 
-/// Returns the summaries of all stacks if all are unchanged, and otherwise no summary. An error also gives no summary,
-/// because the steps under the locks meet it again and report it.
+/// Returns the summaries of all stacks if all are unchanged, and otherwise none. An error also gives none, because the
+/// regular steps will meet it again and report it.
 pub(crate) async fn check(
     reader: &Reader,
     writer: &Writer,
@@ -45,12 +46,15 @@ async fn try_check(
     let plan = Box::pin(rounds::run::deploy(reader, &view, &unlocked, &config, &without_journals)).await?;
     let unchanged = Box::pin(rounds::run::unchanged(reader, run, &plan, stacks)).await;
 
+    // The deploy has to go on if a stack has work to do, the plan is refused, another run has appeared meanwhile, or a
+    // stack's last deploy has failed.
     if plan.stacks.iter().any(is_unfinished)
         || unchanged.stacks.len() < stacks.len()
         || survey_and_judge(reader, &view, &plan, Timing::Ahead).await?.check().is_err()
         || futures::try_join!(reader.is_busy(&keys), reader.has_failure_in_history(&plan))? != (false, false)
     {
-        // A run asks CloudFormation for its exports only once (requirement E14).
+        // The deploy goes on. Keep the CloudFormation exports that were read, because a run asks for them only once
+        // (requirement E14).
         return Ok(view.keep_foreign_exports(run.clone()).await?.into());
     }
 

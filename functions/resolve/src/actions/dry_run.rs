@@ -1,4 +1,6 @@
-//! A dry run plans all stacks of a deploy or a destroy. No stack is locked, and no record changes.
+//! Handles a dry run: plans all stacks of a deploy or a destroy without locking them or changing any state record.
+//! Reasons to refuse the plan are reported instead of failing the run. The plans are written to the runs bucket, as
+//! JSON and as text.
 
 use cdkd_core::error::Cause;
 use cdkd_core::run::documents::destroy_outlook::DestroyOutlook;
@@ -26,7 +28,7 @@ pub(crate) async fn deploy(
     let task = config.deploy()?;
     let view = reader.view_ahead_of_run(run, task);
 
-    // If planning fails, an earlier refusal goes first: a deploy would not have come as far as to make a plan.
+    // If planning fails, report a refusal from an earlier step instead, because a real deploy would have stopped there.
     let plan = Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await;
     let plan = plan.or_else(|error| Error::all(task.refusals_as_errors()).and(Err(error)))?;
 
@@ -37,6 +39,7 @@ pub(crate) async fn deploy(
     let (plan, mut objections) = plan.with_verdict(verdict, &constructs);
     objections.notices.extend(survey.notice_of_failed_reads());
 
+    // Save the plan with what it was based on, so that a later deploy of it can tell whether it is outdated.
     let mut plan_id = None;
     if let Some(mut saved) = task.to_save.clone() {
         let bases = plan.bases(&survey.external_state());

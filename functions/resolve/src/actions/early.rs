@@ -1,4 +1,6 @@
-//! Plans a round of [early creates](cdkd_core::run::early), with the values that the producers of a stack offer so far.
+//! The action `early` plans one round of [early creates](cdkd_core::run::early). A new stack may create some resources
+//! while the stacks that it depends on (its *producers*) are still deploying, as soon as they offer the values that
+//! those resources need. `provision` carries out the round, and the state machine then asks for the next one.
 
 use cdkd_core::run::documents::history::StoredEntry;
 use cdkd_core::run::documents::plan::PlanDocument;
@@ -35,6 +37,7 @@ pub(crate) async fn plan_round(
             ),
         ));
     };
+
     let producers = reader.producers(run, &start).await?;
     if start.is_over(&producers) {
         return Ok(EarlyResponse { planned: false, stack });
@@ -43,19 +46,20 @@ pub(crate) async fn plan_round(
     let ready = start.ready(&producers);
     let mut plan = None;
     if !ready.is_empty() {
-        let of_stack = prepared.for_stack(&key);
+        let prepared_stack = prepared.for_stack(&key);
         let dropped = prepared.dropped();
         let pending = start.pending_stacks(&producers);
         let mut deployment =
-            Box::pin(plan_alone(reader, run, &stack, &config, &of_stack, &pending, &dropped)).await?;
+            Box::pin(plan_alone(reader, run, &stack, &config, &prepared_stack, &pending, &dropped)).await?;
 
-        of_stack.enforce(&mut deployment)?;
+        prepared_stack.enforce(&mut deployment)?;
         let entry = StoredEntry::for_turn(&config, &deployment.stack, deployment.planned.plan())?;
+        // Reduce the plan to the resources that may be created early.
         start.narrow(&mut deployment);
-        let planned = deployment.planned.before_turn(of_stack);
+        let planned = deployment.planned.before_turn(prepared_stack);
 
-        // The stack puts on record which values it is about to use. It takes nothing away, so it does not matter which others count
-        // as part of the run.
+        // In the handshake, the stack writes into its state record which values it is about to import. It removes no
+        // exports, so it does not matter which other stacks are passed as members of the run.
         let intent = DeployIntent { planned: &planned, config: config.deploy()?.stack(&key)? };
         (_, stack) =
             Box::pin(writer.deploy_handshake(run, &stack, intent, config.stacks(), dropped, &pending))

@@ -1,4 +1,5 @@
-//! Makes the documents and the response of a dry run from what it has found.
+//! Turns the plans that `dry_run` has made into the three outputs of a dry run: the response of the execution, the full
+//! `result.json`, and the text for people. It also implements `--fail`, which makes any change an error.
 
 use cdkd_core::error::Cause;
 use cdkd_core::name::RecordKey;
@@ -21,10 +22,12 @@ const NAMED: usize = 20;
 #[derive(Default)]
 pub(super) struct Findings {
     pub plans: Vec<PlanDocument>,
+    /// The same plans in the form in which they are displayed.
     pub shown: Vec<StackView>,
     /// The warnings about the run as a whole.
     pub warnings: Vec<String>,
     pub notices: Vec<String>,
+    /// The reasons for which a real run would be refused.
     pub refusals: Vec<Cause>,
     pub plan_id: Option<String>,
 }
@@ -38,8 +41,9 @@ pub(super) struct Report {
 }
 
 impl Findings {
+    /// `destroy` is given only for the dry run of a destroy.
     pub fn into_report(self, run: &Run, config: &RunConfig, destroy: Option<DestroyOutlook>) -> Report {
-        let Self { plans, shown, warnings, notices: verdicts, refusals, plan_id } = self;
+        let Self { plans, shown, warnings, notices: plan_notices, refusals, plan_id } = self;
 
         let summary = |(plan, view): (&PlanDocument, &StackView)| StackSummary {
             changes: Some(view.changes),
@@ -48,10 +52,10 @@ impl Findings {
         };
         let summaries: Vec<StackSummary> = plans.iter().zip(&shown).map(summary).collect();
 
-        let notices = [&config.notices[..], &verdicts].concat();
-        let refused = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
+        let notices = [&config.notices[..], &plan_notices].concat();
+        let destroy_warnings = destroy.as_ref().map(DestroyOutlook::warnings).unwrap_or_default();
         let mut warnings: Vec<String> =
-            config.warnings.iter().chain(&refused).chain(&warnings).cloned().collect();
+            config.warnings.iter().chain(&destroy_warnings).chain(&warnings).cloned().collect();
         for plan in &plans {
             warnings.extend(plan.warnings.iter().cloned());
         }
@@ -70,7 +74,7 @@ impl Findings {
         };
 
         let text = if let Some(outlook) = &destroy {
-            render::plan::text(&shown) + &outlook.text(&[&config.warnings[..], &verdicts].concat())
+            render::plan::text(&shown) + &outlook.text(&[&config.warnings[..], &plan_notices].concat())
         } else {
             let notices = &notices;
             let plan_id = response.plan_id.as_deref();
@@ -119,6 +123,7 @@ pub(super) fn no_changes(
     if changed.is_empty() {
         return Ok(());
     }
+
     let named = changed.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
     let more =
         if changed.len() > NAMED { format!(" and {} more", changed.len() - NAMED) } else { String::new() };

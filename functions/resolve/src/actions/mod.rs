@@ -1,5 +1,5 @@
-//! One module for each action of the function. An action reads, has the core decide, and writes. How it reads and writes does not
-//! belong here. Start at [`turn`], which every changed stack has.
+//! One module for each action of `resolve`. An action reads through the `Reader`, lets the core decide, and writes
+//! through the `Writer`. Start with [`turn`], which plans a single stack and runs for every stack that has changed.
 
 pub(crate) mod adoption;
 pub(crate) mod check;

@@ -1,4 +1,6 @@
-//! `prepare` plans and judges a run before anything is touched. It also finds the stacks that have nothing to do.
+//! The action `prepare` plans a whole run after its stacks are locked, and fails if any check refuses the plan. So a
+//! run stops before it changes its first resource. It also finds the unchanged stacks, and writes `prepared.json`,
+//! which each stack reads when it is planned again in its turn.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +18,7 @@ use crate::rounds;
 use crate::rounds::verdict::survey_and_judge;
 use crate::write::Writer;
 
-/// Plans and judges a deploy, and adds it to the log. It changes no record.
+/// Plans and checks a deploy, and adds it to the log of deploys. It changes no state record.
 pub(crate) async fn deploy(
     reader: &Reader,
     writer: &Writer,
@@ -29,7 +31,8 @@ pub(crate) async fn deploy(
     let plan = Box::pin(rounds::run::deploy(reader, &view, run, &config, stacks)).await?;
     let unchanged = Box::pin(rounds::run::unchanged(reader, run, &plan, stacks)).await;
 
-    // The time is taken before the verdict reads the alarms, so that no alarm falls between that check and the watch.
+    // The time is taken before the checks read the rollback alarms, so that no alarm can go off unnoticed between that
+    // read and the monitoring.
     let watched_since = plan.watches_alarms().then(settings::now);
     let verdict = survey_and_judge(reader, &view, &plan, Timing::Ahead).await?;
     verdict.check()?;
@@ -41,8 +44,8 @@ pub(crate) async fn deploy(
     Ok(preparation.into_response(run, &config))
 }
 
-/// Before any stack is destroyed, withdraws the exports of all of them and scans for consumers outside of the run. Otherwise a later
-/// stack might be refused when the first ones are gone.
+/// Plans and checks a destroy. It then withdraws the exports of all stacks, and looks for consumers outside the run.
+/// Otherwise a later stack might be refused after the first ones are gone.
 pub(crate) async fn destroy(
     reader: &Reader,
     writer: &Writer,
@@ -61,6 +64,7 @@ pub(crate) async fn destroy(
         prepared_stacks
             .insert(id_in_run(&stack.key()), PreparedStack { warnings, ..PreparedStack::default() });
     }
+
     let prepared = Prepared {
         locks: reader.known_locks(run),
         moves: plan.moves.decided,

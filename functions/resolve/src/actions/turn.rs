@@ -1,4 +1,8 @@
-//! Plans one stack when its turn has come, with the values that earlier stacks have produced.
+//! Plans one stack in its *turn*, which comes when the stacks that it depends on are done. The plan uses their actual
+//! outputs, and is written to `plan.json` for `provision` to carry out.
+//!
+//! `prepare` has usually planned and checked the whole run before. In that case, the new plan must stay within what was
+//! checked then.
 
 use cdkd_aws::settings;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
@@ -18,7 +22,7 @@ use crate::rounds::stack::plan_alone;
 use crate::rounds::verdict::survey_and_judge;
 use crate::write::{DeployIntent, Writer};
 
-/// Plans the deploy of a stack, announces to other stacks what it changes for them, and writes its plan and its history entry.
+/// Plans the deploy of a stack, records its changes of imports and exports, and writes its plan and its history entry.
 pub(crate) async fn deploy(
     reader: &Reader,
     writer: &Writer,
@@ -32,6 +36,7 @@ pub(crate) async fn deploy(
         reader.turn_documents(run, stack).await?;
 
     let prepared = prepared.as_deref();
+    // A dropped export is one whose name another stack of the run may take.
     let mut dropped = prepared.map(Prepared::dropped).unwrap_or_default();
     let mut prepared_stack = prepared.map(|prepared| prepared.for_stack(&stack.key())).unwrap_or_default();
     let mut deployment =
@@ -42,7 +47,8 @@ pub(crate) async fn deploy(
         return Err(cancellation::error().detail("outcome", UnfinishedState::NotStarted.name()));
     }
 
-    // `prepare` has judged the run and added it to the log. A run that has skipped that step needs both here.
+    // `prepare` has checked the run and added it to the log of deploys. If the run has skipped that step, both happen
+    // here.
     let mut summary = None;
     if prepared.is_some() {
         prepared_stack.enforce(&mut deployment)?;
@@ -66,6 +72,7 @@ pub(crate) async fn deploy(
         (handshake, stack) = writer.deploy_handshake(run, &stack, intent, members, dropped, &staged).await?;
         planned = planned.after_handshake(handshake);
     }
+
     if config.stacks().len() > 1 {
         planned = planned.among_other_stacks();
     }
@@ -80,13 +87,13 @@ pub(crate) async fn deploy(
     Ok(Resolved { watched: watches_alarms, ..resolved })
 }
 
-/// Judges a run that has skipped the step `prepare`, because its only stack waits for no other.
+/// Checks the plan of a run that has skipped `prepare` because it has only one stack.
 async fn judge_alone(reader: &Reader, plan: RunPlan<'_>) -> Result<(Deployment, PreparedStack)> {
     let mut verdict = survey_and_judge(reader, &reader.view(), &plan, Timing::BeforeHandshake).await?;
     verdict.check()?;
 
-    let lost = || Error::new(Code::InternalError, "the plan of this deploy has no stack");
-    let deployment = plan.into_deployments().next().ok_or_else(lost)?;
+    let no_stack = || Error::new(Code::InternalError, "the plan of this deploy has no stack");
+    let deployment = plan.into_deployments().next().ok_or_else(no_stack)?;
     let prepared = verdict.stacks.remove(&id_in_run(deployment.stack.key())).unwrap_or_default();
     Ok((deployment, prepared))
 }

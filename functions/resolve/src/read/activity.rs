@@ -1,4 +1,5 @@
-//! Reads what other runs do or have done with the stacks, and whether this run is cancelled.
+//! Reads what other runs are doing with the stacks, or did last, and whether this run was cancelled. The action `check`
+//! needs this because it works without locks, and error messages use it to name the run that came in between.
 
 use cdkd_core::Result;
 use cdkd_core::name::RecordKey;
@@ -11,25 +12,26 @@ use super::Reader;
 use crate::each;
 
 impl Reader {
-    /// Whether one of the stacks has a lock or a journal, or any run waits in line.
+    /// Whether another run may be at work: one of the stacks has a lock or a journal (the log of an unfinished run's
+    /// AWS calls), or any run is queued for locks.
     pub async fn is_busy(&self, keys: &[RecordKey]) -> Result<bool> {
         let store = &self.invocation.aws.store;
         let settings = &self.invocation.settings;
-        let line = Position::folder(&settings.prefix);
+        let queue = Position::folder(&settings.prefix);
         let journals = RecordKey::journals(&settings.prefix);
         // Each lock is looked for by itself, because a listing of all stacks grows with the account.
         let object_keys: Vec<String> = keys.iter().map(|key| key.lock(&settings.prefix)).collect();
         let locks = each(&object_keys, |object_key| store.is_listed(&settings.state_bucket, object_key));
-        let (locks, line, journals) = futures::try_join!(
+        let (locks, queue, journals) = futures::try_join!(
             async { locks.await.into_iter().collect::<Result<Vec<bool>>>() },
-            store.list(&settings.state_bucket, &line),
+            store.list(&settings.state_bucket, &queue),
             store.list(&settings.state_bucket, &journals)
         )?;
         let has_journal = |key: &RecordKey| {
             let journal = key.journal(&settings.prefix);
             journals.iter().any(|object| object.key.starts_with(&journal))
         };
-        Ok(locks.contains(&true) || !line.is_empty() || keys.iter().any(has_journal))
+        Ok(locks.contains(&true) || !queue.is_empty() || keys.iter().any(has_journal))
     }
 
     /// Returns the last entry in the history of a stack, if that can be read.

@@ -1,4 +1,5 @@
-//! Reads the resources that an adoption takes over, at a rate that AWS accepts.
+//! Reads the live resources of stacks that are being adopted from CloudFormation, for the action `survey`. An adoption
+//! reads every resource, so the requests are rate-limited, and are retried when AWS throttles them.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::each;
 /// How often a resource is read while AWS throttles the requests or does not answer.
 const TRIES: u32 = 8;
 
-/// The model of a resource, or those of its parts.
+/// The properties that AWS returns for a resource, with one entry per part if cdkd manages it in parts. An entry is
+/// `None` if it does not exist.
 type Models = Vec<Option<Value>>;
 
 pub(crate) struct AdoptedResources<'r> {
@@ -50,20 +52,21 @@ impl<'r> AdoptedResources<'r> {
             account: &settings.account,
             region: &key.region,
         };
+
         let schedule = Schedule::from_state(&read.state);
         let region = key.region.as_str();
         let mut models = Vec::new();
         for (type_name, identifier) in &read.addresses {
-            for tries in 1..=TRIES {
+            for attempt in 1..=TRIES {
                 self.rates.wait_for_turn(region, self.invocation.left(Duration::ZERO)).await;
                 let sent = settings::now();
                 let response = live.read(type_name, identifier, schedule.as_ref()).await;
                 self.rates.note(region, sent, response.as_ref().is_err_and(|refused| refused.throttled));
-                if tries == TRIES || !response.as_ref().is_err_and(|refused| refused.may_pass()) {
+                if attempt == TRIES || !response.as_ref().is_err_and(|refused| refused.may_pass()) {
                     models.push(response?);
                     break;
                 }
-                system::sleep(settings::jitter(Duration::from_millis(250) * tries)).await;
+                system::sleep(settings::jitter(Duration::from_millis(250) * attempt)).await;
             }
         }
         Ok(models)

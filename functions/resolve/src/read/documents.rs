@@ -1,4 +1,5 @@
-//! Reads the documents that earlier steps of the run have written.
+//! Reads the *documents* of a run: the JSON files in the runs bucket through which earlier steps pass their results to
+//! later ones. Examples are `run.json` (the configuration) and `prepared.json` (what the step `prepare` decided).
 
 use std::rc::Rc;
 
@@ -18,13 +19,14 @@ use cdkd_core::{Error, Result};
 use super::Reader;
 use crate::each;
 
-/// What the turn of a stack has to know about its run.
+/// The documents needed to plan a stack when its dependencies are done.
 pub(crate) struct TurnDocuments {
     pub config: Rc<RunConfig>,
     /// A run of a single stack may have skipped the step `prepare`.
     pub prepared: Option<Rc<Prepared>>,
     pub watches_alarms: bool,
-    /// The outputs of the stacks before this one that are not in the records yet, because the run watches alarms.
+    /// The new outputs of earlier stacks of the run. While a run monitors rollback alarms, they are not in the state
+    /// records yet.
     pub staged: PlannedStacks,
 }
 
@@ -45,7 +47,7 @@ impl Reader {
         self.documents(run).constructs().await
     }
 
-    /// Returns the finished survey of an adoption. It is empty for any other run.
+    /// Returns the result of reading the resources of an adoption. It is empty for any other run.
     pub async fn adoption_survey(&self, run: &Run) -> Result<Rc<Survey>> {
         Ok(self.documents(run).read_if_written().await?.unwrap_or_default())
     }
@@ -65,7 +67,7 @@ impl Reader {
         self.documents(run).locate(error).await
     }
 
-    /// Returns how far the stacks have come for which an early stack waits.
+    /// Returns the progress of the stacks that a stack depends on, while it creates resources ahead of them.
     pub async fn producers(&self, run: &Run, start: &EarlyStart) -> Result<Producers> {
         let mut producers = Producers::default();
         self.documents(run).update_producers(&mut producers, &start.watched(), start).await?;

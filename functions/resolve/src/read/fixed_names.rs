@@ -1,4 +1,6 @@
-//! Looks up whether resources exist under the [fixed names](cdkd_core::run::steps::resolve::fixed_names) that a plan needs.
+//! Looks up whether resources already exist under the [fixed names](cdkd_core::run::steps::resolve::fixed_names) that a
+//! plan wants to create, such as a bucket with an explicit `BucketName`. The result serves either to import those
+//! resources, if the input asks for that, or to predict that their creates will fail.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +18,8 @@ use indexmap::IndexMap;
 use super::Reader;
 use crate::each;
 
-/// How long the names of a stack are looked up for a prediction. The plan must stay quick, and the deploy finds out anyway.
+/// The time limit for one stack's lookups for a prediction. Planning must stay quick, and the deploy finds a conflict
+/// anyway.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The physical ids of the resources to import, by their stacks and logical ids.
@@ -57,7 +60,7 @@ impl Reader {
         Ok(existing)
     }
 
-    /// Returns an error for each of these names of a stack that is taken.
+    /// Returns an error for each name that is already taken. A name that cannot be read in time counts as free.
     pub(super) async fn taken_names(&self, key: &RecordKey, names: &[FixedName<'_>]) -> Vec<Error> {
         let cloud_control = &self.invocation.aws.cloud_control.for_region(&key.region);
         let begun = system::now();

@@ -1,4 +1,6 @@
-//! Reads the resources that a plan updates, so that it can show the [changes by hand](cdkd_core::drift::hotfixes) which it overwrites.
+//! Reads the live state of the resources that a plan updates, to find [hotfixes](cdkd_core::drift::hotfixes): changes
+//! that somebody made by hand, and that the update would overwrite. The plan shows them. The reads have a time limit,
+//! and a failed read only adds a notice.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +26,7 @@ const RECHECK_DELAY: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub(super) struct FoundHotfixes {
     pub by_stack: BTreeMap<RecordKey, StackHotfixes>,
-    /// Says that some resources could not be read. That fails no plan.
+    /// The notice that some resources could not be read.
     pub notice: Option<String>,
 }
 
@@ -46,13 +48,13 @@ impl Reader {
         let rates = &CallRates::default();
         let models = each(&updates, |(key, update)| async move {
             let left = limit.saturating_sub(system::since(begun));
-            let is_late = || Err("AWS has not responded in time".to_owned());
+            let timed_out = || Err("AWS has not responded in time".to_owned());
             if left.is_zero() {
-                return is_late();
+                return timed_out();
             }
             system::timeout(left, self.model_to_update(rates, &key.region, update))
                 .await
-                .unwrap_or_else(|_| is_late())
+                .unwrap_or_else(|_| timed_out())
         })
         .await;
 
@@ -62,9 +64,9 @@ impl Reader {
             let address = &update.step.address;
             match model {
                 Ok(model) => {
-                    let of_stack = found.by_stack.entry((*key).clone()).or_default();
-                    let of_resource = of_stack.entry(address.clone()).or_default();
-                    update.add_hotfixes(model, secrets[key].as_ref(), of_resource);
+                    let stack_hotfixes = found.by_stack.entry((*key).clone()).or_default();
+                    let resource_hotfixes = stack_hotfixes.entry(address.clone()).or_default();
+                    update.add_hotfixes(model, secrets[key].as_ref(), resource_hotfixes);
                 }
                 Err(reason) => failures.push(format!("`{address}` of {key}: {reason}")),
             }

@@ -1,4 +1,6 @@
-//! Looks for records that are [lost](cdkd_core::revision::lost), and fails if it finds one.
+//! Refuses to plan with a [lost](cdkd_core::revision::lost) state record: one that somebody has deleted or replaced
+//! outside cdkd. Planning from it would treat existing resources as new. The stack's history and stored templates (its
+//! *traces*) reveal such a loss.
 
 use cdkd_core::name::RecordKey;
 use cdkd_core::run::plan::RunPlan;
@@ -16,7 +18,7 @@ impl Reader {
         Error::collect(each(keys, |key| lost_records.refuse(key)).await).map(drop)
     }
 
-    /// Refuses moves out of a stack whose record is lost.
+    /// Fails if a resource that the plan creates may really be moving from another stack, whose record is lost.
     pub(super) async fn refuse_lost_sources(&self, plan: &RunPlan<'_>) -> Result<()> {
         let Ok(task) = plan.config.deploy() else { return Ok(()) };
         let apps = source_apps(task);
@@ -33,7 +35,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Whether the last deploy of a stack has failed, so that this one has to note its success. Fails if a record is lost.
+    /// Whether the last deploy of any stack has failed, so that this run has to record a success even without changes.
+    /// Fails if a record is lost.
     pub async fn has_failure_in_history(&self, plan: &RunPlan<'_>) -> Result<bool> {
         let lost_records = self.invocation.state.lost_records();
         let answers = each(&plan.stacks, |stack| async move {

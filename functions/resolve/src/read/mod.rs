@@ -1,5 +1,6 @@
-//! All that `resolve` reads, from the buckets and from AWS. Nothing here writes, and what to read is decided in the core. Start at
-//! [`Reader::stored_stack`], and for what a verdict needs at [`Reader::survey`].
+//! All reads of `resolve`, from cdkd's buckets and from AWS, as methods of [`Reader`]. Nothing here writes, and the
+//! core decides what to read. Start with [`Reader::stored_stack`], which loads a stack for planning, and
+//! [`Reader::survey`], which loads what the checks of a plan need.
 
 mod activity;
 mod adoption;

@@ -1,4 +1,9 @@
-//! Reads the records of stacks, with their journals and revisions.
+//! Reads what cdkd has stored about a stack, as the starting point of its plan: the state records of the stack and its
+//! nested stacks, its *revision* (the last deployed templates), and its *journal*.
+//!
+//! The journal is the write-ahead log of a run's AWS calls. If a run has died, the journal may have changes that the
+//! records lack, so they are applied to the records in memory. A *hint* is the position at which the previous step saw
+//! the journal end.
 
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::records::RecordTree;
@@ -33,7 +38,8 @@ impl Reader {
         // A dry run skips the step `begin`, and so has no document of it.
         let read_begun =
             async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
-        // `begin` has compared the records with the history, and `check` does so at its end.
+        // Only a dry run has to compare the records with the history here, to detect a lost record. Otherwise `begin`
+        // has done that, and `check` does it at its end.
         let lost_records = self.invocation.state.lost_records();
         let lists_history = run.dry_run && stack.journal != Some(NO_JOURNAL);
         let read_traces =
@@ -65,11 +71,12 @@ impl Reader {
         Ok((inputs, found))
     }
 
-    /// Reads a stack that is to be destroyed, with the resources that are only in the journal of a run that died.
-    pub async fn stack_to_destroy(&self, key: &RecordKey, has_names: bool) -> Result<FoundStack> {
+    /// Reads a stack that is to be destroyed, including resources that are only in the journal of a dead run. With
+    /// `needs_paths`, also reads its construct paths.
+    pub async fn stack_to_destroy(&self, key: &RecordKey, needs_paths: bool) -> Result<FoundStack> {
         let journal = read_journal(&self.invocation, key).await?;
         let open_calls = journal.open.iter().map(|open| open.intent.address.clone()).collect();
-        let (records, paths) = if has_names {
+        let (records, paths) = if needs_paths {
             self.records_and_paths(key, journal.changes).await?
         } else {
             (self.records_with(key, journal.changes).await?, Paths::new())
@@ -102,8 +109,8 @@ impl Reader {
             return Ok((records.tree(key, &journal.changes).await?, journal));
         }
 
-        // If the journal still ends at the hint, nobody has entered the stack since, and the order of the two reads does not matter. A dry
-        // run holds no lock, so no order would be safer.
+        // If the journal still ends at the hint, nobody has worked on the stack since, so the two reads can run
+        // concurrently. A dry run holds no lock, so no order would be safer.
         let (journal, stored) =
             futures::join!(read_journal_with_hint(&self.invocation, key, hint), records.tree(key, &[]));
         let journal = journal?;
@@ -138,11 +145,11 @@ impl Reader {
         self.invocation.state.records().nested(key).await
     }
 
-    /// Reads the record of a stack from which the run stops to read a value.
+    /// Reads the record of a stack whose values the run stops using.
     pub async fn former_producer(&self, key: &RecordKey) -> Result<Option<Record>> {
         match Box::pin(self.invocation.state.other_records().tree(key, &[])).await {
             Ok(tree) => Ok(tree.merged()),
-            // A damaged record must not keep its consumers from getting away from it.
+            // A damaged record must not prevent its consumers from dropping their references to it.
             Err(error) if matches!(error.code(), Code::InvalidState | Code::UnsupportedStateVersion) => {
                 Ok(None)
             }
@@ -151,6 +158,7 @@ impl Reader {
     }
 }
 
+/// Applies the changes of a journal to a copy of the stored records.
 fn with_changes(key: &RecordKey, stored: &RecordTree, changes: Vec<Change>) -> FoundRecords {
     let mut root = stored.merged();
     for change in changes {

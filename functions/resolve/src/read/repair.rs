@@ -1,4 +1,6 @@
-//! Reads what the [repair](cdkd_core::repair) of masked attributes needs.
+//! Supports the [repair](cdkd_core::repair) of state records in which cdkd 0.1.0 has wrongly masked attributes as
+//! secrets. Before a stack is planned, this reads the affected resources through Cloud Control, so that the core can
+//! restore the real values.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +16,8 @@ use super::Reader;
 use crate::each;
 
 impl Reader {
-    /// Returns the models of the resources that have masked attributes, as far as they can be read.
+    /// Returns the live properties of the resources that have masked attributes. Resources that cannot be read are left
+    /// out.
     pub async fn models_of_masked(
         &self,
         region: &Region,
@@ -39,7 +42,8 @@ impl Reader {
         match self.invocation.aws.cloud_control.for_region(region).read(&type_name, &identifier).await {
             Ok(model) => Ok(model),
             Err(refused) if refused.may_pass() => Err(refused.error),
-            // Only the role of the stack may be allowed to read it. Then the apply compares the values.
+            // The stack's own role may be the only one allowed to read the resource. The apply then compares the
+            // values.
             Err(_) => Ok(None),
         }
     }

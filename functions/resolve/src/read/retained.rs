@@ -1,4 +1,6 @@
-//! Reads which of the resources that a stack has retained still exist, and whether another stack has taken them over.
+//! Looks up a stack's *retained* resources: those that an earlier deploy removed from the stack but left in AWS. If a
+//! plan needs such a resource again, it can reuse it instead of creating a new one. That requires that the resource
+//! still exists, and that no other stack has taken it over.
 
 use cdkd_aws::store::owners::{Wanted, check_not_in_cloudformation, check_unowned};
 use cdkd_core::error::Kind;
@@ -16,13 +18,15 @@ use super::Reader;
 use crate::each;
 
 impl Reader {
-    /// Takes the retained resources out of the rollback resources that have been deleted since. If a read fails, the apply finds out.
+    /// Removes from `rollback_resources` the retained resources that have been deleted since. If a read fails, the
+    /// resource stays, and the apply finds out.
     pub async fn forget_deleted(&self, key: &RecordKey, rollback_resources: &mut RollbackResources) {
         let retained: Vec<&ResourceState> = rollback_resources.retained.values().collect();
         let mut gone = each(&retained, |state| self.is_gone(key, state)).await.into_iter();
         rollback_resources.retained.retain(|_, _| gone.next() != Some(true));
     }
 
+    /// Whether Cloud Control confirms that a resource no longer exists.
     async fn is_gone(&self, key: &RecordKey, state: &ResourceState) -> bool {
         let earlier = Earlier::Retained(state);
         if !earlier.has_properties() || !earlier.can_be_read() {
@@ -35,8 +39,8 @@ impl Reader {
         )
     }
 
-    /// Returns what a stack has retained under the names or the logical ids for which its plan creates resources, as far as it still exists.
-    /// The history is read only if the plan has such a create.
+    /// Returns the retained resources that still exist and match a create of the plan, by physical name or by logical
+    /// id. The stack's history is read only if the plan has such a create.
     ///
     /// # Errors
     /// Returns `CannotAdopt` if the plan needs the name of a retained resource that another stack has taken over since.
@@ -51,26 +55,30 @@ impl Reader {
         }
         let candidates = search.candidates(&self.invocation.state.revisions(key).read_entries().await?);
 
+        // A retained resource with the name that a create needs is reused.
         for (address, state) in candidates.under_names {
             if self.is_gone(key, &state).await {
                 continue;
             }
+
             match check_unowned(&self.invocation, &[Wanted::retained(key, &address, &state)]).await {
                 Ok(()) => drop(found.to_reuse.insert(address, state)),
-                // The resource may yet get another name. Otherwise its create fails.
+                // The new resource's name is not known yet, and may differ. If it does not, the create fails.
                 Err(error) if error.code() == Code::CannotAdopt && plan.has_unknown_name(&address) => {}
                 Err(error) => return Err(error),
             }
         }
 
+        // A retained resource that only has the same logical id stays behind, and the plan warns about it.
         for (address, state) in candidates.predecessors {
             if found.has(&address, &state) || self.is_gone(key, &state).await {
                 continue;
             }
+
             match check_unowned(&self.invocation, &[Wanted::retained(key, &address, &state)]).await {
-                // Its data is in use elsewhere.
+                // Another stack has taken the resource over, so its data is not abandoned.
                 Err(error) if error.code() == Code::CannotAdopt => {}
-                // A plan that only warns does not depend on the records of all other stacks.
+                // A mere warning must not fail because some other stack's record is unreadable.
                 Ok(()) | Err(_) => drop(found.left_behind.insert(address, state)),
             }
         }

@@ -1,4 +1,6 @@
-//! Reads what the core has to know about the account to [judge](cdkd_core::run::plan::judge()) a plan.
+//! Reads the facts about the account that the core needs to [judge](cdkd_core::run::plan::judge()) a plan, that is, to
+//! find all reasons to refuse it. Examples are who imports an export that the plan removes, and whether an alarm is
+//! already firing. The plan says which facts it needs, so a simple deploy reads almost nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -24,7 +26,7 @@ use super::Reader;
 use super::hotfixes::FoundHotfixes;
 use crate::each;
 
-/// Owns what was read of the account, which an [`ExternalState`] borrows.
+/// The facts that were read. The core borrows them as an [`ExternalState`], which documents each field.
 #[derive(Default)]
 pub(crate) struct Survey<'v> {
     regions: Vec<Rc<RegionReferences>>,
@@ -57,7 +59,7 @@ impl Survey<'_> {
         }
     }
 
-    /// Says that some of the resources to update could not be read.
+    /// Returns a notice if some of the resources to update could not be read.
     pub fn notice_of_failed_reads(&self) -> Option<String> {
         self.hotfixes.notice.clone()
     }
@@ -76,6 +78,7 @@ impl Reader {
         let required = plan.required_reads(timing);
         let mut survey = Survey::default();
 
+        // A stack that is handed over to CloudFormation must have been imported there.
         let cloudformation = &self.invocation.cloudformation;
         let answers =
             each(&required.handed_over, |key| cloudformation.has_resources(&key.region, key.stack.as_str()))
@@ -89,6 +92,7 @@ impl Reader {
         if required.locks {
             survey.locks = view.locks().await?;
         }
+        // The locks have to be read before the records.
         if required.all_records {
             survey.regions = view.all_extracts().await?;
         } else {
@@ -103,11 +107,14 @@ impl Reader {
             }
         }
 
+        // Find the CloudFormation stacks that import the exports.
         for (key, exports) in required.proxied {
-            let importers = lasting(self.invocation.cloudformation.importers(&key, exports).await)?;
+            let importers =
+                raise_if_retryable(self.invocation.cloudformation.importers(&key, exports).await)?;
             survey.importers.insert(key, importers);
         }
 
+        // Partners are stacks outside the run with which a resource move is unfinished.
         for key in required.partners {
             let found = self.records_with(&key, Vec::new()).await?;
             survey.partners.extend(found.root.map(|record| (key, record)));
@@ -120,11 +127,12 @@ impl Reader {
             survey.producers.extend(records.root.map(|record| (record, paths)));
         }
 
-        let doomed = Vec::from_iter(required.doomed);
-        let answers = each(&doomed, |(key, resources)| self.in_cloudformation(key, resources)).await;
-        for ((key, _), answer) in doomed.iter().zip(answers) {
+        // The plan must not delete resources that CloudFormation manages too.
+        let to_delete = Vec::from_iter(required.doomed);
+        let answers = each(&to_delete, |(key, resources)| self.in_cloudformation(key, resources)).await;
+        for ((key, _), answer) in to_delete.iter().zip(answers) {
             // Without the permission to ask, cdkd acts as if there were no CloudFormation.
-            if let Ok(Some(resource)) = lasting(answer)? {
+            if let Ok(Some(resource)) = raise_if_retryable(answer)? {
                 survey.in_cloudformation.insert(key.clone(), resource);
             }
         }
@@ -136,12 +144,13 @@ impl Reader {
                 survey.predictions.push(predict(deployment, taken));
             }
         }
+
         if required.updates != UpdateReads::Nothing {
             survey.hotfixes = Box::pin(self.hotfixes(plan, required.updates)).await;
         }
         if let Some(triggers) = &plan.guards.triggers {
-            survey.alarm =
-                lasting(alarms::first_problem(&self.invocation, triggers, None).await)?.transpose();
+            survey.alarm = raise_if_retryable(alarms::first_problem(&self.invocation, triggers, None).await)?
+                .transpose();
         }
         Ok(survey)
     }
@@ -151,8 +160,9 @@ impl Reader {
         reviewer::ask(&self.invocation, function, event).await
     }
 
-    /// Returns one of the resources that CloudFormation has. It may have imported a store into any stack. It has other resources only after a
-    /// release or an adoption that was interrupted.
+    /// Returns the first of the resources that a CloudFormation stack owns. A data store may have been imported into
+    /// any stack. Other resources are checked only if CloudFormation has a stack of the same name, as after an
+    /// interrupted release or adoption.
     async fn in_cloudformation(
         &self,
         key: &RecordKey,
@@ -177,8 +187,9 @@ impl Reader {
     }
 }
 
-/// Fails with an error that may pass, so that the step is tried again. Any other is an answer, which the verdict reports.
-fn lasting<T>(answer: Result<T>) -> Result<Result<T>> {
+/// Returns a retryable error as the outer error, so that the step is retried. Any other error stays in the inner
+/// result, for the core to report.
+fn raise_if_retryable<T>(answer: Result<T>) -> Result<Result<T>> {
     match answer {
         Err(error) if error.kind() == Kind::Retryable => Err(error),
         answer => Ok(answer),

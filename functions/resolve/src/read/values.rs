@@ -1,4 +1,5 @@
-//! Reads the values that templates ask for: those of other stacks, SSM parameters and facts about the account.
+//! Reads the values that templates ask for: exports and outputs of other stacks, SSM parameters, and facts about the
+//! account such as its Availability Zones. A `View` is a cached reader of other stacks' exports and imports.
 
 use cdkd_aws::references::View;
 use cdkd_aws::store::other_stacks::OtherStacks;
@@ -19,12 +20,12 @@ impl Reader {
         View::new(&self.invocation)
     }
 
-    /// Returns the view for the turn of a stack.
+    /// Returns the view for planning one stack just before it is deployed.
     pub fn view_for_run<'v>(&'v self, run: &'v Run, task: &DeployTask) -> View<'v> {
         View::for_run(&self.invocation, run, task)
     }
 
-    /// Returns the view for the plan of a whole run.
+    /// Returns the view for planning a whole run in advance.
     pub fn view_ahead_of_run<'v>(&'v self, run: &'v Run, task: &DeployTask) -> View<'v> {
         View::ahead_of_run(&self.invocation, run, task)
     }
@@ -65,6 +66,7 @@ impl Reader {
         let mut candidate = Candidate::from_stack(stack);
         if !names.is_empty() {
             candidate.consumers = view.consumers(key, Some(&names)).await?.consumers;
+            // CloudFormation stacks can import only the exports that cdkd repeats in a proxy stack there.
             let in_proxy = if stack.record.proxy().exports { names } else { Vec::new() };
             candidate.importers = self.invocation.cloudformation.importers(key, in_proxy).await?.consumers;
         }

@@ -1,5 +1,6 @@
-//! The work in which a read depends on an earlier decision, so that reading and deciding take turns. Nothing here writes, and the
-//! decisions are those of the core. Start at [`run::deploy`].
+//! The planning loops of `resolve`. The core makes all decisions but cannot send requests, and often only a decision
+//! shows what has to be read next. So these modules alternate between the core and the `Reader`, in *rounds*. Nothing
+//! here writes. Start with [`run::deploy`].
 //!
 //! | module | needs another round, because |
 //! |---|---|

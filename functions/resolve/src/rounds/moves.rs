@@ -1,4 +1,8 @@
-//! Searches for the resources of a run that [move](cdkd_core::run::moves).
+//! Finds the resources of a run that [move](cdkd_core::run::moves) to another logical id or stack, so that they are
+//! kept instead of being deleted and created again. A move is either listed in the input, or detected because a removed
+//! resource equals an added one (a *newcomer*).
+//!
+//! The core's `Mover` decides. This file evaluates the templates and plans for it, which needs reads from AWS.
 
 use cdkd_aws::references::View;
 use cdkd_core::references::export_state::DroppedExports;
@@ -17,8 +21,8 @@ use cdkd_core::{Code, Kind, Result};
 use super::stack;
 use crate::read::Reader;
 
-/// Finds the moves, and gives the stacks the records that they will have afterwards. `allowed` are the resources whose
-/// data may go, each as `Stack.LogicalId`.
+/// Finds the moves, and gives the stacks the state records that they will have afterwards. `allowed` names the
+/// resources whose data may be lost, each as `Stack.LogicalId`.
 pub(super) async fn search(
     reader: &Reader,
     run: &Run,
@@ -35,6 +39,7 @@ pub(super) async fn search(
     let mut mover = Mover::new(stacks)?;
     let account = &reader.settings().account;
     mover.take_input(wanted, account)?;
+    // Partners are stacks outside the run that take part in a move.
     for key in mover.partners() {
         if let Some(record) = reader.records(run, &key, None).await?.root {
             mover.know(key, record);
@@ -45,12 +50,14 @@ pub(super) async fn search(
     move_equal(reader, view, stacks, &mut mover).await?;
     let unmade = mover.account_for_entries(account)?;
 
+    // If automatic moves are off, find the moves that they would make, to suggest them to the user.
     let mut offered = Vec::new();
     let mut ambiguities = mover.ambiguities.clone();
     if makes_offers(run, task) && !wanted.auto {
         // The search runs on a copy, because offered moves must not change the plan.
         let mut trial = mover.clone();
         trial.is_auto = true;
+
         // The plan reports what is wrong with a stack.
         if let Err(error) = move_equal(reader, view, stacks, &mut trial).await
             && error.kind() == Kind::Retryable
@@ -65,7 +72,8 @@ pub(super) async fn search(
     Ok(Moves { refusals: mover.refusals(allowed), decided: mover.moves, offered, ambiguities, unmade })
 }
 
-/// Moves equal resources in rounds, because a resource can be compared only when those to which it refers have moved.
+/// Moves equal resources in rounds, because a resource can be compared only after the resources that it refers to have
+/// moved.
 async fn move_equal(
     reader: &Reader,
     view: &View<'_>,
@@ -77,6 +85,7 @@ async fn move_equal(
         if mover.move_equal(&newcomers) {
             continue;
         }
+
         if !mover.needs_plans() {
             break;
         }
@@ -88,7 +97,8 @@ async fn move_equal(
     Ok(())
 }
 
-/// Looks up what a stack reads. Returns `None` for a follower whose output is gone, because the plan leaves it alone.
+/// Looks up the values that a stack reads from other stacks. Returns `None` for a follower (a stack that is redeployed
+/// only to get new values) if an output that it reads is gone, because the plan skips that stack.
 async fn import(
     view: &View<'_>,
     stack: &UnplannedStack,
@@ -118,6 +128,7 @@ async fn newcomers(
         let evaluate = || mover.evaluate(stack, &imported);
         let (new, listings) = reader.with_lookups(stack, evaluate).await?;
         newcomers.extend(new);
+
         for (key, listing) in &listings {
             planned_stacks.plan(key, listing);
         }

@@ -1,4 +1,6 @@
-//! Plans a whole run.
+//! Plans all stacks of a run before any of them is deployed, for the actions `check` and `prepare` and for dry runs.
+//! Each stack is planned as if the stacks before it were already deployed. A later stack's plan can affect an earlier
+//! one, so the whole pass repeats until the plans agree.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +48,8 @@ pub(crate) async fn deploy<'c>(
     Box::pin(plan_in_rounds(reader, view, run, config, stacks, &existing)).await
 }
 
-/// Plans again until the stacks agree with each other. `existing` are the resources to import beside those that the input names.
+/// Repeats the planning until the stacks' plans agree. `existing` are resources to import, in addition to those that
+/// the input names.
 async fn plan_in_rounds<'c>(
     reader: &Reader,
     view: &View<'_>,
@@ -63,6 +66,7 @@ async fn plan_in_rounds<'c>(
         let read = each(&planned, |stack| {
             stack::unplanned(reader, run, stack, config, feedback.lookups(config, &stack.key()))
         });
+
         let mut unplanned = Error::collect(read.await)?;
         for stack in &mut unplanned {
             let found = existing.get(stack.key()).cloned().unwrap_or_default();
@@ -70,7 +74,7 @@ async fn plan_in_rounds<'c>(
         }
 
         let mut plan = Box::pin(plan_stacks(reader, view, run, config, unplanned)).await?;
-        // Each round settles at least the next stack in the order of the run.
+        // Each round makes at least one more stack's plan final, so the number of stacks limits the rounds.
         if !feedback.learn(&mut plan) || round > stacks.len() {
             return Ok(plan);
         }
@@ -92,9 +96,10 @@ async fn plan_stacks<'c>(
         digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
     }
 
-    // The input names resources, and moves change the records from which the plans begin.
-    let has_names = run.dry_run || task.needs_preparing();
-    let paths = if has_names { paths(reader, run, &stacks).await? } else { Vec::new() };
+    // Before planning, resolve the construct paths by which the input names resources, and apply resource moves to the
+    // records.
+    let needs_paths = run.dry_run || task.needs_preparing();
+    let paths = if needs_paths { paths(reader, run, &stacks).await? } else { Vec::new() };
     let allowed = qualified_names(&task.guards.data.allowed, &stacks, &paths);
     let moves = Box::pin(moves::search(reader, run, view, task, &allowed, &mut stacks)).await?;
     expiring_stacks::inherit(&mut stacks, &moves.decided);
@@ -106,7 +111,7 @@ async fn plan_stacks<'c>(
     let planned_stacks = planned_stacks(&stacks)?;
     let retired = Box::pin(retire(reader, view, task, &planned_stacks, &mut stacks)).await?;
 
-    // Each stack is a round, because it imports what the plans before it export.
+    // The stacks are planned one after another, because each imports what the earlier plans export.
     let mut planner = RunPlanner::new(config, moves, planned_stacks, retired);
     for stack in stacks {
         let imported =
@@ -129,7 +134,7 @@ async fn plan_stacks<'c>(
     planner.finish(paths, &digests)
 }
 
-/// Finds the exports that stay for their importers, although their templates no longer have them.
+/// Finds the *retired* exports: those that have left their templates, but stay because other stacks still import them.
 async fn retire(
     reader: &Reader,
     view: &View<'_>,
@@ -146,7 +151,7 @@ async fn retire(
     Ok(retire_exports(stacks, planned_stacks, &candidates))
 }
 
-/// Returns the construct paths for each stack. A resource that the app no longer has keeps that of the last deploy.
+/// Returns the construct paths for each stack. A resource that has left the app keeps its path from the last deploy.
 async fn paths(reader: &Reader, run: &Run, stacks: &[UnplannedStack]) -> Result<Vec<Paths>> {
     let constructs = reader.constructs(run).await?;
     Ok(stacks
@@ -155,7 +160,7 @@ async fn paths(reader: &Reader, run: &Run, stacks: &[UnplannedStack]) -> Result<
         .collect())
 }
 
-/// Returns the stacks that can skip their steps.
+/// Returns the unchanged stacks, which can skip their deploy steps.
 pub(crate) async fn unchanged(
     reader: &Reader,
     run: &Run,
@@ -178,9 +183,9 @@ pub(crate) async fn unchanged(
 pub(crate) async fn destroy<'c>(reader: &Reader, config: &'c RunConfig) -> Result<RunPlan<'c>> {
     let settings = reader.settings();
     let keys = config.stacks();
-    let has_names = config.run.dry_run
+    let needs_paths = config.run.dry_run
         || settings.rules.concern(&keys)
         || !config.destroy()?.conditions.allow_data_loss.is_empty();
-    let found = each(&keys, |key| reader.stack_to_destroy(key, has_names)).await;
+    let found = each(&keys, |key| reader.stack_to_destroy(key, needs_paths)).await;
     RunPlan::for_destroy(config, &settings.rules, &settings.account, Error::collect(found)?)
 }

@@ -1,4 +1,6 @@
-//! Plans one stack.
+//! Plans one stack, in two stages. [`unplanned`] loads its templates, state record and parameter values. [`plan()`] then
+//! compares them, given the values that the stack imports. `run` calls the two for all stacks of a run, and
+//! [`plan_alone`] combines them for one stack just before it is deployed.
 
 use cdkd_core::Result;
 use cdkd_core::assembly::description::AdoptedStack;
@@ -30,7 +32,7 @@ pub(super) async fn unplanned(
     let key = stack.key();
     let settings = reader.settings();
 
-    // The first round has the templates and all that is stored.
+    // First, read the templates and everything that is stored about the stack.
     let (mut inputs, stored) = Box::pin(reader.stored_stack(run, stack, config)).await?;
     stored.check(&inputs)?;
     let repaired = match (&stored.records.root, &stored.revision) {
@@ -44,7 +46,7 @@ pub(super) async fn unplanned(
         Box::pin(reader.forget_deleted(&key, rollback_resources)).await;
     }
 
-    // In the second round, the parameters get their values. The record has those of the last deploy.
+    // Second, give the parameters their values. The record has the values of the last deploy.
     let task = config.deploy()?;
     lookups.extend(task.stack(&key)?.adopted.iter().flat_map(AdoptedStack::lookups));
     let empty = Record::new(&key);
@@ -55,7 +57,7 @@ pub(super) async fn unplanned(
     let models = Box::pin(reader.models_of_masked(&key.region, &stack.record)).await?;
     repair_attributes(&mut stack, &models);
 
-    // The last round checks the templates, whose section `Rules` may ask for resources of the account.
+    // Last, check the templates. Their `Rules` sections may need lookups in the account.
     stack.own_reads = reader.with_lookups(&stack, || stack.check()).await?;
     if stack.new_nested().next().is_some() {
         let on_record = reader.nested_records(&key).await?;
@@ -78,7 +80,7 @@ pub(super) async fn plan(reader: &Reader, stack: &UnplannedStack, imported: &Imp
     Ok(planned.with_facts(facts))
 }
 
-/// Plans a stack without the others of its run. `staged` has the values of the stacks before it that are not on record.
+/// Plans a single stack of a run. `staged` has the outputs of earlier stacks that are not in their state records yet.
 pub(crate) async fn plan_alone(
     reader: &Reader,
     run: &Run,

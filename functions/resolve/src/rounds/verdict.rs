@@ -1,4 +1,6 @@
-//! Finds all that speaks against a plan.
+//! Gets the *verdict* on a plan: all reasons to refuse it, and all warnings. The core's `judge` decides, from facts
+//! about the account that are read first (the *survey*). If the installation has a review function, a Lambda function
+//! that may veto plans, the plan is judged a second time with its response.
 
 use cdkd_aws::references::View;
 use cdkd_core::Result;
@@ -18,7 +20,7 @@ pub(crate) async fn survey_and_judge(
     Ok(Box::pin(judge_with_review(reader, &survey, plan)).await)
 }
 
-/// Judges the plan, with the response of the review function if that has a say.
+/// Judges the plan. If the verdict asks for the review function, invokes it and judges again.
 pub(crate) async fn judge_with_review(reader: &Reader, survey: &Survey<'_>, plan: &RunPlan<'_>) -> Verdict {
     let mut external = survey.external_state();
     let verdict = judge(plan, &external);

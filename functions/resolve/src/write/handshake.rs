@@ -1,5 +1,9 @@
-//! This module carries out the handshake with other stacks: a run writes what it is about to do into its own
-//! records before it looks at those of others. See [`cdkd_core::run::stack::references::intent`].
+//! Carries out the *handshake*, which keeps concurrent runs from breaking each other's imports. A run first writes its
+//! *intent* (the imports that it adds and the exports that it removes) into its own state records, and only then reads
+//! other stacks' records. Of two conflicting runs, at least one therefore sees the other, and undoes its intent.
+//!
+//! The protocol is in [`cdkd_core::run::stack::references::intent`]. This file does the reads and writes (*effects*)
+//! that it asks for.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -40,14 +44,14 @@ pub(crate) struct DeployIntent<'a> {
 }
 
 impl Writer {
-    /// Writes the intent of a deploy, looks at other stacks, and rolls the intent back if they forbid it.
-    /// `inside` are the stacks of the run. Returns the result with the stack as the next step needs it.
+    /// Writes the intent of a deploy, checks other stacks, and undoes the intent if they conflict. `stacks_of_run` are
+    /// not treated as other stacks. Returns the result, and the stack reference for the next step.
     pub async fn deploy_handshake(
         &self,
         run: &Run,
         stack: &StackRef,
         deploy: DeployIntent<'_>,
-        inside: Vec<RecordKey>,
+        stacks_of_run: Vec<RecordKey>,
         dropped: DroppedExports,
         staged: &PlannedStacks,
     ) -> Result<(HandshakeResult, StackRef)> {
@@ -57,9 +61,11 @@ impl Writer {
         let result = Session::work_on(&self.invocation, run, stack, async |session| {
             let participant = Participant::open(session, stack, Some(deploy)).await?;
             let effects = HandshakeEffects::new(&self.invocation, vec![participant]);
-            let result = drive(&effects, Handshake::new(vec![intent], inside, dropped)).await;
-            // A refusal has left the records as they were, so for the session it is not a failure. After a failed save, only the journal
-            // leads to the records of new nested stacks.
+            let result = drive(&effects, Handshake::new(vec![intent], stacks_of_run, dropped)).await;
+
+            // The outer result tells the session whether the records are complete. A refusal has restored them, so it
+            // goes into the inner result. A failed save goes into the outer one, because then only the journal leads to
+            // the records of new nested stacks.
             if effects.has_failed_save.get() { result.map(Ok) } else { Ok(result) }
         });
         let (result, journal) = result.await?;
@@ -79,17 +85,17 @@ impl Writer {
             let participants = Error::collect(
                 each(&entered, |(session, stack)| Participant::open(session, stack, None)).await,
             )?;
-            let mut parts: Vec<_> =
+            let mut intents: Vec<_> =
                 participants.iter().map(|participant| participant.destroy_intent(&task.retained())).collect();
 
             // CloudFormation has imported these stacks, so their importers must not stop the run.
             if task.hand_over {
-                for part in &mut parts {
-                    part.takes = ExportLoss::Nothing;
+                for intent in &mut intents {
+                    intent.takes = ExportLoss::Nothing;
                 }
             }
 
-            let handshake = Handshake::new(parts, stacks.iter().map(StackRef::key), DroppedExports::new());
+            let handshake = Handshake::new(intents, stacks.iter().map(StackRef::key), DroppedExports::new());
             drive(&HandshakeEffects::new(&self.invocation, participants), handshake).await
         })
         .await
@@ -101,7 +107,7 @@ struct Participant<'a> {
     session: &'a Session,
     stack: &'a StackRef,
     records: Mutex<StackRecordStore>,
-    /// Its records as the run found them, by path.
+    /// The records of the stack and its nested stacks before the handshake.
     found: BTreeMap<StackPath, Record>,
     /// This is `None` if the stack is destroyed.
     deploy: Option<DeployIntent<'a>>,
@@ -123,6 +129,7 @@ impl<'a> Participant<'a> {
         destroy_intent(&self.session.key, &self.found, retained)
     }
 
+    /// Writes the intent into the records.
     async fn write(&self) -> Result<Reply> {
         let mut records = self.records.lock().await;
         if let Some(DeployIntent { planned, config }) = self.deploy {
@@ -135,11 +142,13 @@ impl<'a> Participant<'a> {
         } else {
             withdraw_all(&mut records);
         }
+
         let changed = records.save().await?;
         let withdrawing = records.own().any(|(_, record)| !record.withdrawing().is_empty());
         Ok(Reply::Saved { changed, withdrawing })
     }
 
+    /// Undoes the intent.
     async fn roll_back(&self) -> Result<Reply> {
         let documents = self.session.invocation.runs.documents(&self.session.run);
         let begun = documents.read_of::<Begun>(self.stack).await?;
@@ -156,6 +165,7 @@ impl<'a> Participant<'a> {
         Ok(Reply::Saved { changed, withdrawing: false })
     }
 
+    /// Updates the index of exports.
     async fn index(&self) {
         // A stack that this run has created is not in the index yet.
         if !self.found.is_empty() {
@@ -164,8 +174,8 @@ impl<'a> Participant<'a> {
     }
 }
 
-/// The handler for the effects of a handshake, on the stacks of the run that take part in it and on all
-/// others.
+/// Carries out the effects of a handshake. It writes the participants' records itself, and passes reads of other stacks
+/// to `others`.
 struct HandshakeEffects<'a> {
     participants: Vec<Participant<'a>>,
     others: CatalogEffects<'a>,

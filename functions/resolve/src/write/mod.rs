@@ -1,5 +1,8 @@
-//! All that `resolve` writes: documents of the run, history entries, and the intents in records. What they say is decided before. Start
-//! here for the documents, and in `handshake` for the records.
+//! All writes of `resolve`, as methods of [`Writer`]. This file writes history entries and the *documents* of a run,
+//! the JSON files in the runs bucket that later steps read. A later step accepts a document only with its digest, so
+//! these methods return the run or stack with that digest added.
+//!
+//! `handshake` has the writes to state records. Neither module decides what to write.
 
 mod handshake;
 
@@ -60,17 +63,23 @@ impl Writer {
         }
 
         // Later steps read the exports of CloudFormation from the documents of the run.
-        let known = view.keep_foreign_exports(run.clone()).await?;
-        let documents = self.invocation.runs.documents(&known);
+        let run_with_exports = view.keep_foreign_exports(run.clone()).await?;
+        let documents = self.invocation.runs.documents(&run_with_exports);
         prepared.locks = documents.known_locks();
 
-        let listed = async {
-            if unchanged.stacks.is_empty() { Ok(known.clone()) } else { documents.write(&*unchanged).await }
+        let with_unchanged = async {
+            if unchanged.stacks.is_empty() {
+                Ok(run_with_exports.clone())
+            } else {
+                documents.write(&*unchanged).await
+            }
         };
+
         let logged = state.log_deploy(summary.as_ref());
-        let (mut run, listed, ()) = futures::try_join!(documents.write(&*prepared), listed, logged)?;
+        let (mut run, with_unchanged, ()) =
+            futures::try_join!(documents.write(&*prepared), with_unchanged, logged)?;
         // Each of the two writes has added only its own digest to the run.
-        run.documents.extend(listed.documents);
+        run.documents.extend(with_unchanged.documents);
         Ok(run)
     }
 
@@ -108,7 +117,7 @@ impl Writer {
         self.invocation.runs.documents(run).write_named(stack, &EarlyPlan::name(plan.round), plan).await
     }
 
-    /// Keeps a plan, and returns its id.
+    /// Saves the plan of a dry run, and returns the id by which it can be deployed.
     pub async fn saved_plan(&self, plan: &SavedPlan) -> Result<String> {
         let (id, objects) = plan.objects();
         Error::collect(

@@ -1,10 +1,10 @@
-//! `abort` ends a run that has failed, or its part in one stack, and `release` unlocks stacks that are unchanged
-//! or were not started. The records then say what exists, the stacks are unlocked, and the execution gets the error with
-//! which it fails.
+//! The actions `abort` and `release`. `abort` ends a failed run, in one stack or in all. It writes the changes from
+//! each stack's journal (the write-ahead log of AWS calls) into its state record, unlocks the stack, and returns the
+//! error with which the execution fails. `release` only unlocks stacks that are unchanged or were not started.
 //!
-//! Only the locks decide which stacks are unlocked: those that name the execution. The documents of the run
-//! cannot be relied on. One may have been changed, which may be why the run failed, and digests may be
-//! missing. So they decide only what people are told.
+//! Only the locks decide which stacks are unlocked: a lock has to name the execution. The run's documents in the runs
+//! bucket are used only for reporting. They cannot be relied on here, because a changed document may be why the run
+//! failed, and digests may be missing.
 
 use std::rc::Rc;
 
@@ -84,12 +84,12 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
         return Ok(AbortResponse { outcome: Some(summary.outcome), stack: Some(stack), ..response });
     }
 
-    // The run leaves the waiting line too.
+    // The run also leaves the queue of runs that wait for locks.
     let error = invocation.runs.documents(run).locate(error).await;
-    let left = line::remove_execution(invocation, &run.execution);
-    let (config, left) = futures::join!(config(invocation, run), left);
+    let dequeued = line::remove_execution(invocation, &run.execution);
+    let (config, dequeued) = futures::join!(config(invocation, run), dequeued);
     let config = config?;
-    left?;
+    dequeued?;
 
     let stacks = match &config {
         // If the `begin` of a destroy failed, it could not return the stacks that it had found.
@@ -105,7 +105,8 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
     Ok(AbortResponse::new(&error, &summaries))
 }
 
-/// Ends the run's part in one stack. The run goes on in its other stacks. The error is returned with its place.
+/// Ends the run in one stack, while it continues in the others. Returns the stack's summary, its reference for the next
+/// step, and the error with its location added.
 pub(crate) async fn end_stack(
     invocation: &Invocation,
     run: &Run,
@@ -126,7 +127,7 @@ pub(crate) async fn end_stack(
         return Ok((ended.summary, stack, error));
     }
 
-    let left = UnfinishedState::from_error(&error);
+    let state = UnfinishedState::from_error(&error);
     let started = stack.documents.contains_key(PlanDocument::NAME) || EarlyPlan::count(&stack) > 0;
     close_unfinished(invocation, run, &stack, Keep::after_error(&error, started)).await?;
 
@@ -136,11 +137,11 @@ pub(crate) async fn end_stack(
         without_revived_leftovers(plan.map(|plan| plan.warnings).unwrap_or_default(), &report.steps);
     warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
 
-    // The error of a stack whose turn has not come only repeats that another one has failed.
-    let cause = (left != UnfinishedState::NotStarted).then(|| Cause::from(&error));
+    // A stack that was not started gets no error, which would only repeat that another stack has failed.
+    let cause = (state != UnfinishedState::NotStarted).then(|| Cause::from(&error));
     let report = StackReport { warnings, error: cause, ..report };
 
-    let summary = StackSummary::new(&key, left.outcome());
+    let summary = StackSummary::new(&key, state.outcome());
     let ended = Ended { execution: run.execution.clone(), summary, report, without_handlers: false };
     let stack = documents.write_of(&stack, &ended).await?;
     Ok((ended.summary, stack, error))
@@ -162,11 +163,11 @@ pub(crate) async fn abort_all(
 
     // This must not depend on locks, because a retry does not find those that the first try has removed.
     let found = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
-    let (parts, reports): (Vec<StackProgress>, Vec<Option<StackReport>>) =
+    let (progress, reports): (Vec<StackProgress>, Vec<Option<StackReport>>) =
         found.into_iter().collect::<Result<Vec<_>>>()?.into_iter().unzip();
 
     let (summaries, keep): (Vec<StackSummary>, Vec<Keep>) =
-        abort::abort_all(&parts, error).into_iter().unzip();
+        abort::abort_all(&progress, error).into_iter().unzip();
     let work: Vec<(&StackRef, Keep)> = stacks.iter().zip(keep).collect();
     all_of(each(&work, |(stack, keep)| close_unfinished(invocation, run, stack, *keep)).await)?;
 
@@ -204,7 +205,7 @@ async fn read_progress(
     Ok((StackProgress { key, ended: summary, started }, report))
 }
 
-/// Returns what the run was to do, if this execution has written it down and it can still be read.
+/// Returns the run's configuration, if this execution has written it and it can still be read.
 pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<Rc<RunConfig>>> {
     let documents = invocation.runs.documents(run);
     if run.documents.contains_key(RunConfig::NAME) {
@@ -219,8 +220,8 @@ pub(crate) async fn unlock_unused(payload: &UnlockUnused, invocation: &Invocatio
     all_of(each(stacks, |stack| close_unfinished(invocation, run, stack, Keep::Journal)).await)
 }
 
-/// Ends the run's part in a stack: writes the changes in the journal to the record, and unlocks the stack. A
-/// journal with open calls stays, and the next run recovers them.
+/// Writes the changes in a stack's journal to its record, and unlocks the stack. If calls are still open, the journal
+/// stays, and the next run recovers them. `keep` says what else the record keeps of this run.
 pub(crate) async fn close_unfinished(
     invocation: &Invocation,
     run: &Run,
@@ -241,7 +242,7 @@ pub(crate) async fn close_unfinished(
     match kept.await {
         // Another run holds the lock by now.
         Err(error) if error.code() == Code::LockLostError => Ok(()),
-        // The journal stays, and the run after the restore puts it on record.
+        // Somebody has to restore the record first. The journal stays, and the next run after that applies it.
         Err(error) if error.code() == Code::StateRecordLost => {
             unlock_stack(invocation, &key, &run.execution, &nonce).await
         }
@@ -251,18 +252,18 @@ pub(crate) async fn close_unfinished(
 
 /// Writes the actual state of the stack to its records.
 async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
-    let left = match keep {
+    let state = match keep {
         Keep::Journal if session.found.changes.is_empty() => return Ok(()),
         Keep::Journal => return session.record_of_any_run().await?.save().await.map(drop),
         Keep::JournalWithoutClaims => None,
-        Keep::Attempt(left) => Some(left),
+        Keep::Attempt(state) => Some(state),
     };
 
     let mut records = session.record_of_any_run().await?;
     let nested = remove_empty_nested(&records.record, &session.found.open);
     session.change(&mut records, nested).await?;
 
-    let begun = match left {
+    let begun = match state {
         Some(UnfinishedState::RolledBack) => {
             let documents = session.invocation.runs.documents(&session.run);
             ignore_if_changed(documents.read_of::<Begun>(stack).await)?
@@ -270,14 +271,14 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
         _ => None,
     };
 
-    let closed = abort::close_unfinished(&mut records, left, begun.as_ref(), &session.found.open);
+    let closed = abort::close_unfinished(&mut records, state, begun.as_ref(), &session.found.open);
     if closed.exports_again {
         records.index().await;
     }
 
     let revisions = session.invocation.state.revisions(&session.key);
-    // Only people read this mark, so it must not keep the stack from being unlocked.
-    if left == Some(UnfinishedState::RolledBack)
+    // This mark is only informational, so a failure must not keep the stack locked.
+    if state == Some(UnfinishedState::RolledBack)
         && let Err(error) = Box::pin(revisions.mark_rolled_back(&session.run.name)).await
     {
         tracing::warn!(
@@ -297,10 +298,11 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
         return Ok(());
     }
 
-    // The run may have written a revision that it has not published, or published one in the place of another.
+    // Delete unused revisions (stored templates). The run may have written one without publishing it, or replaced an
+    // earlier one.
     revisions.delete(&revisions.obsolete(revisions.list_all().await?, &records).await?).await?;
 
-    if matches!(left, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
+    if matches!(state, Some(UnfinishedState::RolledBack | UnfinishedState::Failed)) {
         futures::try_join!(revisions.mark_failure(), keep_attempt(session, &records))?;
     }
     Ok(())

@@ -1,5 +1,6 @@
-//! `finish` ends a run after the last of its stacks, whether all have succeeded or not. It writes the result
-//! and returns it.
+//! The action `finish`, the last step of a run, whether its stacks have succeeded or not. It collects the report of
+//! each stack, writes `result.json`, and returns the execution's output or error. It also updates the log of deploys,
+//! and deletes leftover responses of custom resource handlers.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::CaughtError;
@@ -44,7 +45,7 @@ pub(crate) enum FinishResponse {
     Failed(AbortResponse),
 }
 
-/// How the run's part in a stack has ended.
+/// How the run has ended in one stack.
 struct StackEnd {
     /// A stack that was not started has none.
     report: Option<StackReport>,
@@ -54,24 +55,42 @@ struct StackEnd {
 pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<FinishResponse> {
     let Payload { run, stacks, summaries, error } = payload;
     let documents = invocation.runs.documents(&run);
-    let ends = async {
-        let unchanged = &documents.read_if_written::<UnchangedStacks>().await?.unwrap_or_default();
-        let ends = each(&summaries, |summary| end_of(invocation, &run, &stacks, unchanged, summary)).await;
-        ends.into_iter().collect::<Result<Vec<_>>>()
-    };
+
+    let ends = read_ends(invocation, &run, &stacks, &summaries);
     let read = futures::try_join!(documents.read::<RunConfig>(), Box::pin(ends));
-    let called = read.as_ref().map_or(true, |(_, ends)| ends.iter().any(|end| end.may_have_called_handlers));
+    // The responses of handlers are deleted even if the documents could not be read.
+    let may_have_called_handlers =
+        read.as_ref().map_or(true, |(_, ends)| ends.iter().any(|end| end.may_have_called_handlers));
     let keys: Vec<_> = summaries.iter().map(StackSummary::key).collect();
-    let tidied = async { if called { tidy(invocation, &run, &keys).await } else { Ok(()) } };
+
+    // Three independent tasks run concurrently: deleting those responses, writing the result, and updating the log.
+    let tidied =
+        async { if may_have_called_handlers { tidy(invocation, &run, &keys).await } else { Ok(()) } };
     let concluded = async {
         let (config, ends) = read?;
         conclude(invocation, &run, &config, &summaries, ends, error).await
     };
+
     let noted = note_completion(invocation, &run, &summaries);
     let (response, tidied, ()) = futures::join!(Box::pin(concluded), tidied, Box::pin(noted));
     tidied.and(response)
 }
 
+/// Returns how the run has ended in each stack, in the order of `summaries`.
+async fn read_ends(
+    invocation: &Invocation,
+    run: &Run,
+    stacks: &[StackRef],
+    summaries: &[StackSummary],
+) -> Result<Vec<StackEnd>> {
+    let documents = invocation.runs.documents(run);
+    let unchanged = &documents.read_if_written::<UnchangedStacks>().await?.unwrap_or_default();
+
+    let ends = each(summaries, |summary| end_of(invocation, run, stacks, unchanged, summary)).await;
+    ends.into_iter().collect()
+}
+
+/// Writes the result, and returns the response for success or failure.
 async fn conclude(
     invocation: &Invocation,
     run: &Run,
@@ -80,14 +99,15 @@ async fn conclude(
     ends: Vec<StackEnd>,
     error: Option<CaughtError>,
 ) -> Result<FinishResponse> {
-    let parts = summaries.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
-    let ending = Ending { run, config: Some(config), stacks: parts, cdkd_version: cdkd_version::RELEASE };
+    let stacks = summaries.iter().cloned().zip(ends.into_iter().map(|end| end.report)).collect();
+    let ending = Ending { run, config: Some(config), stacks, cdkd_version: cdkd_version::RELEASE };
     if let Some(error) = error.as_ref().map(CaughtError::explain) {
         let error = Box::pin(alarm_monitoring::report(invocation, run, error, summaries)).await?;
         let error = Box::pin(with_way_back(invocation, run, summaries, error)).await;
         write_result(invocation, run, Some(config), &ending.failed(Cause::from(&error))).await?;
         return Ok(FinishResponse::Failed(AbortResponse::new(&error, summaries)));
     }
+
     let (response, result) = ending.succeeded();
     let (written, ()) = futures::join!(
         Box::pin(write_result(invocation, run, Some(config), &result)),
@@ -110,6 +130,7 @@ pub(crate) async fn write_result(
         if result.timeline.is_none() {
             return Ok(());
         }
+
         let constructs = documents.constructs().await.unwrap_or_default();
         let Some(page) = timeline::page(&constructs.with_paths(result), levels) else { return Ok(()) };
         invocation.runs.write_text(&run.document(cdkd_core::run::steps::finish::TIMELINE), page).await
@@ -117,8 +138,8 @@ pub(crate) async fn write_result(
     futures::try_join!(Box::pin(documents.write(result)), Box::pin(page)).map(drop)
 }
 
-/// Returns how the run's part in a stack ended. If the stack could not be aborted, this is only what was done
-/// there.
+/// Returns how the run ended in one stack. If aborting the stack has failed too, the report has only the steps that
+/// were done.
 async fn end_of(
     invocation: &Invocation,
     run: &Run,
@@ -129,14 +150,16 @@ async fn end_of(
     let documents = invocation.runs.documents(run);
     let key = summary.key();
     if let Some((_, report)) = unchanged.result_for(&key) {
-        // The sweep deletes secrets that a recovery has kept.
+        // If recovering an earlier run has left secrets behind here, the action `sweep` deletes them.
         return Ok(StackEnd { report: Some(report.clone()), may_have_called_handlers: false });
     }
+
     let stack = stacks.iter().find(|stack| stack.key() == key);
     if let Some(stack) = stack.filter(|stack| stack.documents.contains_key(Ended::NAME)) {
         let Ended { report, without_handlers, .. } = documents.read_of(stack).await?;
         return Ok(StackEnd { report: Some(report), may_have_called_handlers: !without_handlers });
     }
+
     let report = if summary.outcome == Outcome::NotStarted {
         None
     } else if let Some(ended) = documents.own_of::<Ended>(&key).await? {

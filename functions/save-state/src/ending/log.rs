@@ -1,6 +1,8 @@
-//! Notes in the log of deploys that a run is complete, or tells from it what a rolled-back one has returned to.
+//! Uses the log of deploys, from which rollbacks choose their target, at the end of a run. After a success, `finish`
+//! marks the run as complete there. After a failure, it looks up which changes are still live, and adds the command
+//! that rolls them back (the *way back*) to the error.
 //!
-//! Neither decides the outcome of the run, so a failure here is only logged.
+//! The log does not decide the outcome of the run, so a failure here causes only a warning.
 
 use cdkd_aws::Invocation;
 use cdkd_core::revision::history::RunKind;
@@ -15,6 +17,7 @@ use cdkd_core::run::{Run, RunOperation, cancellation};
 use cdkd_core::{Error, Result};
 use serde_json::json;
 
+/// Marks a deploy as complete if all its stacks have finished.
 pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summaries: &[StackSummary]) {
     if run.operation == RunOperation::Deploy
         && is_complete(summaries)
@@ -28,7 +31,7 @@ pub(crate) async fn note_completion(invocation: &Invocation, run: &Run, summarie
     }
 }
 
-/// Notes a deploy that has changed nothing, so that a later rollback does not go back further than to its app.
+/// Logs a deploy that has changed nothing, so that a later rollback does not go back past this version of the app.
 pub(crate) async fn note_confirmation(
     invocation: &Invocation,
     config: &RunConfig,
@@ -50,8 +53,8 @@ pub(crate) async fn note_confirmation(
     }
 }
 
-/// Adds to the error of a run how to roll back what is still live: the stacks that had finished before a cancellation, and the changes of
-/// an earlier deploy that has failed half way.
+/// Adds a hint on how to roll back what is still live: stacks that finished before a cancellation, or the changes of an
+/// earlier deploy that failed halfway.
 pub(crate) async fn with_way_back(
     invocation: &Invocation,
     run: &Run,
@@ -101,12 +104,13 @@ struct FoundInLog {
 async fn read_attempts(invocation: &Invocation, run: &Run) -> Result<FoundInLog> {
     let state = &invocation.state;
     let log = state.log().await?;
-    let Some(own) = log.runs.iter().find(|logged| logged.name == run.name && logged.is_deploy()) else {
+    let Some(this_run) = log.runs.iter().find(|logged| logged.name == run.name && logged.is_deploy()) else {
         return Ok(FoundInLog::default());
     };
 
     let all_stacks = NamedStacks::default();
-    let attempts = Attempts::up_to((own, state.summary(own).await?), &all_stacks, &log, state).await?;
+    let attempts =
+        Attempts::up_to((this_run, state.summary(this_run).await?), &all_stacks, &log, state).await?;
     Ok(FoundInLog {
         incomplete_run: attempts.first_still_live(&log, state).await?.map(|run| run.name.clone()),
         way_back: WayBack::from_attempts(&attempts, &all_stacks, &log, state).await?,

@@ -1,4 +1,5 @@
-//! `notify` tells topics that a run has ended: that of the installation, and the `notificationArns` of its stacks.
+//! The action `notify` publishes the end of a run to SNS: to the installation's topic, and to the `notificationArns` of
+//! the run's stacks.
 //!
 //! An event of Step Functions triggers it, so it works for every end of a run, and no run waits for it.
 
@@ -29,16 +30,18 @@ pub(crate) struct Notified {
 
 pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<Notified> {
     let execution = &payload.execution;
-    // A wave is an execution of its own, and only a part of its run.
+    // A large run deploys its stacks in waves, each a child execution. The end of a wave is not the end of the run.
     let machine = Arn::parse(execution).and_then(|arn| arn.resource_name());
     if machine.is_some_and(|machine| machine.contains('/')) {
         return Ok(Notified { notified: 0 });
     }
+
     let run = if is_ours(execution, invocation.settings.account.as_str()) {
         Run::from_execution(execution)
     } else {
         None
     };
+
     let Some(run) = run else {
         return Err(Error::new(
             Code::InvalidInput,
@@ -48,6 +51,7 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
             "give the ARN of an execution of `cdkd-deploy` or `cdkd-destroy` as `execution` in the payload",
         ));
     };
+
     let Some(ended) = wait_for_end(invocation, execution).await? else {
         return Err(Error::new(
             Code::ServiceUnavailable,
@@ -57,8 +61,9 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
             ),
         ));
     };
+
     if ended.needs_attention() {
-        // A metric counts these lines, and has an alarm.
+        // A CloudWatch metric with an alarm counts these log lines.
         tracing::warn!(execution, failed_run = 1, "a run has failed");
     }
     if Notice::for_run(&run, &ended, &[]).is_none() {

@@ -1,4 +1,6 @@
-//! This module reads what `provision` did in a stack, step by step. Each invocation has written it down.
+//! Reads which steps (resource operations) `provision` has carried out in a stack, for the result of the run. Each
+//! invocation of `provision` writes its steps to a numbered `Done` document in the runs bucket, and this file
+//! concatenates them.
 
 use cdkd_aws::store::run::RunDocuments;
 use cdkd_aws::tasks::try_concurrently;

@@ -1,4 +1,5 @@
-//! This module deletes the responses of handlers of custom resources at the end of a run.
+//! Deletes the responses that custom resource handlers have uploaded to S3, because they may contain secrets.
+//! `provision` normally deletes each one after use. This catches the rest at the end of a run.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +12,10 @@ use cdkd_core::{Kind, Result};
 
 use crate::each;
 
-/// Deletes the responses that nobody waits for (requirement S20).
-/// The next run recovers a call that is still open, so its response stays, for a day at most.
+/// Deletes the responses that nobody waits for (requirement S20). The response to a call without a recorded outcome
+/// stays, for a day at most, because the next run needs it to recover that call.
 ///
-/// Fails only with errors that may pass by themselves. After any other, the rest is left to expire.
+/// Fails only with retryable errors. After any other error, the remaining responses are left to expire.
 pub(crate) async fn tidy(invocation: &Invocation, run: &Run, keys: &[RecordKey]) -> Result<()> {
     match forget_responses(invocation, run, keys).await {
         Err(error) if error.kind() != Kind::Retryable => {
@@ -35,14 +36,17 @@ async fn forget_responses(invocation: &Invocation, run: &Run, keys: &[RecordKey]
     if responses.is_empty() {
         return Ok(());
     }
+
     let journals = each(keys, |key| read_journal(invocation, key)).await;
     let journals = journals.into_iter().collect::<Result<Vec<_>>>()?;
-    let open: BTreeSet<&str> = journals
+    let open_tokens: BTreeSet<&str> = journals
         .iter()
         .flat_map(|journal| &journal.open)
-        .map(|open| open.intent.client_token.as_str())
+        .map(|call| call.intent.client_token.as_str())
         .collect();
-    let done: Vec<&String> =
-        responses.iter().filter(|key| !open.contains(key.rsplit('/').next().unwrap_or_default())).collect();
-    each(&done, |key| handlers.forget_response(key)).await.into_iter().collect()
+    let obsolete: Vec<&String> = responses
+        .iter()
+        .filter(|key| !open_tokens.contains(key.rsplit('/').next().unwrap_or_default()))
+        .collect();
+    each(&obsolete, |key| handlers.forget_response(key)).await.into_iter().collect()
 }

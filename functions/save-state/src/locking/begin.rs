@@ -1,5 +1,8 @@
-//! `begin` locks all stacks of a run or none, stores a fence in each, and reads their records. If the run has to wait for
-//! others, or is the dry run of a destroy, it does none of this.
+//! The action `begin` locks all stacks of a run or none, and reads their state records. It also writes a *fence* to
+//! each stack's journal, an entry that shuts out any invocation of an earlier run that may still be alive.
+//!
+//! If other runs hold the locks, the response tells the state machine how long to wait before it tries again. The dry
+//! run of a destroy only finds its stacks, and locks nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +58,8 @@ pub(crate) struct BeginResponse {
     run: Run,
     /// The stacks, in any order.
     stacks: Vec<StackResponse>,
-    /// The levels of a destroy. For a deploy, `read-assembly` has returned them.
+    /// For a destroy, the stacks grouped in the order of their dependencies. For a deploy, `read-assembly` has returned
+    /// this.
     #[serde(skip_serializing_if = "Option::is_none")]
     levels: Option<Vec<Vec<StackOfLevel>>>,
     /// Whether an earlier run left calls open in any of the stacks.
@@ -69,7 +73,7 @@ pub(crate) struct BeginResponse {
     /// Whether the turn of the run has come, and it has to select its stacks again before it locks them.
     #[serde(rename = "selectsAgain", skip_serializing_if = "std::ops::Not::not")]
     selects_again: bool,
-    /// How many stacks the account has room for at once, if that is a limit.
+    /// How many stacks can be worked on at once, if the account's Lambda concurrency quota limits that.
     #[serde(skip_serializing_if = "Option::is_none")]
     capacity: Option<u64>,
 }
@@ -85,7 +89,7 @@ struct StackResponse {
     users: Option<Vec<String>>,
 }
 
-/// Locks the stacks of a run, and meanwhile asks how many of them the account has room for.
+/// Locks the stacks of a run, and meanwhile reads the account's Lambda concurrency quota if it may matter.
 pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<BeginResponse> {
     let count = match &payload {
         Payload::Deploy { stacks, .. } => stacks.len(),
@@ -276,35 +280,39 @@ async fn begin_all(
 
     // Each stack is loaded completely, even if another one fails. If one stopped half way, the next
     // invocation would have to wait for it.
-    let at = settings::now();
+    let begun_at = settings::now();
     let loads =
-        each(&held, |(key, taken)| load(invocation, run, key, taken, at, configs.get(key).copied())).await;
+        each(&held, |(key, taken)| load(invocation, run, key, taken, begun_at, configs.get(key).copied()))
+            .await;
 
-    let mut begun = Vec::new();
-    let mut alive = None;
-    let mut failed = None;
+    let mut locked = Vec::new();
+    let mut alive_error = None;
+    let mut first_error = None;
     for load in loads {
         match load {
-            Ok(one) => begun.push(one),
-            Err(error) if error.code() == Code::EarlierInvocationAlive => alive = alive.or(Some(error)),
-            Err(error) => failed = failed.or(Some(error)),
+            Ok(stack) => locked.push(stack),
+            Err(error) if error.code() == Code::EarlierInvocationAlive => {
+                alive_error = alive_error.or(Some(error));
+            }
+            Err(error) => first_error = first_error.or(Some(error)),
         }
     }
 
-    if let Some(error) = failed {
+    if let Some(error) = first_error {
         // The changes in these journals are on record by now.
-        let on_record: Vec<&LockedStack> = begun.iter().filter(|one| !one.recover).collect();
-        let _cleared = each(&on_record, |one| clear(invocation, one.stack.key())).await;
+        let on_record: Vec<&LockedStack> = locked.iter().filter(|loaded| !loaded.recover).collect();
+        let _cleared = each(&on_record, |loaded| clear(invocation, loaded.stack.key())).await;
         give_back(invocation, run, &held).await;
         return Err(error);
     }
-    if let Some(error) = alive {
+
+    if let Some(error) = alive_error {
         // The locks stay, because a retry of this `begin` finds them again.
         return Err(error);
     }
 
     line.leave(invocation).await?;
-    Ok(Attempt::Locked(begun))
+    Ok(Attempt::Locked(locked))
 }
 
 /// Removes a journal that nobody needs any more.
@@ -352,11 +360,13 @@ async fn load(
                 earlier_expiry,
                 ..Begun::new(&run.execution, &records, &session.stack_id)
             };
+
             let revision = if run.operation == RunOperation::Deploy { records.revision() } else { None };
             let stack = StackRef { nonce: Some(session.nonce.clone()), revision, ..StackRef::from(key) };
             let stack = invocation.runs.documents(run).write_of(&stack, &begun).await?;
 
-            // Somebody still works on this environment, also if the deploy fails before it reaches this stack.
+            // Extend the expiry now: the stack is evidently still in use, even if the deploy fails before it reaches
+            // this stack.
             if let Some(expires_at) = new_expiry {
                 records.record.set_expiry(expires_at);
                 records.save().await?;
@@ -367,29 +377,30 @@ async fn load(
     Ok(LockedStack { stack: locked.stack.with_journal(journal), ..locked })
 }
 
-/// Finds out from the records, also those of nested stacks, which stacks of the run use each other. This only
-/// decides the order of the clean-up. A nested record that cannot be read is ignored, because the scan before
-/// a delete refuses.
-async fn uses(invocation: &Invocation, begun: &[LockedStack]) -> Uses {
-    let keys: Vec<RecordKey> = begun.iter().map(|one| one.stack.key()).collect();
-    if begun.len() < 2 {
+/// Finds out from the records, including nested ones, which stacks of the run import from each other. This only decides
+/// the order of the clean-up. An unreadable nested record is ignored, because the scan before a delete refuses in that
+/// case.
+async fn uses(invocation: &Invocation, locked: &[LockedStack]) -> Uses {
+    let keys: Vec<RecordKey> = locked.iter().map(|loaded| loaded.stack.key()).collect();
+    if locked.len() < 2 {
         return Uses::on_record(keys, [], RunOperation::Deploy);
     }
 
     let has_nested =
-        |one: &LockedStack| one.record.resource_states().any(|(_, state)| state.type_name() == NESTED);
+        |stack: &LockedStack| stack.record.resource_states().any(|(_, state)| state.type_name() == NESTED);
     let parents: Vec<&RecordKey> =
-        keys.iter().zip(begun).filter(|(_, one)| has_nested(one)).map(|(key, _)| key).collect();
+        keys.iter().zip(locked).filter(|(_, stack)| has_nested(stack)).map(|(key, _)| key).collect();
     let nested =
         each(&parents, |key| invocation.state.records().nested(key)).await.into_iter().flatten().flatten();
     let nested = invocation.state.records().read_all(nested.collect()).await;
 
-    let own = keys.iter().zip(begun).map(|(key, one)| (key, &one.record));
+    let roots = keys.iter().zip(locked).map(|(key, stack)| (key, &stack.record));
     let nested = nested.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
-    Uses::on_record(keys.iter().cloned(), own.chain(nested), RunOperation::Deploy)
+    Uses::on_record(keys.iter().cloned(), roots.chain(nested), RunOperation::Deploy)
 }
 
-/// Returns how stacks that go together depend on each other through stacks that stay. Like [`uses`], it does without what cannot be read.
+/// Returns the indirect dependencies among the stacks that are being removed: A imports from a stack that stays, which
+/// imports from B. Like [`uses`], it ignores unreadable records.
 pub(super) async fn shortcuts(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edge> {
     if leaving.len() < 2 {
         return Vec::new();

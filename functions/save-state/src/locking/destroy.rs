@@ -1,4 +1,8 @@
-//! Finds the stacks that the input of a destroy names, and refuses what can be refused before they are locked.
+//! The first part of the action `begin` for a destroy. A destroy has no cloud assembly, so this finds the named stacks
+//! in cdkd's state, orders them, and writes the run's configuration.
+//!
+//! It also refuses the destroy early, before anything is locked, if other stacks (*consumers*) still import from these
+//! stacks. CloudFormation stacks can do so through a *proxy stack*, in which cdkd repeats a stack's exports.
 
 use super::begin::shortcuts;
 use crate::each;
@@ -24,8 +28,9 @@ use cdkd_core::state::{Change, Record};
 use cdkd_core::{Code, Error, Kind, NextCommand, Result};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Finds the stacks that a destroy names, refuses what consumers outside of it forbid (requirement E34), and writes
-/// the document of the run. Nothing is locked or changed so far. A dry run notes the refusals and goes on.
+/// Finds the stacks that a destroy names, fails if outside consumers still use them (requirement E34), and writes the
+/// run's configuration. A dry run notes the refusals and continues. `awaited` are the stacks of deploys that are queued
+/// before this run.
 pub(super) async fn write_run_documents(
     invocation: &Invocation,
     run: &Run,
@@ -33,8 +38,8 @@ pub(super) async fn write_run_documents(
     awaited: &[RecordKey],
 ) -> Result<(Run, RunConfig)> {
     let documents = invocation.runs.documents(run);
-    // A retry continues with the stacks that the first try found, if that has taken their locks. This is so even if some of
-    // them have been deleted in the meantime. While a run waits in line, it holds none, and others may change the stacks.
+    // If an earlier try of this step holds locks, continue with the stacks that it found, even if some have been
+    // deleted since. A queued run holds no locks, and others may change the stacks, so it looks them up again.
     if let Ok(Some(earlier)) = documents.own::<RunConfig>().await
         && is_asked_for(&earlier, &input)
         && holds_any(invocation, run, &earlier.stacks()).await?
@@ -54,6 +59,7 @@ pub(super) async fn write_run_documents(
     if !run.dry_run {
         warnings.extend(Box::pin(check_other_stacks(invocation, &view, &input, &keys, &records)).await?);
     }
+
     if run.dry_run {
         let locks = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
         for locked in locks.into_iter().flatten() {
@@ -90,17 +96,17 @@ pub(super) async fn write_run_documents(
     Ok((documents.write(&config).await?, config))
 }
 
-/// Whether the document of a destroy contains only what the input names (requirement U1). Only then does it come
-/// from an earlier try.
+/// Whether a stored configuration contains only what the input asks for (requirement U1). Only then can it come from an
+/// earlier try.
 fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
-    let named = |key: &RecordKey| {
+    let is_named = |key: &RecordKey| {
         input.stacks.contains(&key.stack) && input.region.as_ref().is_none_or(|region| *region == key.region)
     };
-    let stays = |task: &DestroyTask| {
+    let has_same_options = |task: &DestroyTask| {
         (&task.retain, task.retain_all, task.hand_over) == (&input.retain, input.retain_all, input.hand_over)
             && task.conditions == input.conditions
     };
-    earlier.stacks().iter().all(named) && earlier.destroy().is_ok_and(stays)
+    earlier.stacks().iter().all(is_named) && earlier.destroy().is_ok_and(has_same_options)
 }
 
 /// Returns the stacks that a destroy names, each once, and notices about those that an earlier destroy has
@@ -118,8 +124,8 @@ async fn find_all(
     let mut keys = Vec::new();
     let mut missing = Vec::new();
     let mut errors = Vec::new();
-    for (name, one) in names.into_iter().zip(found) {
-        match one {
+    for (name, result) in names.into_iter().zip(found) {
+        match result {
             Ok(key) => keys.push(key),
             Err(error) if error.code() == Code::StackNotFound => {
                 match find_awaited(awaited, name, input.region.as_ref()) {
@@ -131,11 +137,11 @@ async fn find_all(
         }
     }
 
-    let mut gone = Vec::new();
+    let mut notices = Vec::new();
     for (name, error) in missing {
         // If none of the stacks is left, the names may be wrong, even if such stacks once existed.
         if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
-            gone.push(format!(
+            notices.push(format!(
                 "stack `{name}` is no longer in the state, so it is skipped: an earlier run removed it"
             ));
         } else {
@@ -146,7 +152,7 @@ async fn find_all(
     // Errors that may pass by themselves come first.
     errors.sort_by_key(|error| error.kind() != Kind::Retryable);
     Error::all(errors)?;
-    Ok((keys, gone))
+    Ok((keys, notices))
 }
 
 /// Whether a stack was ever on record. The bucket keeps old versions of its record, whereas a mistyped name
@@ -166,7 +172,7 @@ async fn find(
     invocation: &Invocation,
     catalog: &StackCatalog,
     name: &StackName,
-    asked: Option<&Region>,
+    asked_region: Option<&Region>,
 ) -> Result<RecordKey> {
     if let Some(parent) = name.parent() {
         return Err(Error::new(
@@ -180,12 +186,13 @@ async fn find(
     let mut regions: Vec<Region> = of_name.map(|(key, _)| key.region.clone()).collect();
     // The list lacks stacks whose first deploy died before it saved a record. What such a deploy created is
     // in its journal.
-    let own = asked.unwrap_or(&invocation.settings.region);
-    if !regions.contains(own)
-        && invocation.state.records().knows(&RecordKey::new(name.clone(), own.clone())).await?
+    let likely_region = asked_region.unwrap_or(&invocation.settings.region);
+    if !regions.contains(likely_region)
+        && invocation.state.records().knows(&RecordKey::new(name.clone(), likely_region.clone())).await?
     {
-        regions.push(own.clone());
+        regions.push(likely_region.clone());
     }
+
     if regions.is_empty() {
         regions.extend(invocation.state.records().regions_with_journal(name).await?);
     }
@@ -196,13 +203,13 @@ async fn find(
         regions.extend(locked.map(|(key, _)| key.region.clone()));
     }
 
-    if let Some(region) = asked {
+    if let Some(region) = asked_region {
         regions.retain(|known| known == region);
     }
     if regions.is_empty() {
         let lost_records = invocation.state.lost_records();
         for region in lost_records.regions_with_traces(name).await? {
-            if asked.is_none_or(|asked| *asked == region) {
+            if asked_region.is_none_or(|asked_region| *asked_region == region) {
                 lost_records.refuse(&RecordKey::new(name.clone(), region)).await?;
             }
         }
@@ -210,7 +217,7 @@ async fn find(
 
     match regions.as_slice() {
         [region] => Ok(RecordKey::new(name.clone(), region.clone())),
-        [] => Err(not_found(catalog, name, asked)),
+        [] => Err(not_found(catalog, name, asked_region)),
         several => {
             let names: Vec<&str> = several.iter().map(Region::as_str).collect();
             Err(Error::new(
@@ -242,7 +249,7 @@ fn not_found(catalog: &StackCatalog, name: &StackName, region: Option<&Region>) 
     error.hint(format!("{} lists the deployed stacks", NextCommand::status())).suggest(name.as_str(), names)
 }
 
-/// Reads the records of the run's stacks and nested stacks, also those that are where version 1 stored them.
+/// Reads the records of the run's stacks and nested stacks, including records at the keys of format version 1.
 async fn read_own(
     invocation: &Invocation,
     catalog: &StackCatalog,
@@ -254,8 +261,8 @@ async fn read_own(
     invocation.state.records().read_all(all.into_iter().collect()).await.into_iter().collect()
 }
 
-/// Refuses what consumers outside of the run forbid, and returns warnings about its readers. Consumers are looked for again under the
-/// locks, but here nothing has been touched yet.
+/// Fails if stacks outside the run import from these stacks. Returns warnings about stacks that only read their
+/// outputs. The check is repeated under the locks, but failing here leaves everything untouched.
 async fn check_other_stacks(
     invocation: &Invocation,
     view: &View<'_>,
@@ -280,7 +287,8 @@ async fn check_other_stacks(
         check_destroy(&producers.iter().collect::<Vec<_>>(), keys, &external)?;
         warnings.extend(keys.iter().filter_map(|key| warning_of_destroy(key, keys, &external.records)));
     }
-    // A stack that is only forgotten leaves its proxy stack as it is.
+
+    // With `retain_all`, cdkd only forgets the stack, and leaves its proxy stack alone.
     if !input.retain_all {
         refuse_for_importers(invocation, keys, records).await?;
         let roots = keys.iter().filter_map(|key| Some((key, records.get(key)?.as_ref().ok()?)));
@@ -289,7 +297,7 @@ async fn check_other_stacks(
     Ok(warnings)
 }
 
-/// Returns the intents of the stacks from which others may have something.
+/// Returns what the destroy would remove from each stack whose exports or resources other stacks may use.
 fn producers(
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,
@@ -302,23 +310,23 @@ fn producers(
         }
 
         let mut readable = BTreeMap::new();
-        let mut is_whole = true;
-        for (own, record) in records.iter().filter(|(own, _)| lock_of(own) == *key) {
-            is_whole &= record.is_ok();
-            let path = StackPath::below(key, own).unwrap_or_default().clone();
+        let mut are_all_readable = true;
+        for (record_key, record) in records.iter().filter(|(record_key, _)| lock_of(record_key) == *key) {
+            are_all_readable &= record.is_ok();
+            let path = StackPath::below(key, record_key).unwrap_or_default().clone();
             readable.extend(record.iter().map(|record| (path.clone(), record.clone())));
         }
 
         let intent = destroy_intent(key, &readable, retained);
         // A nested record that cannot be read may have exports, so its stack counts as a producer.
-        if !is_whole || intent.takes_from_others() {
+        if !are_all_readable || intent.takes_from_others() {
             producers.push(intent);
         }
     }
     Ok(producers)
 }
 
-/// Refuses what stacks of CloudFormation forbid that import from the proxy stacks.
+/// Fails if CloudFormation stacks import from the proxy stacks.
 async fn refuse_for_importers(
     invocation: &Invocation,
     keys: &[RecordKey],
@@ -328,7 +336,7 @@ async fn refuse_for_importers(
     for key in keys {
         let tree = records
             .iter()
-            .filter(|(one, _)| lock_of(one) == *key)
+            .filter(|(record_key, _)| lock_of(record_key) == *key)
             .filter_map(|(_, record)| record.as_ref().ok());
         let importers = invocation.cloudformation.importers(key, proxy::exports_of(tree)).await?;
         refusals
@@ -337,8 +345,7 @@ async fn refuse_for_importers(
     scan::together(refusals)
 }
 
-/// Checks that the resources to retain exist. Otherwise a mistyped name would lose the resource that it
-/// stands for.
+/// Checks that the resources to retain exist. Otherwise a mistyped name would let the intended resource be deleted.
 async fn check_retain(
     invocation: &Invocation,
     keys: &[RecordKey],
@@ -349,29 +356,29 @@ async fn check_retain(
         return Ok(());
     }
 
-    let mut known = BTreeSet::new();
+    let mut known_ids = BTreeSet::new();
     for (key, record) in records {
         if let Ok(record) = record
             && keys.contains(&lock_of(key))
         {
-            known.extend(record.resource_states().map(|(id, _)| id.to_owned()));
-            known.extend(record.pending_deletes().into_iter().map(|pending| pending.address().clone()));
+            known_ids.extend(record.resource_states().map(|(id, _)| id.to_owned()));
+            known_ids.extend(record.pending_deletes().into_iter().map(|pending| pending.address().clone()));
         }
     }
 
     // What a dead run has created may be only in its journal.
     for journal in each(keys, |key| cdkd_aws::store::journal::read_journal(invocation, key)).await {
-        known.extend(logical_ids(&journal?));
+        known_ids.extend(logical_ids(&journal?));
     }
 
-    let errors = retain.iter().filter(|id| !known.contains(id.as_str())).map(|id| {
+    let errors = retain.iter().filter(|id| !known_ids.contains(id.as_str())).map(|id| {
         let error = Error::new(
             Code::InvalidInput,
             format!("`{id}` cannot be retained, because none of the stacks to destroy has a resource with this logical id"),
         );
         error
             .hint("name the logical id of a resource in the stacks that are destroyed")
-            .suggest(id.as_str(), known.iter())
+            .suggest(id.as_str(), known_ids.iter())
     });
     Error::all(errors.collect())
 }

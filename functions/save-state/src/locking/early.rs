@@ -1,7 +1,10 @@
-//! After a failure, [early creates](cdkd_core::run::early) are rolled back before the stacks on which they were built.
+//! The actions `awaitConsumers` and `signalProducers`, which order the rollback after a failure. A stack (the
+//! *consumer*) may [create resources early](cdkd_core::run::early), while a stack that it depends on (the *producer*)
+//! is still deploying. If the producer fails, the consumer has to roll back first.
 //!
-//! The producer signals its failure, and then looks which later stacks have started. Such a stack writes its first plan, and then
-//! reads the signals before any call. So either the producer waits for it, or it creates nothing.
+//! There is no race. The producer writes its failure signal, and then checks which consumers have started. A consumer
+//! writes its first plan, and then reads the signals before any AWS call. So either the producer waits for the
+//! consumer, or the consumer creates nothing.
 
 use cdkd_aws::Invocation;
 use cdkd_core::run::documents::config::RunConfig;
@@ -21,22 +24,25 @@ pub(crate) struct Payload {
     token: String,
 }
 
-/// Tells the followers that a stack has failed. The token comes back when those that have started early have ended.
+/// Signals the stack's failure to the stacks that wait for it. The Step Functions task `token` is returned once the
+/// consumers that started early have ended.
 pub(crate) async fn await_consumers(payload: Payload, invocation: &Invocation) -> Result<()> {
     let Payload { run, stack, turn, token } = payload;
     turn.signal(invocation, &run, &stack, false).await?;
     let documents = invocation.runs.documents(&run);
     let config = documents.read::<RunConfig>().await?;
-    let mut later = config.stacks();
-    later.retain(|other| config.before(other).contains(&stack.key()));
-    let started = Error::collect(each(&later, |key| documents.has_started_early(key)).await)?;
-    // A stack that has not started may be waiting for the place that this one has among the concurrent stacks.
-    let after =
-        later.iter().zip(started).filter(|(_, has_started)| *has_started).map(|(key, _)| id_in_run(key));
-    wait(WaitPayload { run, stack, phase: Phase::Undo, after: after.collect(), token }, invocation).await
+    let mut consumers = config.stacks();
+    consumers.retain(|other| config.before(other).contains(&stack.key()));
+    let started = Error::collect(each(&consumers, |key| documents.has_started_early(key)).await)?;
+
+    // Do not wait for a consumer that has not started: it may itself be waiting for this stack's concurrency slot.
+    let started_consumers =
+        consumers.iter().zip(started).filter(|(_, has_started)| *has_started).map(|(key, _)| id_in_run(key));
+    let after = started_consumers.collect();
+    wait(WaitPayload { run, stack, phase: Phase::Undo, after, token }, invocation).await
 }
 
-/// Lets the stacks before this one be rolled back if nothing is left of it, and otherwise tells them to stay.
+/// Tells a consumer's producers whether they may roll back. They may only if nothing is left of the consumer.
 pub(crate) async fn signal_producers(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let key = stack.key();
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;

@@ -1,4 +1,6 @@
-//! Locks the stacks of a run when its turn in line has come (requirement L18).
+//! Queues the runs that need the same stacks, and locks a run's stacks when its turn comes (requirement L18). The queue
+//! is called the *line*: each waiting run has a document in the state bucket, ordered by start time. A newer deploy may
+//! *supersede* an older one that is still waiting, which then ends.
 //!
 //! [`cdkd_core::run::queue::line`] decides whose turn it is. This module reads and writes the documents of the
 //! waiting runs, and takes the locks.
@@ -41,12 +43,13 @@ pub(crate) struct Line {
     own_etag: Option<String>,
     /// The documents of the runs that were started before it, with their `ETag`s.
     before: Vec<(String, WaitingRun)>,
-    /// Whether the run has selected its stacks while other runs had them, or stood before it.
+    /// Whether the run selected its stacks while other runs held them or were ahead in line, so that the selection may
+    /// be outdated.
     pub has_stale_selection: bool,
 }
 
 impl Line {
-    /// Looks who is in line. This is a single request if nobody is.
+    /// Reads the line. This takes a single request if the line is empty.
     pub async fn read(invocation: &Invocation, position: Position) -> Result<Self> {
         let store = &invocation.aws.store;
         let settings = &invocation.settings;
@@ -56,6 +59,7 @@ impl Line {
         let read = each(&positions, |other| async move {
             store.get(&settings.state_bucket, &other.key(&settings.prefix)).await
         });
+
         let mut line =
             Self { position, own: None, own_etag: None, before: Vec::new(), has_stale_selection: false };
         for object in read.await {
@@ -72,19 +76,19 @@ impl Line {
         Ok(line)
     }
 
-    /// Says which stacks a deploy wants, so that only runs on these wait while it publishes its assets. Returns whether
-    /// other runs have its stacks, or stand before it.
+    /// Records which stacks a deploy needs, so that only runs on those stacks wait while it publishes its assets.
+    /// Returns whether other runs hold its stacks or are ahead of it.
     pub async fn join(&self, invocation: &Invocation, run: &Run, stacks: Vec<RecordKey>) -> Result<bool> {
         let now = settings::now();
-        let own = WaitingRun::while_publishing(self.position.clone(), stacks, now);
+        let this_run = WaitingRun::while_publishing(self.position.clone(), stacks, now);
         if self.own.as_ref().is_none_or(WaitingRun::is_reading) {
-            write(invocation, &own, Condition::Always).await?;
+            write(invocation, &this_run, Condition::Always).await?;
         }
 
-        if self.before.iter().any(|(_, other)| own.is_behind(other, now)) {
+        if self.before.iter().any(|(_, other)| this_run.is_behind(other, now)) {
             return Ok(true);
         }
-        Ok(first_lock_refusal(invocation, run, &own.stacks).await?.is_some())
+        Ok(first_lock_refusal(invocation, run, &this_run.stacks).await?.is_some())
     }
 
     /// Returns the stacks that the deploys before this run are going to create or to change.
@@ -106,20 +110,22 @@ impl Line {
         timeout: LockTimeout,
     ) -> Result<Attempt<Held>> {
         let new = WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, settings::now());
-        let own = match &self.own {
+        let this_run = match &self.own {
             Some(earlier) => new.continuing(earlier),
             None => new,
         };
 
         let mut before: Vec<WaitingRun> = self.before.iter().map(|(_, other)| other.clone()).collect();
-        let mut asked = BTreeMap::new();
-        let mut locked = None;
+        let mut liveness_by_run = BTreeMap::new();
+        let mut refusal = None;
 
         // `decide` makes no requests. Each round fetches the one fact that it asks for, until it has a
         // result.
         loop {
-            match decide(&own, &before, &asked, locked.as_ref(), settings::now()) {
-                Turn::Ask(_) if asked.is_empty() && holds_any(invocation, run, &own.stacks).await? => {
+            match decide(&this_run, &before, &liveness_by_run, refusal.as_ref(), settings::now()) {
+                Turn::Ask(_)
+                    if liveness_by_run.is_empty() && holds_any(invocation, run, &this_run.stacks).await? =>
+                {
                     // An earlier try of this step has taken the locks, so the run has had its turn.
                     before.clear();
                 }
@@ -128,20 +134,20 @@ impl Line {
                     if liveness == Liveness::Ended {
                         remove(invocation, &other).await?;
                     }
-                    asked.insert(other, liveness);
+                    liveness_by_run.insert(other, liveness);
                 }
                 Turn::TakeLocks if self.has_stale_selection => {
-                    locked = first_lock_refusal(invocation, run, &own.stacks).await?;
-                    if locked.is_none() {
-                        self.supersede(invocation, &own).await?;
+                    refusal = first_lock_refusal(invocation, run, &this_run.stacks).await?;
+                    if refusal.is_none() {
+                        self.supersede(invocation, &this_run).await?;
                         return Ok(Attempt::SelectsAgain);
                     }
                 }
-                Turn::TakeLocks => match lock_all(invocation, run, own.stacks.clone()).await {
-                    Err(error) if error.code() == Code::StackLocked => locked = Some(error),
+                Turn::TakeLocks => match lock_all(invocation, run, this_run.stacks.clone()).await {
+                    Err(error) if error.code() == Code::StackLocked => refusal = Some(error),
                     Err(error) => return Err(error),
                     Ok(held) => {
-                        if let Err(error) = self.supersede(invocation, &own).await {
+                        if let Err(error) = self.supersede(invocation, &this_run).await {
                             give_back(invocation, run, &held).await;
                             return Err(error);
                         }
@@ -149,7 +155,7 @@ impl Line {
                     }
                 },
                 Turn::Wait { seconds, reason } => {
-                    self.wait(invocation, run, own, reason).await?;
+                    self.wait(invocation, run, this_run, reason).await?;
                     return Ok(Attempt::Waits { seconds });
                 }
                 Turn::End(error) => return Err(with_person(invocation, error).await),
@@ -157,20 +163,20 @@ impl Line {
         }
     }
 
-    /// Keeps the run in line, and says for whom it waits whenever that changes.
+    /// Keeps the run in line. Whenever the reason for waiting changes, writes it for the user to see.
     async fn wait(
         &self,
         invocation: &Invocation,
         run: &Run,
-        mut own: WaitingRun,
+        mut this_run: WaitingRun,
         reason: Error,
     ) -> Result<()> {
-        own.waits_for = holder(&reason).map(str::to_owned);
+        this_run.waits_for = holder(&reason).map(str::to_owned);
 
-        if self.own.as_ref() != Some(&own) {
+        if self.own.as_ref() != Some(&this_run) {
             // A newer run may just have noted in the document that it replaces this one. That must not be overwritten.
             let condition = self.own_etag.as_deref().map_or(Condition::Always, Condition::Matches);
-            write(invocation, &own, condition).await?;
+            write(invocation, &this_run, condition).await?;
 
             let reason = with_person(invocation, reason).await.message().to_owned();
             invocation
@@ -179,15 +185,15 @@ impl Line {
                 .write(&WaitNotice { execution: run.execution.clone(), reason })
                 .await?;
         }
-        self.supersede(invocation, &own).await
+        self.supersede(invocation, &this_run).await
     }
 
-    /// Tells the runs that this one replaces. Their documents say so, because this run may be through before
-    /// they look again.
-    async fn supersede(&self, invocation: &Invocation, own: &WaitingRun) -> Result<()> {
-        let replaced: Vec<_> = self.before.iter().filter(|(_, other)| own.replaces(other)).collect();
+    /// Marks the waiting runs that this run supersedes. The mark goes into their own documents, because this run may
+    /// have finished before they poll again.
+    async fn supersede(&self, invocation: &Invocation, this_run: &WaitingRun) -> Result<()> {
+        let replaced: Vec<_> = self.before.iter().filter(|(_, other)| this_run.replaces(other)).collect();
         let writes = each(&replaced, |(etag, other)| {
-            mark_superseded(invocation, other.clone(), etag.clone(), &own.position)
+            mark_superseded(invocation, other.clone(), etag.clone(), &this_run.position)
         });
         all_of(writes.await)
     }
@@ -198,7 +204,8 @@ impl Line {
     }
 }
 
-/// Gives a deploy its place before it reads its assembly, so that a later one with less to read or to publish cannot pass it.
+/// Gives a deploy its position before it reads its assembly, so that a later deploy with less to read or publish cannot
+/// overtake it.
 pub(crate) async fn reserve_position(invocation: &Invocation, position: Position) -> Result<()> {
     write(invocation, &WaitingRun::while_reading(position, settings::now()), Condition::Always).await
 }
@@ -232,7 +239,7 @@ fn holder(refusal: &Error) -> Option<&str> {
     refusal.details().get("holder")?.as_str()
 }
 
-/// Adds to a `StackLocked` who has started the run that is in the way.
+/// Adds to a `StackLocked` error the name of the blocking run, and who started it.
 pub(crate) async fn with_person(invocation: &Invocation, refusal: Error) -> Error {
     let Some(other) = holder(&refusal).and_then(Run::from_execution) else { return refusal };
     let claims = invocation.aws.executions.claims(&other.execution).await.unwrap_or_default();
@@ -341,6 +348,7 @@ async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> R
         }
         give_back(invocation, run, &held).await;
     }
+
     let mut held = Vec::new();
     for key in keys {
         match lock(invocation, run, &key).await {
@@ -361,8 +369,8 @@ pub(crate) async fn give_back(invocation: &Invocation, run: &Run, held: &[(Recor
         each(held, |(key, taken)| unlock_stack(invocation, key, &run.execution, &taken.nonce)).await;
 }
 
-/// Takes the lock of a stack. A run that only corrects the record holds the lock for a moment, so it is
-/// always waited for, as long as this invocation lasts.
+/// Takes the lock of a stack. A scrub or a drift check holds a lock only briefly, so this waits for them as long as the
+/// invocation lasts.
 async fn lock(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Taken> {
     let owner = lock_owner(run)?;
     loop {
@@ -370,6 +378,7 @@ async fn lock(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Tak
             Err(error) if error.code() == Code::StackLocked => error,
             other => return other,
         };
+
         if !is_soon_free(&refused) || invocation.left(Duration::from_secs(10)) == Duration::ZERO {
             return Err(refused);
         }

@@ -1,4 +1,9 @@
-//! `wait` and `signal` let a stack take its turn when those before it are through. See [`cdkd_core::run::queue::turn`].
+//! The actions `wait` and `signal`, which make a stack wait for the stacks that it depends on. See
+//! [`cdkd_core::run::queue::turn`].
+//!
+//! A waiting stack stores its Step Functions task token in the runs bucket, and a finished stack stores a signal there.
+//! Each side writes first and then reads the other side's documents. Whoever finds the wait over returns the token,
+//! which resumes the waiting stack.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::run::RunDocuments;
@@ -16,6 +21,7 @@ pub(crate) struct WaitPayload {
     pub run: Run,
     pub stack: StackRef,
     pub phase: Phase,
+    /// The ids of the stacks to wait for.
     pub after: Vec<String>,
     pub token: String,
 }
@@ -28,7 +34,7 @@ pub(crate) struct SignalPayload {
     turn: Turn,
 }
 
-/// Who waits for a stack.
+/// The stacks that wait for a stack to finish a phase of the run.
 #[derive(Deserialize)]
 pub(crate) struct Turn {
     pub phase: Phase,
@@ -74,27 +80,30 @@ impl Turn {
     }
 }
 
-/// Hands the token back if the wait is over. `known` is a stack whose signal need not be read.
+/// Returns the task token to Step Functions if the wait is over. `just_signalled` is the id and success of a stack
+/// whose signal need not be read.
 async fn wake(
     invocation: &Invocation,
     run: &Run,
     phase: Phase,
     waiter: &Waiter,
-    known: Option<(&String, bool)>,
+    just_signalled: Option<(&String, bool)>,
 ) -> Result<()> {
     let signals = each(&waiter.after, |id| async move {
-        match known {
-            Some((own, succeeded)) if own == id => Ok(Some(succeeded)),
+        match just_signalled {
+            Some((signalled_id, succeeded)) if signalled_id == id => Ok(Some(succeeded)),
             _ => Ok(read::<Signal>(invocation.runs.documents(run), id, phase)
                 .await?
                 .map(|signal| signal.succeeded)),
         }
     });
-    let before = Error::collect(signals.await)?;
-    let Some(go) = may_go(&before) else { return Ok(()) };
+
+    let outcomes = Error::collect(signals.await)?;
+    let Some(go) = may_go(&outcomes) else { return Ok(()) };
     invocation.aws.executions.resume(&invocation.settings.region, &waiter.token, &json!({ "go": go })).await
 }
 
+/// Reads the waiter or the signal of the stack with this id, which has the form `STACK/REGION`.
 async fn read<D: Document>(documents: RunDocuments<'_>, id: &str, phase: Phase) -> Result<Option<D>> {
     let (stack, region) = id.split_once('/').unwrap_or((id, ""));
     documents.own_named(&RecordKey::parse(stack, region)?, &phase.name::<D>()).await

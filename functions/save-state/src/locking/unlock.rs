@@ -1,4 +1,5 @@
-//! `unlock` lets a person break a lock whose owner is surely dead.
+//! The action `unlock` forcibly removes the lock of a stack. No run invokes it: it is for a person who is sure that the
+//! lock's owner is dead.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::break_lock;

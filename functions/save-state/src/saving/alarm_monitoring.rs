@@ -1,4 +1,6 @@
-//! `watch` looks at the alarms of a deploy once, and whether it is cancelled. The state machine waits between the looks.
+//! The action `watch` monitors a deploy's rollback alarms after its stacks are applied. Each invocation polls the
+//! CloudWatch alarms once, and checks whether the deploy was cancelled. The state machine waits and invokes it again
+//! until the monitoring time is over.
 
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Deserialize)]
 pub(crate) struct Payload {
     run: Run,
-    /// When the monitoring time ends, as the first look has said.
+    /// When the monitoring time ends. The first poll sets it.
     until: Option<Timestamp>,
     /// The first error of a stack. An alarm may have interrupted its apply.
     error: Option<CaughtError>,
@@ -26,7 +28,7 @@ pub(crate) struct Payload {
 #[derive(Serialize)]
 pub(crate) struct Watched {
     until: Timestamp,
-    /// The seconds until the next look, or 0 if there is none.
+    /// The seconds until the next poll, or 0 if there is none.
     wait: u64,
     /// The error of the run, or null if all alarms are quiet.
     error: Option<CaughtError>,
@@ -58,6 +60,7 @@ pub(crate) async fn watch(
         let problem = alarms::first_problem(invocation, &triggers, prepared.watched_since).await?;
         alarm = problem.map(|problem| problem.during_deploy());
     }
+
     let Some(alarm) = alarm else {
         return Ok(Watched { until, wait: seconds_until_poll(now, until), error: None, undo: false });
     };
@@ -65,7 +68,8 @@ pub(crate) async fn watch(
     Ok(Watched { until, wait: 0, error: Some(error), undo: task.options.rollback })
 }
 
-/// If a run that ends with an error has rolled back after an alarm, starts the run that reports it. Returns the error with that outcome.
+/// If the run has rolled itself back after an alarm, starts a second execution that only reports this rollback. Returns
+/// the error with the rollback's outcome added.
 pub(crate) async fn report(
     invocation: &Invocation,
     run: &Run,

@@ -1,4 +1,9 @@
-//! `publish` and `commit` write down the result of a run in a stack where it has succeeded.
+//! The actions `publish` and `commit`, which save a successful run in a stack. `publish` comes after the creates and
+//! updates, and makes the new outputs visible to other stacks. `commit` comes after the deletes (the *clean-up*), saves
+//! the final state record, and unlocks the stack.
+//!
+//! Both may store a *revision*: the templates and settings from which the stack was deployed. Either may be invoked
+//! twice, so `commit` looks for the result of an earlier try.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -64,13 +69,15 @@ pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef)
     Ok(PublishResponse { stack: stack.with_journal(journal) })
 }
 
+/// Like [`publish()`], for a caller that already has the stack's session.
 pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()> {
     let Session { invocation, run, .. } = session;
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let mut records = session.record().await?;
     let (PlannedStack { plan, .. }, evaluation) = evaluate(session, &config, stack, &records).await?;
 
-    // The write is left to the commit, which learns from it whether a setting of the stack has changed.
+    // With nothing to publish, the outputs and the revision are left to the commit, whose write then shows whether a
+    // setting of the stack has changed.
     if !plan.has_steps() && !plan.publishes {
         return records.save().await.map(drop);
     }
@@ -109,8 +116,8 @@ pub(crate) async fn evaluate(
     Ok((planned, evaluation))
 }
 
-/// Refuses to publish an export under a name that another stack has. The plan could not claim a name that a nested stack makes of a new
-/// resource.
+/// Refuses to publish an export whose name another stack has. The plan reserves export names in advance, but cannot if
+/// a nested stack builds the name from a new resource.
 async fn check_unclaimed_exports(
     invocation: &Invocation,
     records: &StackRecordStore,
@@ -127,7 +134,7 @@ async fn check_unclaimed_exports(
     Ok(())
 }
 
-/// Ends the run's part in a stack: saves its revision and record, and unlocks it. One that is rolled back gets no new revision.
+/// Saves a stack's revision and record, and unlocks it. A stack that was rolled back gets no new revision.
 pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<CommitResponse> {
     let Payload { run, stack, cleaned, turn } = payload;
     if let Some(error) = cause_of_rollback(invocation, &run, &stack).await? {
@@ -261,9 +268,9 @@ async fn commit_deploy(
         begun.nested().next().is_some() && (plan.stored_templates.is_empty() || !plan.deletes.is_empty());
     let listing_of_nested =
         async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
-    let (changed, own, nested) = futures::join!(saving, listing, listing_of_nested);
+    let (changed, root_objects, nested) = futures::join!(saving, listing, listing_of_nested);
     let changed = changed?;
-    let obsolete = revisions.obsolete_after_success([own?, nested?].concat(), &records).await?;
+    let obsolete = revisions.obsolete_after_success([root_objects?, nested?].concat(), &records).await?;
 
     let summary =
         Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.summary(&records.record);
@@ -273,7 +280,8 @@ async fn commit_deploy(
     Ok((Ended { execution, summary, report, without_handlers }, obsolete))
 }
 
-/// Saves the records, and updates what is derived from them. Returns whether more has changed than revision and provenance.
+/// Saves the records, and updates the index of exports. Returns whether anything has changed besides the revision and
+/// the provenance (where values came from).
 async fn save(
     session: &Session,
     records: &mut StackRecordStore,
@@ -283,7 +291,8 @@ async fn save(
     let exports_before = importable(records);
     let found = records.all_stored().clone();
 
-    // The schedule that follows resources which have not stabilized is told before the record is saved. A retry after that would find no change to save.
+    // Note the resources that have not stabilized yet, for the scheduled check. This comes before the save, because a
+    // retry after the save would find no change.
     stabilization::note(&session.invocation, &session.key, &records.record).await?;
     let changed = records.save().await?;
     if is_migrated && !changed {

@@ -1,4 +1,5 @@
-//! `convert` takes stacks over from a newer version of the cdkd command line tool. Only their records change.
+//! The action `convert` adopts stacks that a newer version of the separate `cdkd` command line tool (npm) has deployed.
+//! It rewrites their state records in this installation's format, and changes no resource.
 
 use cdkd_aws::store::stack::{lock_owner, take_lock, unlock_stack};
 use cdkd_aws::store::{Condition, Written};
@@ -31,7 +32,7 @@ pub(crate) async fn convert(
     let run = &run;
     let summaries = each(&stacks, |stack| async move {
         let key = stack.key();
-        // The tool keeps to the same lock.
+        // The tool uses the same lock.
         let taken = take_lock(invocation, &key, &lock_owner(run)?).await?;
         let written = write(invocation, &key).await;
         unlock_stack(invocation, &key, &run.execution, &taken.nonce).await?;
@@ -40,13 +41,15 @@ pub(crate) async fn convert(
     Ok(ConvertResponse { summaries: Error::collect(summaries.await)? })
 }
 
-/// Converts all records of a stack or none. That of the root is written last, so the next try finds what is left.
+/// Converts the records of a stack and its nested stacks, and writes none unless all can be converted. The root's
+/// record is written last, so that a retry finds the rest.
 async fn write(invocation: &Invocation, root: &RecordKey) -> Result<()> {
     let settings = &invocation.settings;
     let tree = invocation.state.other_records().tree(root, &[]).await?;
     let converted = tree.to_convert(root).into_iter().map(|(key, loaded)| {
         Ok((conversion::convert(&settings.account, &key, &loaded.record)?, key, loaded.etag.as_deref()))
     });
+
     for (mut record, key, etag) in Error::collect(converted)? {
         record.touch(settings::now());
         let object_key = key.state(&settings.prefix);

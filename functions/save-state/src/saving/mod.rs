@@ -1,4 +1,5 @@
-//! Writes down what a run has done in a stack, and makes it visible.
+//! The actions that write state records and publish outputs. Start with `commit`, which saves a stack after a
+//! successful deploy or destroy.
 
 pub mod alarm_monitoring;
 pub mod commit;

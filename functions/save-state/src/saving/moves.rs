@@ -1,4 +1,7 @@
-//! `move` gives resources their new logical ids and stacks in the records, and `moveBack` rolls that back after an alarm.
+//! The actions `move` and `moveBack`. A *move* gives a resource another logical id or stack by changing only the state
+//! records. `move` runs before any stack is deployed, and `moveBack` undoes it if an alarm rolls the deploy back.
+//!
+//! A move between stacks has two halves: the *departure* from the old stack's record, and the *arrival* in the new one.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::{Session, StackRecordStore};
@@ -17,7 +20,7 @@ use cdkd_core::{Error, Result};
 use crate::each;
 use crate::locking::line::held_by;
 
-/// Makes the moves that `prepare` has decided. Another try goes on where this one has stopped.
+/// Makes the moves that `prepare` has decided. A retry continues where this try has stopped.
 pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
     carry_out(invocation, run, &prepared, &involved(stacks, &prepared.moves), &prepared.moves).await
@@ -29,11 +32,14 @@ pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[Stac
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
     let moves: &Vec<Move> = &prepared.moves.iter().map(Move::reversed).collect();
     let involved = involved(stacks, moves);
-    if Error::collect(each(&involved, |stack| may_move_back(invocation, run, stack)).await)?.contains(&false)
-    {
+
+    let may_move = Error::collect(each(&involved, |stack| may_move_back(invocation, run, stack)).await)?;
+    if may_move.contains(&false) {
         return Ok(());
     }
     Box::pin(carry_out(invocation, run, &prepared, &involved, moves)).await?;
+
+    // Finish the reversed moves in each record, and remove the nested stacks that only the moves have added.
     let returns = each(&involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
@@ -42,7 +48,8 @@ pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[Stac
             let begun = invocation.runs.documents(run).read_of::<Begun>(stack).await?;
             let nested = changes::abandoned_stacks(&records.record, &begun);
             session.change(&mut records, nested).await?;
-            // No abort follows for a stack that only the moves have put on record.
+
+            // A stack that has a record only because of the moves gets no `abort`, so its record is deleted here.
             let is_gone = !is_started(stack) && records.record.is_empty() && !records.record.was_deployed();
             if is_gone { records.delete().await } else { save(session, &mut records).await }
         })
@@ -58,7 +65,8 @@ async fn may_move_back(invocation: &Invocation, run: &Run, stack: &StackRef) -> 
     if is_started(stack) && !stack.documents.contains_key(RolledBackStack::NAME) {
         return Ok(false);
     }
-    // After unfinished moves of an earlier run, the old places are not those of the revision.
+    // If an earlier run left moves unfinished, the old addresses do not match the deployed templates, so moving back is
+    // not safe.
     let begun = invocation.runs.documents(run).read_of::<Begun>(stack).await?;
     Ok(!begun.is_moving && held_by(invocation, run, &stack.key()).await?.is_some())
 }
@@ -68,6 +76,7 @@ fn involved<'s>(stacks: &'s [StackRef], moves: &[Move]) -> Vec<&'s StackRef> {
     stacks.iter().filter(|stack| is_involved(&stack.key())).collect()
 }
 
+/// Saves all departures, and then all arrivals.
 async fn carry_out(
     invocation: &Invocation,
     run: &Run,
@@ -84,6 +93,7 @@ async fn carry_out(
             Ok(changes::in_transit(&session.key, &records.record, moves))
         })
     });
+
     // All departures are saved before the first arrival, so two stacks never own one resource, wherever the
     // run dies.
     let in_transit =
@@ -93,17 +103,21 @@ async fn carry_out(
     let arrivals = each(&targets, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
+
             // Arrivals go straight into the record and not into the journal, because other stacks have to see
             // them.
             for change in changes::arrivals(&session.key, &records.record, in_transit, moves) {
                 change.apply(&mut records.record);
             }
+
             if let Some(expires_at) = prepared.for_stack(&session.key).inherited_expiry {
                 let config = invocation.runs.documents(run).read::<RunConfig>().await?;
                 note_first_deploy(&mut records, &session.stack_id);
                 note_inherited(&mut records.record, config.deploy()?.stack(&session.key)?, expires_at);
             }
-            // A destroy moves resources back to where all that they need is on record, so another one must not send them away again.
+
+            // A destroy moves resources back to the stack whose record has all their dependencies. The arrivals become
+            // final, so that another destroy does not move them again.
             if run.operation == RunOperation::Destroy {
                 records.record.publish_arrivals();
             }

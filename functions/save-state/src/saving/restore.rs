@@ -1,4 +1,8 @@
-//! `restore` brings back the [lost records](cdkd_core::revision::lost) of a stack, or declares that the present ones are meant.
+//! The action `restore` repairs the [lost records](cdkd_core::revision::lost) of a stack: state records that somebody
+//! has deleted or replaced outside cdkd. Runs refuse such a stack until a person invokes this.
+//!
+//! By default it brings back the version that cdkd wrote last. With `accept`, it declares the present records to be
+//! correct instead. Either way it looks for resources that another stack has by now.
 
 use cdkd_aws::store::stack::{take_lock, unlock_stack};
 use cdkd_aws::{Invocation, settings};
@@ -79,18 +83,19 @@ async fn find(invocation: &Invocation, name: &StackName, asked: Option<Region>) 
     }
 }
 
-/// Returns each lost record with the one that takes its place, after those of its parents.
+/// Returns each lost record with its replacement. Parents come before their nested stacks.
 async fn plan(
     invocation: &Invocation,
     root: &RecordKey,
     accept: bool,
 ) -> Result<Vec<(LostRecord, RestoredRecord)>> {
     let lost = invocation.state.lost_records().in_stack(root).await?;
-    let meant = lost
+    let records_to_keep = lost
         .iter()
         .filter_map(|lost| if accept { lost.current_record() } else { lost.last_written.as_ref() });
-    let of_others = in_other_stacks(invocation, root, meant.collect(), accept).await?;
-    let is_in_other_stack = |state: &ResourceState| of_others.iter().any(|other| is_same(other, state));
+    let shared_resources = in_other_stacks(invocation, root, records_to_keep.collect(), accept).await?;
+    let is_in_other_stack =
+        |state: &ResourceState| shared_resources.iter().any(|other| is_same(other, state));
 
     let mut planned = Vec::new();
     for lost in lost {
@@ -104,23 +109,23 @@ async fn plan(
     Ok(planned)
 }
 
-/// Returns those resources of these records that another stack of the region has too. Without `counts_lost`, records are left out
-/// that are lost themselves, because several may be, and each has to be restorable.
+/// Returns the resources in `records` that another stack of the region also has. Unless `includes_lost` is set, other
+/// stacks whose records are lost too are ignored, so that each of them can still be restored.
 async fn in_other_stacks(
     invocation: &Invocation,
     root: &RecordKey,
     records: Vec<&Record>,
-    counts_lost: bool,
+    includes_lost: bool,
 ) -> Result<Vec<ResourceState>> {
     let states = |record| Record::resource_states(record).chain(Record::pending_resources(record));
-    // Handlers may give the custom resources of several stacks the same physical id.
-    let own: Vec<&ResourceState> = records
+    // Custom resources are skipped, because handlers may give them the same physical id in several stacks.
+    let own_resources: Vec<&ResourceState> = records
         .into_iter()
         .flat_map(states)
         .map(|(_, state)| state)
         .filter(|state| !schema::is_custom(state.type_name()))
         .collect();
-    if own.is_empty() {
+    if own_resources.is_empty() {
         return Ok(Vec::new());
     }
 
@@ -133,20 +138,21 @@ async fn in_other_stacks(
         for (key, record) in invocation.state.other_records().read_all(keys.to_vec()).await {
             let record = match record {
                 Err(error)
-                    if !counts_lost
+                    if !includes_lost
                         && [Code::InvalidState, Code::UnsupportedStateVersion].contains(&error.code()) =>
                 {
                     continue;
                 }
                 record => record?,
             };
-            let has_any =
+
+            let is_in_record =
                 |state: &&ResourceState| record.resource_states().any(|(_, other)| is_same(other, state));
-            if !own.iter().any(has_any) || !counts_lost && is_lost(invocation, &key).await? {
+            if !own_resources.iter().any(is_in_record) || !includes_lost && is_lost(invocation, &key).await? {
                 continue;
             }
 
-            shared.extend(own.iter().copied().filter(has_any).cloned());
+            shared.extend(own_resources.iter().copied().filter(is_in_record).cloned());
         }
     }
     Ok(shared)
@@ -160,12 +166,14 @@ async fn is_lost(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
 async fn write(invocation: &Invocation, root: &RecordKey, accept: bool) -> Result<Vec<RestoreReport>> {
     let mut reports = Vec::new();
 
-    // An accepted record may name other nested stacks than the one that cdkd has written last.
+    // Repeat until nothing new is lost, because an accepted record may name other nested stacks than the record that
+    // cdkd wrote last.
     loop {
         let planned = plan(invocation, root, accept).await?;
         let is_new = |(lost, _): &(LostRecord, RestoredRecord)| {
             reports.iter().all(|report: &RestoreReport| report.loss.key != lost.key)
         };
+
         let planned: Vec<_> = planned.into_iter().filter(is_new).collect();
         if planned.is_empty() {
             return Ok(reports);

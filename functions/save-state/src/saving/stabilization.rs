@@ -1,8 +1,8 @@
-//! Follows the resources on which AWS still works after their run has ended (requirement P31).
+//! Keeps track of resources that AWS is still creating when their deploy ends (requirement P31).
 //!
-//! `commit` notes them in the state bucket. The schedule that looks at all locks asks Cloud Control about
-//! them. If a create has failed, an alarm tells people. The record changes with the next run, which finds the
-//! same response and creates the resource again.
+//! `commit` lists them in a document in the state bucket. The scheduled `sweep` then asks Cloud Control about them, and
+//! logs an error if a create has failed, which raises an alarm. The state record changes only with the next deploy,
+//! which gets the same answer and creates the resource again.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::Condition;
@@ -28,6 +28,7 @@ pub(crate) async fn follow(invocation: &Invocation) -> Result<()> {
     all_of(each(&listed, |object| follow_stack(invocation, &object.key)).await)
 }
 
+/// Checks the resources in one stack's document, and removes those that have finished or failed.
 async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
@@ -35,16 +36,18 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
     let noted = format::read::<StabilizingStack>(&object.body).ok();
     let key = noted.as_ref().and_then(|noted| RecordKey::parse(&noted.stack, &noted.region).ok());
     let (Some(mut noted), Some(key)) = (noted, key) else {
-        // It may be one of a newer version, and the next run looks at the record in any case.
+        // A newer version of cdkd may have written the document. Skipping it is safe, because the next run checks the
+        // record anyway.
         return Ok(());
     };
+
     let cloud = invocation.aws.cloud_control.for_region(&key.region);
     let before = noted.resources.len();
     let responses = each(&noted.resources, |resource| cloud.status(&resource.request_token)).await;
     let mut responses = responses.iter().map(stabilization_of);
     noted.resources.retain(|resource| {
-        let stabilization_of = responses.next().unwrap_or(Stabilization::No);
-        if stabilization_of == Stabilization::Failed {
+        let stabilization = responses.next().unwrap_or(Stabilization::No);
+        if stabilization == Stabilization::Failed {
             // What Cloud Control says may repeat a secret, so it is not in the log.
             tracing::error!(
                 not_stable = 1,
@@ -55,8 +58,9 @@ async fn follow_stack(invocation: &Invocation, document: &str) -> Result<()> {
                  the stack again to replace it"
             );
         }
-        matches!(stabilization_of, Stabilization::No | Stabilization::Unknown)
+        matches!(stabilization, Stabilization::No | Stabilization::Unknown)
     });
+
     if noted.resources.is_empty() {
         return store.purge(&settings.state_bucket, document, false).await;
     }

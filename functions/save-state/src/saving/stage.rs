@@ -1,4 +1,6 @@
-//! `stage` keeps the outputs of a stack within the run while that watches alarms, and `publishStaged` makes them visible afterwards.
+//! The actions `stage` and `publishStaged`, for deploys with rollback alarms. Such a deploy may still be rolled back
+//! after its apply, so stacks outside the run must not use its new outputs yet. `stage` writes them to a document that
+//! only the same run reads. `publishStaged` publishes them once the monitoring time is over.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::stack::Session;
@@ -11,7 +13,7 @@ use cdkd_core::{Code, Result};
 use crate::saving::commit::{evaluate, publish_in};
 use crate::{all_of, each};
 
-/// Returns the stack with the document that has its outputs.
+/// Stages the outputs of a stack. Returns the stack reference with the digest of their document.
 pub(crate) async fn stage(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<StackRef> {
     let documents = invocation.runs.documents(run);
     let (stack, journal) = Session::work_on(invocation, run, stack, async |session| {
@@ -35,7 +37,8 @@ pub(crate) async fn publish_all(invocation: &Invocation, run: &Run, stacks: &[St
     all_of(each(&staged, |stack| Box::pin(publish(invocation, run, stack))).await)
 }
 
-/// A stack whose rollback has failed is left as it is. It is unlocked by now, unless that has failed too.
+/// Publishes one stack, unless its rollback has failed. Such a stack is normally unlocked by now. If it is still
+/// locked, its journal shows the unfinished rollback.
 async fn publish(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let published = Session::work_on(invocation, run, stack, async |session| {
         let is_half_rolled_back = session
@@ -45,6 +48,7 @@ async fn publish(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result
             .is_some_and(|run_in_rollback| run_in_rollback.execution == run.execution);
         if is_half_rolled_back { Ok(()) } else { publish_in(session, stack).await }
     });
+
     match published.await {
         Err(error) if error.code() == Code::LockLostError => Ok(()),
         other => other.map(drop),

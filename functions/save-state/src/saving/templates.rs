@@ -1,5 +1,6 @@
-//! This module keeps the templates of a deploy that failed beside the records. They tell the search for secrets which ones that
-//! deploy may have sent. No run deploys them.
+//! Stores the templates of a failed deploy in the state bucket, when `abort` ends it. They are never deployed.
+//! `cdkd-scrub`, which searches the state for leaked secrets, reads them to learn which secrets the failed deploy may
+//! have sent.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::store::Condition;
@@ -8,7 +9,8 @@ use cdkd_core::Result;
 use cdkd_core::run::stack::StackInputs;
 use cdkd_core::state::stack_records::StackRecords;
 
-/// Writes the templates of those stacks of a tree that are on record, and deletes their earlier versions.
+/// Writes the template of the stack and of each nested stack that has a state record, and deletes earlier versions of
+/// these objects.
 pub(crate) async fn keep_attempted(
     invocation: &Invocation,
     records: &StackRecords,

@@ -1,4 +1,6 @@
-//! The schedule warns of stacks that are about to [expire](cdkd_core::run::expiry). A later pass starts their destroy.
+//! Destroys stacks that have [expired](cdkd_core::run::expiry), as part of the scheduled `sweep`. A deploy can give a
+//! temporary stack an expiry date. One pass sends a warning to SNS and leaves a marker object, and only a later pass
+//! starts the destroy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,49 +19,63 @@ use serde_json::json;
 
 use crate::{all_of, each};
 
+/// Warns about the stacks that expire soon, and starts a destroy for those that have expired and that no other stack
+/// uses.
 pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
     let regions = View::new(invocation).all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let now = settings::now();
     let ending = ending(&records, now);
     let found = each(&ending, |key| warn(invocation, key, now)).await;
+
     let mut ends = BTreeMap::new();
     let mut results = Vec::new();
-    for (key, end) in ending.into_iter().zip(found) {
-        results.push(end.map(|end| ends.extend(end.map(|end| (key.clone(), end)))));
+    for (key, outcome) in ending.into_iter().zip(found) {
+        match outcome {
+            Ok(Some(expires_at)) => {
+                ends.insert(key.clone(), expires_at);
+            }
+            Ok(None) => {}
+            Err(error) => results.push(Err(error)),
+        }
     }
+
     let groups = Vec::from_iter(unused(&ends.keys().cloned().collect(), &records));
     results.extend(each(&groups, |group| start_destroy(invocation, group, &ends, now)).await);
     all_of(results)
 }
 
-/// Warns of the end of a stack, unless an earlier pass has done so. In that case, returns the end if the stack may go.
+/// Sends the warning for a stack, unless an earlier pass has done so. Returns the expiry time if the warning was sent
+/// earlier and the stack has now expired.
 async fn warn(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Result<Option<Timestamp>> {
     let store = &invocation.aws.store;
     let installation = &invocation.settings;
     let tree = invocation.state.records().tree(key, &[]).await?;
     let deploy = tree.merged().and_then(|record| record.deploy()).unwrap_or_default();
-    let Some(end) = deploy.expiry() else { return Ok(None) };
-    let warned = warning_marker(key, &installation.prefix, end);
-    if store.is_listed(&installation.state_bucket, &warned).await? {
-        return Ok(is_over(&deploy, now).then_some(end));
+    let Some(expires_at) = deploy.expiry() else { return Ok(None) };
+    let marker_key = warning_marker(key, &installation.prefix, expires_at);
+    if store.is_listed(&installation.state_bucket, &marker_key).await? {
+        return Ok(is_over(&deploy, now).then_some(expires_at));
     }
+
     let revisions = invocation.state.revisions(key);
     let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
     let own_topics = revision.into_iter().flat_map(|revision| revision.notification_arns);
     let topics: BTreeSet<String> = own_topics.chain(installation.notice_topic.clone()).collect();
-    let notice = Notice::for_expiry(key, &settings::iso_8601(end));
+    let notice = Notice::for_expiry(key, &settings::iso_8601(expires_at));
     let mut errors = Vec::new();
     for topic in &topics {
         errors.extend(publish(invocation, topic, &notice).await.err());
     }
-    // A stack stays if nobody could be warned.
+
+    // If no topic received the warning, no marker is written, so the stack is not destroyed.
     if errors.is_empty() || errors.len() < topics.len() {
-        store.put(&installation.state_bucket, &warned, b"{}".to_vec(), Condition::Always).await?;
+        store.put(&installation.state_bucket, &marker_key, b"{}".to_vec(), Condition::Always).await?;
     }
     Error::first(errors).map(|()| None)
 }
 
+/// Starts an execution of `cdkd-destroy` for a group of expired stacks.
 async fn start_destroy(
     invocation: &Invocation,
     group: &BTreeSet<RecordKey>,

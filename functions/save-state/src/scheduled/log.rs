@@ -1,4 +1,6 @@
-//! The schedule deletes the summaries of runs and the histories of removed stacks that no rollback can need any more.
+//! Trims the history that rollbacks use, as part of the scheduled `sweep`. It deletes old run summaries from the log of
+//! deploys, and the stored histories of stacks that no longer exist. The core decides which of them no rollback can
+//! need any more.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +17,15 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     let bucket = &invocation.settings.state_bucket;
     let prefix = &invocation.settings.prefix;
 
-    // With the ids of the versions, one request deletes a thousand summaries.
+    // List the object versions, because with their ids one request deletes a thousand summaries.
     let mut versions = Vec::new();
-    let keep = |object: StoredObject| versions.push((object.key, object.version, object.current));
-    store.all_versions(bucket, &log::listed_folder(prefix), keep).await?;
+    let add_version = |object: StoredObject| versions.push((object.key, object.version, object.current));
+    store.all_versions(bucket, &log::listed_folder(prefix), add_version).await?;
     let current = versions.iter().filter(|(_, _, is_current)| *is_current);
     let log = Log::from_object_keys(current.map(|(object_key, ..)| object_key.as_str()), prefix);
 
-    // A stack that is created after the first listing has no history in it.
+    // The stacks are listed second. A stack that is created between the two listings has no history in the first one,
+    // so none is deleted.
     let catalog = invocation.catalog.list().await?;
     let deployed: BTreeSet<&RecordKey> =
         catalog.records.iter().chain(&catalog.locks).map(|(key, _)| key).collect();
@@ -30,19 +33,20 @@ pub(crate) async fn trim(invocation: &Invocation) -> Result<()> {
     all_of(each(&obsolete.histories, |key| forget(invocation, key)).await)?;
 
     let summaries: BTreeSet<&str> = obsolete.summaries.into_iter().collect();
-    let mut doomed = Vec::new();
+    let mut to_delete = Vec::new();
     for (object_key, version, _) in versions {
         if summaries.contains(object_key.as_str()) {
-            doomed.extend(version.map(|version| (object_key, version)));
+            to_delete.extend(version.map(|version| (object_key, version)));
         }
     }
-    store.remove_versions(bucket, &doomed).await
+    store.remove_versions(bucket, &to_delete).await
 }
 
+/// Deletes the history and stored templates of a stack, unless the stack turns out to exist.
 async fn forget(invocation: &Invocation, key: &RecordKey) -> Result<()> {
     let revisions = invocation.state.revisions(key);
     let listed = revisions.list_all().await?;
-    // Whatever a run has written before this look, it has written under a lock that is still there, or beside a record or a journal.
+    // Check after the listing. Any run that wrote a listed object has left a lock, a record or a journal.
     let lock = key.lock(&invocation.settings.prefix);
     if invocation.aws.store.is_listed(&invocation.settings.state_bucket, &lock).await?
         || invocation.state.records().knows(key).await?

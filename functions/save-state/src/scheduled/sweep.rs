@@ -1,10 +1,10 @@
 //! `sweep` unlocks the stacks of an execution that ended without doing so, because it was stopped, timed out,
 //! or failed where no `Catch` sees it (requirement F7). It also removes the execution from the line of those that wait for a lock.
 //!
-//! An event of Step Functions names one execution. The schedule names none, and then every lock is looked at,
-//! in case an event was missed. In both cases Step Functions says whether an execution has ended (requirement U6),
-//! and the locks say which stacks it holds. So nobody can take a stack from a live run by invoking this
-//! function, or by writing what looks like documents of a run.
+//! A Step Functions event names one execution. The schedule names none, and then every lock is checked in case an event
+//! was missed. In both cases, only Step Functions says whether an execution has ended (requirement U6), and only the
+//! locks say which stacks it holds. So nobody can take a stack from a live run by invoking this function or by forging
+//! a run's documents.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -69,8 +69,8 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
     Ok(Swept { swept: 0, status: Some("RUNNING".to_owned()) })
 }
 
-/// Returns how an execution has ended that has done so according to an event. Returns `None` if Step Functions still
-/// says otherwise after some polls.
+/// Returns how an execution has ended, after an event has reported its end. Returns `None` if Step Functions still
+/// shows it as running after several polls.
 pub(crate) async fn wait_for_end(invocation: &Invocation, execution: &str) -> Result<Option<EndedExecution>> {
     for poll in 0..MAX_POLLS {
         if poll > 0 {
@@ -105,6 +105,7 @@ async fn held_by_executions(
                     held.entry(execution.to_owned()).or_default().push(key);
                 }
             }
+
             // Nobody knows whose lock this is, so a person has to break it.
             Err(error) if error.code() == Code::InvalidState => {}
             Err(error) => errors.push(error),
@@ -113,8 +114,8 @@ async fn held_by_executions(
     Ok((held, errors))
 }
 
-/// Removes all locks whose execution has ended. If one cannot be removed now, the others are removed all
-/// the same.
+/// The scheduled pass: does the periodic housekeeping, and removes all locks whose execution has ended. One failure
+/// does not stop the other work.
 async fn sweep_catalog(invocation: &Invocation) -> Result<Swept> {
     let (held, mut errors) = held_by_executions(invocation, None).await?;
     errors.extend(macros::sweep(invocation).await.err());
@@ -152,6 +153,7 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
     if config.is_none() && held.is_empty() {
         return Ok(0);
     }
+
     let mut stacks = config.as_deref().map(RunConfig::stacks).unwrap_or_default();
     stacks.extend(held.iter().filter(|key| !stacks.contains(key)).cloned().collect::<Vec<_>>());
     let only_examines = run.operation.only_examines();
@@ -161,12 +163,13 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
             format!("the Step Functions execution ended with the status {status} before the run finished"),
         )
         .hint("completed changes are saved in the state: start the run again");
+
         // cdkd did not end the execution, so its status serves as the code.
         let cause = Cause { code: status.to_owned(), ..Cause::from(&error) };
         let stacks: Vec<StackRef> = stacks.iter().map(StackRef::from).collect();
         abort_all(invocation, run, config.as_deref(), &stacks, &error, cause).await?;
     } else {
-        // A run that only examines changes nothing that would have to be completed.
+        // A run that only examines stacks, such as a drift check, leaves no changes to complete.
         let keep = if only_examines { Keep::Journal } else { Keep::JournalWithoutClaims };
         let held: Vec<StackRef> = held.iter().map(StackRef::from).collect();
         all_of(each(&held, |stack| close_unfinished(invocation, run, stack, keep)).await)?;
