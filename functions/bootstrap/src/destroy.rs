@@ -1,8 +1,10 @@
-//! This module removes the asset storage of a region, and the state bucket if the input asks for it, unless a
-//! record refers to it or may refer to it (requirement A18).
+//! The action `destroy` removes the asset storage of a region (an S3 bucket and an ECR repository), and also the state
+//! bucket if the input asks for that. It refuses while the state record of a stack refers, or may refer, to the storage
+//! (requirement A18).
 //!
-//! The marker is deleted last, so a run that died can be started again until all that the marker names is
-//! gone. A bucket or repository that existed before cdkd used it stays, with all that it contains (requirement U2).
+//! The *marker*, an object in the state bucket, names the region's storage. It is deleted last, so an interrupted
+//! destroy can be repeated until everything is gone. A bucket or repository that existed before cdkd used it stays,
+//! with all its contents (requirement U2).
 
 use std::time::Duration;
 
@@ -28,42 +30,49 @@ const IN_FLIGHT: usize = 32;
 /// How many records a refusal names.
 const SHOWN: usize = 20;
 
+/// Deletes the storage, or in a dry run only lists what would be deleted.
 pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {
-    let state = Bucket::for_state(invocation).await?;
-    if !state.exists().await? {
+    let state_bucket = Bucket::for_state(invocation).await?;
+    if !state_bucket.exists().await? {
         return Ok(json!({ "message": "Nothing to destroy: there is no state bucket.", "done": true }));
     }
     let marker = invocation.assets.read_marker(region).await?;
     let storage = marker.as_ref().map(|marker| &marker.storage);
     refuse_if_used(invocation, region, storage, payload.include_state_bucket).await?;
-    let mut would = Vec::new();
-    let made = match storage {
+    let mut to_delete = Vec::new();
+    let created_by_cdkd = match storage {
         Some(storage) => invocation.assets.made_storage(region, storage).await?,
         None => MadeStorage::default(),
     };
+
+    // A region may also have a bucket to which the handlers of custom resources send their responses.
     let name = if storage.is_some() { invocation.settings.responses_bucket(region) } else { None };
     let responses = match name.as_deref().map(|name| Bucket::for_responses(invocation, name, region)) {
         Some(bucket) if bucket.is_own().await? => Some(bucket),
         _ => None,
     };
+
+    // Describe what has to be deleted.
     if let Some(storage) = storage {
         if responses.is_some() {
-            would.extend(name.iter().map(|name| format!("the bucket {name}")));
+            to_delete.extend(name.iter().map(|name| format!("the bucket {name}")));
         }
-        if made.bucket {
-            would.push(format!("the asset bucket {} with all its objects", storage.bucket));
+
+        if created_by_cdkd.bucket {
+            to_delete.push(format!("the asset bucket {} with all its objects", storage.bucket));
         }
-        if made.repository {
-            would.push(format!("the repository {} with its images", storage.repository));
+        if created_by_cdkd.repository {
+            to_delete.push(format!("the repository {} with its images", storage.repository));
         }
-        would.push(format!("the marker that switches asset storage on for {region}"));
+        to_delete.push(format!("the marker that switches asset storage on for {region}"));
     }
-    let kept = storage.map(|storage| kept(made, storage)).unwrap_or_default();
+
+    let kept = storage.map(|storage| kept(created_by_cdkd, storage)).unwrap_or_default();
     if payload.include_state_bucket {
-        would.push(format!("the state bucket {} with all versions", invocation.settings.state_bucket));
+        to_delete.push(format!("the state bucket {} with all versions", invocation.settings.state_bucket));
     }
-    if payload.dry_run || would.is_empty() {
-        let message = match would.as_slice() {
+    if payload.dry_run || to_delete.is_empty() {
+        let message = match to_delete.as_slice() {
             [] => format!("Nothing to destroy: {region} has no asset storage of cdkd's own."),
             all => format!(
                 "Nothing was changed. Without the dry run, this would delete {}.{kept}",
@@ -71,36 +80,66 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
             ),
         };
         return Ok(
-            json!({ "message": message, "done": would.is_empty(), "dryRun": payload.dry_run, "would": would }),
+            json!({ "message": message, "done": to_delete.is_empty(), "dryRun": payload.dry_run, "would": to_delete }),
         );
     }
-    let go_on = || !invocation.left(MARGIN).is_zero();
-    let not_yet = || {
+
+    // Emptying a large bucket may take several invocations.
+    let has_time = || !invocation.left(MARGIN).is_zero();
+    let unfinished_response = || {
         Ok(
-            json!({ "message": "Not done yet: invoke the function again with the same payload.", "done": false, "would": would }),
+            json!({ "message": "Not done yet: invoke the function again with the same payload.", "done": false, "would": to_delete }),
         )
     };
+
     if let Some(storage) = storage {
         let assets = invocation.assets.bucket(&storage.bucket, region);
-        let assets = (made.bucket && assets.exists().await?).then_some(assets);
+        let assets = (created_by_cdkd.bucket && assets.exists().await?).then_some(assets);
         for bucket in responses.into_iter().chain(assets) {
-            if !bucket.empty(go_on).await? {
-                return not_yet();
+            if !bucket.empty(has_time).await? {
+                return unfinished_response();
             }
             bucket.delete().await?;
         }
-        if made.repository {
+
+        if created_by_cdkd.repository {
             Repository::new(&invocation.assets, &storage.repository, region).delete().await?;
         }
         invocation.aws.store.purge(&invocation.settings.state_bucket, &marker::key(region), false).await?;
     }
+
     if payload.include_state_bucket {
-        if !state.empty(go_on).await? {
-            return not_yet();
+        if !state_bucket.empty(has_time).await? {
+            return unfinished_response();
         }
-        state.delete().await?;
+        state_bucket.delete().await?;
     }
-    Ok(json!({ "message": format!("Deleted: {}.{kept}", would.join(", ")), "done": true, "deleted": would }))
+    Ok(
+        json!({ "message": format!("Deleted: {}.{kept}", to_delete.join(", ")), "done": true, "deleted": to_delete }),
+    )
+}
+
+/// Returns the keys of the records that mention the storage, or that cannot be parsed.
+async fn records_that_may_use(
+    invocation: &Invocation,
+    object_keys: &[String],
+    storage: &Storage,
+) -> Result<Vec<String>> {
+    let bucket = &invocation.settings.state_bucket;
+    let reads =
+        object_keys.iter().map(|key| async move { (key, invocation.aws.store.get(bucket, key).await) });
+    let mut reads = stream::iter(reads).buffered(IN_FLIGHT);
+
+    let mut users = Vec::new();
+    while let Some((key, object)) = reads.next().await {
+        let Some(object) = object? else { continue };
+        let text = String::from_utf8_lossy(&object.body);
+        let is_record = serde_json::from_str::<Value>(&text).is_ok_and(|record| record.is_object());
+        if !is_record || text.contains(&storage.bucket) || text.contains(&storage.repository) {
+            users.push(key.clone());
+        }
+    }
+    Ok(users)
 }
 
 /// Returns a sentence that names the storage that is kept, or an empty text if there is none.
@@ -117,14 +156,14 @@ fn kept(made: MadeStorage, storage: &Storage) -> String {
     }
 }
 
-/// Refuses while something may still need the storage: a record or a stack of CloudFormation that names it, a record that cannot be read,
-/// or a run in progress. With `all`, the state bucket is to be deleted too. Every record and the asset
-/// storage of every other region need it.
+/// Fails while something may still need the storage: a record or a CloudFormation stack that names it, an unreadable
+/// record, or a run in progress. With `deletes_state_bucket`, any record and any other region's asset storage also
+/// prevent the delete.
 async fn refuse_if_used(
     invocation: &Invocation,
     region: &Region,
     storage: Option<&Storage>,
-    all: bool,
+    deletes_state_bucket: bool,
 ) -> Result<()> {
     let bucket = &invocation.settings.state_bucket;
     let refuse = |message: String, names: Vec<String>, hint: &str| {
@@ -133,13 +172,15 @@ async fn refuse_if_used(
             .detail("region", region.as_str())
             .detail("by", names))
     };
+
     // Records under every prefix count, because two installations may share the bucket and the storage.
     let listed = invocation.aws.store.list(bucket, "").await?;
-    let of = |name: &str| -> Vec<String> {
+    let keys_ending_with = |name: &str| -> Vec<String> {
         let keys = listed.iter().map(|object| object.key.as_str());
         keys.filter(|key| key.ends_with(name)).map(str::to_owned).collect()
     };
-    let locks = of("/lock.json");
+
+    let locks = keys_ending_with("/lock.json");
     if !locks.is_empty() {
         let shown = locks.iter().take(SHOWN).cloned().collect::<Vec<_>>();
         return refuse(
@@ -155,8 +196,9 @@ async fn refuse_if_used(
             ),
         );
     }
-    let records = of("/state.json");
-    if all && !records.is_empty() {
+
+    let records = keys_ending_with("/state.json");
+    if deletes_state_bucket && !records.is_empty() {
         let shown = records.iter().take(SHOWN).cloned().collect::<Vec<_>>();
         return refuse(
             format!(
@@ -168,7 +210,8 @@ async fn refuse_if_used(
             &format!("destroy these stacks first; {} lists them", NextCommand::status()),
         );
     }
-    if all {
+
+    if deletes_state_bucket {
         let others = regions_with_markers(invocation).await?.into_iter().filter(|other| other != region);
         let others: Vec<String> = others.map(|other| other.to_string()).collect();
         if let Some(first) = others.first() {
@@ -186,24 +229,16 @@ async fn refuse_if_used(
             );
         }
     }
+
     let Some(storage) = storage else { return Ok(()) };
-    let reads = records.iter().map(|key| async move { (key, invocation.aws.store.get(bucket, key).await) });
-    let mut reads = stream::iter(reads).buffered(IN_FLIGHT);
-    let mut users = Vec::new();
-    while let Some((key, object)) = reads.next().await {
-        let Some(object) = object? else { continue };
-        let text = String::from_utf8_lossy(&object.body);
-        let is_record = serde_json::from_str::<Value>(&text).is_ok_and(|record| record.is_object());
-        if !is_record || text.contains(&storage.bucket) || text.contains(&storage.repository) {
-            users.push(key.clone());
-        }
-    }
+    let users = records_that_may_use(invocation, &records, storage).await?;
     if users.is_empty() {
         let stacks = invocation.cloudformation.users_of(region, storage).await?;
         let shown: Vec<String> = stacks.into_keys().take(SHOWN).collect();
         if shown.is_empty() {
             return Ok(());
         }
+
         let message = format!(
             "nothing was deleted, because CloudFormation stacks still refer to the asset storage of {region}: {}",
             shown.join(", ")
@@ -215,6 +250,7 @@ async fn refuse_if_used(
              run this command again",
         );
     }
+
     let shown = users.iter().take(SHOWN).cloned().collect::<Vec<_>>();
     refuse(
         format!(

@@ -1,5 +1,6 @@
-//! This module describes what exists: the state bucket, the records in it, and the regions with asset storage
-//! of their own.
+//! The action `info` describes the storage of an installation: the state bucket, the state records of the stacks in it,
+//! and the regions that have cdkd's own asset storage. Such a region has a *marker*, an object in the state bucket that
+//! names its asset bucket and repository.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use serde_json::{Value, json};
 
 /// How many records are read at the same time.
 const IN_FLIGHT: usize = 64;
-/// How many records that cannot be read a response names.
+/// The maximum number of unreadable records that a response lists.
 const SHOWN: usize = 20;
 
 pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
@@ -31,13 +32,16 @@ pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
         .hint(without_state_bucket())
         .detail("bucket", settings.state_bucket.as_str()));
     };
+
     let records = invocation.catalog.list().await?.records;
     let reads = records.iter().map(|(key, _)| async move {
         let object = invocation.aws.store.get(&settings.state_bucket, &key.state(&settings.prefix)).await;
         (key, object)
     });
     let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);
-    let (mut versions, mut unreadable): (BTreeMap<String, u64>, Vec<String>) = Default::default();
+
+    let mut versions: BTreeMap<String, u64> = BTreeMap::new();
+    let mut unreadable: Vec<String> = Vec::new();
     while let Some((key, object)) = reads.next().await {
         let Some(object) = object? else { continue };
         match serde_json::from_slice::<Value>(&object.body) {
@@ -90,14 +94,14 @@ pub(crate) async fn regions_with_markers(invocation: &Invocation) -> Result<Vec<
 async fn regions(invocation: &Invocation) -> Result<Vec<RegionInfo>> {
     let mut regions = Vec::new();
     for region in regions_with_markers(invocation).await? {
-        let failed = |error: Error| {
-            Some(RegionInfo {
+        match describe(invocation, &region).await {
+            Ok(described) => regions.extend(described),
+            Err(error) => regions.push(RegionInfo {
                 region: region.to_string(),
                 error: Some(Cause::from(&error)),
                 ..RegionInfo::default()
-            })
-        };
-        regions.extend(describe(invocation, &region).await.unwrap_or_else(failed));
+            }),
+        }
     }
     Ok(regions)
 }

@@ -1,4 +1,5 @@
-//! `cdkd-bootstrap` creates, describes and removes the state bucket and the asset storage of a region.
+//! `cdkd-bootstrap` creates, describes and removes the state bucket and the asset storage of a region (an S3 bucket and
+//! an ECR repository). The *marker*, an object in the state bucket, names that storage and tells deploys to use it.
 //! Nothing else creates asset storage or a marker (requirement A21).
 //!
 //! The input is `{region?, action?: "create" | "info" | "destroy", assets?, useCdkBootstrapAssets?, assetBucket?,
@@ -63,6 +64,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     if payload.use_cdk_bootstrap_assets {
         payload.assets = Some(false);
     }
+
     let region: Region =
         payload.region.as_deref().map_or_else(|| Ok(invocation.settings.region.clone()), str::parse)?;
     if region.partition() != invocation.settings.region.partition() {
@@ -75,6 +77,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
         )
         .hint("install cdkd in that partition"));
     }
+
     let response = match payload.action {
         Action::Create => create(&payload, &invocation, &region).await,
         Action::Info => info::info(&invocation).await,
@@ -83,12 +86,13 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     Ok(with_warnings(response, &warnings))
 }
 
+/// Creates the state bucket and, unless the payload switches it off, the asset storage.
 async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> Result<Value> {
     let account = &invocation.settings.account;
     let bucket = payload.asset_bucket.as_deref();
     let repository = payload.container_repo.as_deref();
-    // Names that are wrong by themselves are refused before any call. Names that contradict the marker are
-    // refused before anything is created.
+    // Invalid names are refused before any AWS call. Names that contradict the marker are refused before anything is
+    // created.
     choose_storage(None, bucket, repository, account, region)?;
     let is_about_assets =
         payload.asset_bucket.is_some() || payload.container_repo.is_some() || payload.blob_mounting;
@@ -99,6 +103,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         )
         .hint("remove `assetBucket`, `containerRepo` and `blobMounting` from the payload; or remove `assets` to create the storage"));
     }
+
     let state = Bucket::for_state(invocation).await?;
     let has_state = state.exists().await?;
     let marker = if has_state { invocation.assets.read_marker(region).await? } else { None };
@@ -106,6 +111,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
     if payload.assets != Some(false) {
         check_not_reserved(&storage, &invocation.settings.reserved_buckets())?;
     }
+
     if payload.dry_run {
         return preview_create(payload, invocation, region, &storage, has_state, marker.is_some()).await;
     }
@@ -119,6 +125,7 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         "configured": ensured.configured,
         "settings": settings,
     });
+
     if payload.assets == Some(false) {
         if payload.use_cdk_bootstrap_assets && marker.is_none() {
             invocation.assets.opt_out(region).await?;
@@ -129,13 +136,13 @@ async fn create(payload: &Payload, invocation: &Invocation, region: &Region) -> 
         ));
         return Ok(response);
     }
-    response["assets"] = make(payload, invocation, region, &storage, marker).await?;
+    response["assets"] = create_asset_storage(payload, invocation, region, &storage, marker).await?;
     response["message"] = json!(asset_mode_is_on(region, &storage));
     Ok(response)
 }
 
 /// Creates the bucket and the repository, and then the marker that names them.
-async fn make(
+async fn create_asset_storage(
     payload: &Payload,
     invocation: &Invocation,
     region: &Region,
@@ -145,17 +152,20 @@ async fn make(
     let bucket = invocation.assets.bucket(&storage.bucket, region);
     let ensured = bucket.ensure(payload.force).await?;
     let repository = Repository::new(&invocation.assets, &storage.repository, region);
-    let made = repository.ensure(payload.force).await?;
+    let has_created_repository = repository.ensure(payload.force).await?;
     if payload.blob_mounting {
         repository.enable_blob_mounting().await?;
     }
+
     if let Some(name) = invocation.settings.responses_bucket(region) {
         match Bucket::for_responses(invocation, &name, region).ensure(payload.force).await {
-            // Whoever has taken the name must not keep the region from being used. Handlers respond to the runs bucket then.
+            // Another account may own a bucket of this name, which must not block the region. Custom resource handlers
+            // then send their responses to the runs bucket.
             Err(error) if error.code() == Code::BucketUnavailable => {}
             ensured => drop(ensured?),
         }
     }
+
     let is_new = marker.is_none();
     if is_new {
         invocation
@@ -167,7 +177,7 @@ async fn make(
         "region": region.as_str(),
         "assetBucket": storage.bucket,
         "containerRepo": storage.repository,
-        "created": { "assetBucket": ensured.created, "containerRepo": made, "marker": is_new },
+        "created": { "assetBucket": ensured.created, "containerRepo": has_created_repository, "marker": is_new },
         "configured": ensured.configured,
     }))
 }
@@ -189,6 +199,7 @@ async fn preview_create(
         if !invocation.assets.bucket(&storage.bucket, region).exists().await? {
             would.push(format!("create the asset bucket {}", storage.bucket));
         }
+
         if !Repository::new(&invocation.assets, &storage.repository, region).exists().await? {
             would.push(format!("create the repository {}", storage.repository));
         }
@@ -197,6 +208,7 @@ async fn preview_create(
         {
             would.push(format!("create the bucket {name} for responses of custom resources"));
         }
+
         if payload.blob_mounting {
             would.push(format!("enable blob mounting for the registry of {region}"));
         }
@@ -204,6 +216,7 @@ async fn preview_create(
             would.push(format!("switch asset storage on for {region}"));
         }
     }
+
     let message = match would.as_slice() {
         [] => "Nothing would be created: everything already exists.".to_owned(),
         all => format!("Nothing was changed. Without the dry run, this would {}.", all.join(", ")),

@@ -1,7 +1,7 @@
 //! `cdkd-collect-garbage` deletes assets that nobody uses any more from the storage that `cdkd-bootstrap` has created.
 //!
-//! [`cdkd_core::garbage`] decides what is in use, what is marked, and what is deleted a day later. This function lists
-//! the storage, carries the decisions out, and writes a report.
+//! An unused asset is first *marked*, and is deleted only if it is still unused a day later. [`cdkd_core::garbage`]
+//! makes these decisions. This function lists the storage, carries out the decisions, and writes a report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,15 +20,15 @@ use cdkd_core::{Code, Error, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// The time that is kept free before the time limit, to write the report and to answer. With a short time limit it is half of
-/// that, so that each invocation gets on.
+/// The time reserved at the end of an invocation to write the report and respond. At most half of the time limit is
+/// reserved, so that every invocation makes progress.
 const MARGIN: Duration = Duration::from_secs(20);
 /// How many assets are deleted between two changes of the marks.
 const BATCH: usize = 10_000;
 /// How long the deletion of a batch may take. A run that needs one of its assets waits that long.
-const DELETES_FOR: Duration = Duration::from_mins(1);
+const DELETE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long after its last request a deletion counts as over. S3 may still carry out a request that was given up.
-const AFTERMATH: Duration = Duration::from_secs(15);
+const GRACE_PERIOD: Duration = Duration::from_secs(15);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -69,6 +69,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     Ok(with_warnings(clean_region(payload, invocation).await?, &warnings))
 }
 
+/// Collects the garbage of one region, and returns the response.
 async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value> {
     let region: Region = payload.region.parse()?;
     let older_than = parse_age(&payload.older_than)?;
@@ -79,6 +80,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
             "message": format!("Nothing to do: {region} has no asset storage of cdkd's own."), "done": true,
         }));
     };
+
     let storage = &marker.storage;
     invocation.assets.check_storage(&region, storage, true).await?;
     let Some(mut used) = invocation.garbage.used_hashes(margin).await? else {
@@ -87,25 +89,31 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
             "done": false,
         }));
     };
+
     let assets = list(&invocation, &region, storage).await?;
-    // A release lets CloudFormation import a stack before cdkd forgets it. In this order, one of the two shows its assets.
+    // A release (handing a stack back to CloudFormation) imports the stack there before cdkd deletes its record. The
+    // records were read first, so at least one of the two sources shows the stack's assets.
     used.extend(invocation.cloudformation.users_of(&region, storage).await?.into_values().flatten());
     let protection = Protection { used: &used, keep: &payload.keep, older_than, now };
     let reasons: Vec<Option<Reason>> = assets.iter().map(|asset| protection.reason(asset)).collect();
     let unused: Vec<&StoredAsset> =
         assets.iter().zip(&reasons).filter(|(_, reason)| reason.is_none()).map(|(asset, _)| asset).collect();
-    let mut verdicts = if payload.dry_run {
+
+    // An asset with a reason is protected. Each other asset gets a verdict here: marked, due or deleted.
+    let verdicts = if payload.dry_run {
         invocation.garbage.read_marks(&region).await?.update(&names(&unused), now)
     } else {
         collect(&invocation, &region, storage, &unused, now, margin).await?
-    }
-    .into_iter();
+    };
+
+    let mut verdicts = verdicts.into_iter();
     let reasons: Vec<Reason> =
         reasons.into_iter().filter_map(|reason| reason.or_else(|| verdicts.next())).collect();
     report(&payload, &invocation, &region, &assets, &reasons).await
 }
 
-/// Lists the assets in those parts of the storage that cdkd has created. It does not clean other ones (requirement U2).
+/// Lists the assets in the bucket and the repository, if cdkd created them. Storage that existed before is never
+/// cleaned (requirement U2).
 async fn list(invocation: &Invocation, region: &Region, storage: &Storage) -> Result<Vec<StoredAsset>> {
     let made = invocation.assets.made_storage(region, storage).await?;
     let mut assets = Vec::new();
@@ -118,6 +126,7 @@ async fn list(invocation: &Invocation, region: &Region, storage: &Storage) -> Re
             ..StoredAsset::default()
         }));
     }
+
     if made.repository {
         let images = Repository::new(&invocation.assets, &storage.repository, region).images().await?;
         assets.extend(images::assets(&storage.repository, &images));
@@ -139,10 +148,10 @@ async fn collect(
     margin: Duration,
 ) -> Result<Vec<Reason>> {
     let names = names(unused);
-    let mut refused = BTreeSet::new();
+    let mut undeleted_images = BTreeSet::new();
     loop {
-        let most = if invocation.left(margin).is_zero() { 0 } else { BATCH };
-        let until = settings::now() + DELETES_FOR + AFTERMATH;
+        let batch_limit = if invocation.left(margin).is_zero() { 0 } else { BATCH };
+        let until = settings::now() + DELETE_TIMEOUT + GRACE_PERIOD;
         let mut verdicts = Vec::new();
         let mut batch = Vec::new();
         invocation
@@ -150,19 +159,23 @@ async fn collect(
             .change_marks(region, |marks| {
                 verdicts = marks.update(&names, now);
                 let due = unused.iter().zip(&verdicts).filter(|(_, verdict)| **verdict == Reason::Due);
-                batch = due.map(|(asset, _)| *asset).take(most).collect();
+                batch = due.map(|(asset, _)| *asset).take(batch_limit).collect();
                 marks.delete(batch.iter().map(|asset| asset.name.as_str()), until);
             })
             .await?;
         if batch.is_empty() {
             let verdicts = names.iter().zip(verdicts);
+
             // An image that is still there is marked again by the next invocation.
             return Ok(verdicts
-                .map(|(name, verdict)| if refused.contains(*name) { Reason::Marked } else { verdict })
+                .map(
+                    |(name, verdict)| if undeleted_images.contains(*name) { Reason::Marked } else { verdict },
+                )
                 .collect());
         }
+
         let deletion = delete(invocation, region, storage, &batch);
-        refused.extend(system::timeout(DELETES_FOR, deletion).await.map_err(|_| {
+        undeleted_images.extend(system::timeout(DELETE_TIMEOUT, deletion).await.map_err(|_| {
             Error::new(Code::ServiceUnavailable, format!("the deletion of {} unused assets in {region} did not finish \
                 in time", batch.len()))
                 .hint("nothing has to be done: the next garbage collection marks the remaining assets again, and they \
@@ -202,10 +215,10 @@ async fn report(
     reasons: &[Reason],
 ) -> Result<Value> {
     let counts = count(assets.iter().zip(reasons.iter().copied()));
-    let of = |reason: Reason| counts.get(&reason).map_or(0, |count| count.assets);
-    let deleted = of(Reason::Deleted);
-    let due = of(Reason::Due);
-    let marked = of(Reason::Marked);
+    let assets_with = |reason: Reason| counts.get(&reason).map_or(0, |count| count.assets);
+    let deleted = assets_with(Reason::Deleted);
+    let due = assets_with(Reason::Due);
+    let marked = assets_with(Reason::Marked);
     let deleted = several(deleted, "asset");
     let done = payload.dry_run || due == 0;
     let message = if payload.dry_run {
@@ -219,12 +232,14 @@ async fn report(
     } else {
         format!("Deleted {deleted}, with {due} left: invoke the function again with the same payload.")
     };
+
     let entries = assets.iter().zip(reasons).map(|(asset, reason)| ReportedAsset {
         name: &asset.name,
         bytes: asset.bytes,
         published: asset.published,
         reason: *reason,
     });
+
     let report = format!("garbage/{region}/{}.json", invocation.request_id);
     invocation
         .runs

@@ -1,4 +1,8 @@
-//! This module reads ranges of a file of the assembly, such as the archive of a container image.
+//! Reads byte ranges of one file in the uploaded cloud assembly without loading the whole file. `images` uses this to
+//! get the layers out of an image archive (a tarball from `docker save`).
+//!
+//! An uncompressed file is read with S3 range requests. A file that is deflated in the zip, or is itself gzipped, has
+//! to be decompressed from its start, so its ranges must be requested in ascending order.
 
 use std::io::Write as _;
 use std::ops::Range;
@@ -14,7 +18,7 @@ use crate::source::SourceFile;
 use crate::transcoder::broken;
 use crate::work::piecemeal;
 
-/// How many bytes are read at once while small pieces are needed.
+/// The minimum size of a range request, so that many small reads share one.
 const WINDOW: u64 = 64 << 10;
 /// How many reads of a compressed file are under way at once.
 const AHEAD: usize = 3;
@@ -24,10 +28,11 @@ const STEP: usize = 8 << 10;
 /// A reader for ascending ranges of a file.
 pub(crate) struct ArchiveReader<'a> {
     publishing: &'a Publishing<'a>,
-    held: &'a SourceFile,
+    file: &'a SourceFile,
     access: Access<'a>,
     /// The offset of the window in the content of the file.
     start: u64,
+    /// The bytes that were fetched or decompressed last.
     window: Vec<u8>,
 }
 
@@ -45,12 +50,12 @@ struct Stream<'a> {
     decoder: Decoder,
 }
 
-/// Decompresses the zip and the archive itself, each only where there is one.
+/// Undoes up to two layers of compression: that of the zip entry, and that of the image archive itself.
 struct Decoder {
     zip: Option<DeflateDecoder<Vec<u8>>>,
     /// `docker load` also accepts archives that are compressed as a whole.
     archive: Compression,
-    /// How many bytes of the zip belong to the file.
+    /// How many bytes of the zip entry are still to come.
     left: u64,
 }
 
@@ -62,34 +67,38 @@ enum Compression {
 }
 
 impl<'a> ArchiveReader<'a> {
-    pub async fn open(publishing: &'a Publishing<'a>, held: &'a SourceFile) -> Result<Self> {
-        let fetch = |len| publishing.source.fetch(publishing.invocation, held, held.offset, len);
-        let beginning = fetch(WINDOW.min(held.len)).await?;
-        let header = held.entry.as_ref().map_or(Ok(0), |entry| content_start(entry, &beginning))?;
-        let is_deflated = held.entry.as_ref().is_some_and(|entry| entry.method == Method::Deflated);
-        let content = beginning.get(usize::try_from(header).unwrap_or(usize::MAX)..).unwrap_or_default();
+    pub async fn open(publishing: &'a Publishing<'a>, file: &'a SourceFile) -> Result<Self> {
+        let fetch = |len| publishing.source.fetch(publishing.invocation, file, file.offset, len);
+        let beginning = fetch(WINDOW.min(file.len)).await?;
+        // In a zip, the entry's header comes before the content.
+        let header_len = file.entry.as_ref().map_or(Ok(0), |entry| content_start(entry, &beginning))?;
+        let is_deflated = file.entry.as_ref().is_some_and(|entry| entry.method == Method::Deflated);
+        let content = beginning.get(usize::try_from(header_len).unwrap_or(usize::MAX)..).unwrap_or_default();
         let access = if is_deflated || is_gzip(content) {
-            let pieces = piecemeal(0, held).into_iter().map(move |piece| {
-                publishing.source.fetch(publishing.invocation, held, piece.offset, piece.len)
+            let pieces = piecemeal(0, file).into_iter().map(move |piece| {
+                publishing.source.fetch(publishing.invocation, file, piece.offset, piece.len)
             });
+
             let decoder = Decoder {
                 zip: is_deflated.then(|| DeflateDecoder::new(Vec::new())),
                 archive: Compression::Unknown,
-                left: held.entry.as_ref().map_or(held.len, |entry| entry.compressed_size),
+                left: file.entry.as_ref().map_or(file.len, |entry| entry.compressed_size),
             };
-            let mut skipped = header;
+
+            // Drop the bytes of that header from the start of the stream.
+            let mut left_to_skip = header_len;
             let pieces = stream::iter(pieces).buffered(AHEAD).map(move |piece| {
                 let mut piece = piece?;
-                let now = skipped.min(piece.len() as u64);
-                skipped -= now;
-                piece.drain(..usize::try_from(now).unwrap_or(0));
+                let skip = left_to_skip.min(piece.len() as u64);
+                left_to_skip -= skip;
+                piece.drain(..usize::try_from(skip).unwrap_or(0));
                 Ok(piece)
             });
             Access::Stream(Box::new(Stream { pieces: pieces.boxed_local(), piece: (Vec::new(), 0), decoder }))
         } else {
-            Access::Ranges(held.offset + header)
+            Access::Ranges(file.offset + header_len)
         };
-        Ok(Self { publishing, held, access, start: 0, window: Vec::new() })
+        Ok(Self { publishing, file, access, start: 0, window: Vec::new() })
     }
 
     /// Whether ranges can be read in any order, and by several readers at once.
@@ -104,13 +113,13 @@ impl<'a> ArchiveReader<'a> {
             Access::Ranges(content) => {
                 let end = self.start + self.window.len() as u64;
                 if range.start < self.start || range.end > end {
-                    let left = self.held.size().saturating_sub(range.start);
+                    let left = self.file.size().saturating_sub(range.start);
                     let wanted = (range.end - range.start).max(WINDOW).min(left);
                     let source = self.publishing.source;
                     let invocation = self.publishing.invocation;
                     self.window = match wanted {
                         0 => Vec::new(),
-                        _ => source.fetch(invocation, self.held, *content + range.start, wanted).await?,
+                        _ => source.fetch(invocation, self.file, *content + range.start, wanted).await?,
                     };
                     self.start = range.start;
                 }
@@ -118,15 +127,16 @@ impl<'a> ArchiveReader<'a> {
             Access::Stream(stream) => {
                 while self.start + (self.window.len() as u64) < range.end {
                     // Earlier bytes are not needed any more.
-                    let passed = range.start.saturating_sub(self.start).min(self.window.len() as u64);
-                    self.window.drain(..usize::try_from(passed).unwrap_or(0));
-                    self.start += passed;
-                    if !stream.inflate(self.held, &mut self.window).await? {
+                    let obsolete = range.start.saturating_sub(self.start).min(self.window.len() as u64);
+                    self.window.drain(..usize::try_from(obsolete).unwrap_or(0));
+                    self.start += obsolete;
+                    if !stream.inflate(self.file, &mut self.window).await? {
                         break;
                     }
                 }
             }
         }
+
         let from = usize::try_from(range.start.saturating_sub(self.start)).unwrap_or(usize::MAX);
         let rest = self.window.get(from..).unwrap_or_default();
         Ok(rest.get(..length).unwrap_or(rest).to_vec())
@@ -135,7 +145,7 @@ impl<'a> ArchiveReader<'a> {
 
 impl Stream<'_> {
     /// Appends the next bytes. Returns false at the end of the file.
-    async fn inflate(&mut self, held: &SourceFile, content: &mut Vec<u8>) -> Result<bool> {
+    async fn inflate(&mut self, file: &SourceFile, content: &mut Vec<u8>) -> Result<bool> {
         let (piece, done) = &mut self.piece;
         if *done == piece.len() {
             let Some(next) = self.pieces.next().await else { return Ok(false) };
@@ -143,20 +153,21 @@ impl Stream<'_> {
             *done = 0;
             tokio::task::yield_now().await;
         }
+
         let rest = piece.get(*done..).unwrap_or_default();
         let step = rest.get(..STEP).unwrap_or(rest);
-        self.decoder.decode(step, content).map_err(|_| broken(held, "cannot be decompressed"))?;
+        self.decoder.decode(step, content).map_err(|_| broken(file, "cannot be decompressed"))?;
         *done += step.len();
         Ok(true)
     }
 }
 
 impl Decoder {
-    /// Appends the content of the next bytes.
+    /// Decompresses `piece`, and appends the result to `content`.
     fn decode(&mut self, piece: &[u8], content: &mut Vec<u8>) -> std::io::Result<()> {
-        let own = usize::try_from(self.left).unwrap_or(usize::MAX).min(piece.len());
-        let piece = piece.get(..own).unwrap_or(piece);
-        self.left -= own as u64;
+        let own_len = usize::try_from(self.left).unwrap_or(usize::MAX).min(piece.len());
+        let piece = piece.get(..own_len).unwrap_or(piece);
+        self.left -= own_len as u64;
         let mut inflated = Vec::new();
         let archive = match &mut self.zip {
             Some(zip) => {
@@ -168,6 +179,7 @@ impl Decoder {
             }
             None => piece,
         };
+
         if archive.is_empty() {
             return Ok(());
         }
@@ -179,6 +191,7 @@ impl Decoder {
                 Compression::None
             };
         }
+
         if let Compression::Gzip(gzip) = &mut self.archive {
             gzip.write_all(archive)?;
             gzip.flush()?;

@@ -1,7 +1,8 @@
-//! This module lets the image builder of the installation build images, and waits for the builds.
+//! Builds container images from a `Dockerfile` in CodeBuild, and waits for the builds. `images` calls this if an image
+//! is neither in ECR nor an archive in the assembly. The build context is zipped and uploaded to the runs bucket first.
 //!
-//! A build may take longer than an invocation. The next one finds it by the name of the image, and so does another run
-//! that needs the same image.
+//! A build may outlast an invocation. The next invocation finds it by the image's name, and so does another run that
+//! needs the same image.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -27,11 +28,11 @@ pub(crate) struct Builds<'a> {
     publishing: &'a Publishing<'a>,
     execution: &'a str,
     builder: Option<ImageBuilder>,
-    /// The builds that there were before this invocation has started any.
+    /// The builds that existed before this invocation started any.
     earlier: OnceCell<Vec<Build>>,
-    /// The uploads of folders that may go on at the same time, because each needs memory.
+    /// Limits the concurrent uploads of build contexts, because each needs memory.
     folders: Semaphore,
-    /// Whether a build is still running, so that there is progress although nothing was published.
+    /// Whether a build is still running. That counts as progress, even if nothing was published.
     pub running: Cell<bool>,
 }
 
@@ -61,6 +62,7 @@ impl<'a> Builds<'a> {
             build.reference == reference
                 && (build.status == BuildStatus::Running || build.execution == self.execution)
         });
+
         let mut build = match earlier {
             Some(build) => build.clone(),
             None => self.start(builder, image, source, &reference, host).await?,
@@ -104,6 +106,7 @@ impl<'a> Builds<'a> {
             key: folder_key(self.publishing.invocation, image),
             role_account: None,
         };
+
         let job = plan::job(self.publishing.source, &folder, self.execution, |tree, folder| {
             Ok(tree.context_below(folder))
         })?;
@@ -120,12 +123,14 @@ impl<'a> Builds<'a> {
             registries: &registries,
             input: &input,
         };
+
         loop {
             match builder.start(&image).await {
                 // The queue of CodeBuild has room for five times as many builds as may run at the same time.
                 Err(error) if is_queue_full(&error) => {}
                 started => return Ok(started?),
             }
+
             if self.publishing.is_out_of_time() {
                 self.running.set(true);
                 return Err(Stop::OutOfTime);
@@ -135,8 +140,8 @@ impl<'a> Builds<'a> {
     }
 }
 
-/// Whether a build could not start because too many wait. Some new accounts may have none at all (AWS CodeBuild User Guide,
-/// "Quotas").
+/// Whether a build could not start because too many are queued. Some new accounts have a quota of 0 builds, where
+/// waiting does not help (AWS CodeBuild User Guide, "Quotas").
 fn is_queue_full(error: &Error) -> bool {
     error.details().get("awsCode").is_some_and(|code| code == "AccountLimitExceededException")
         && !error.message().contains("more than 0 builds")

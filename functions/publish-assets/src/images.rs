@@ -1,4 +1,4 @@
-//! This module publishes container images. For each, it takes the first way that works:
+//! Publishes the container images of a deploy to ECR. For each image, it takes the first way that works:
 //!
 //! 1. The repository has the tag already.
 //! 2. Another repository of the registry has the image. Its layers are shared or copied.
@@ -54,7 +54,7 @@ pub(crate) struct Images<'a> {
     shares: Semaphore,
     uploads: Semaphore,
     pub builds: Builds<'a>,
-    /// How many layers this invocation has uploaded that the next one will find.
+    /// How many layers this invocation has uploaded that the next one can reuse. They count as progress.
     pub uploaded: Cell<usize>,
 }
 
@@ -101,6 +101,7 @@ impl<'a> Images<'a> {
                 Ok(registry) => registry.manifests(&first.name.repository, &tags).await,
                 Err(error) => Err(Refusal::Other(error)),
             };
+
             match found {
                 Ok(found) => {
                     let checks = images.iter().map(|image| async {
@@ -119,21 +120,23 @@ impl<'a> Images<'a> {
         concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
     }
 
-    /// Whether the image that has the tag is the one that is to be published.
+    /// Whether the image that ECR has under the tag (`found`) is the one to publish.
     async fn is_published(&self, image: &Image, found: Option<&StoredManifest>) -> bool {
         let Some(found) = found else { return false };
         let tag = &image.name.tag;
         let asset = AssetToPublish::default();
         let Address { storage, .. } = self.address(image);
         let index = &self.publishing.index;
-        if self.publishing.again.assets.contains(&tagged_name(&image.name.repository, tag)) {
+        if self.publishing.being_deleted.assets.contains(&tagged_name(&image.name.repository, tag)) {
             return false;
         }
+
         if let Some(published) = index.published_to(&storage).filter(|published| published.knows(tag)) {
             return published.has(tag, &found.digest, &asset);
         }
-        // Each build gives another digest, so it says nothing about an image that somebody else has built. It does from now on.
-        // An archive is published again, which needs no layer that is there.
+        // The index does not know the tag. A built image is accepted and added to the index, because every build gives
+        // another digest, so there is nothing to compare. An archive is published again, which skips the layers that
+        // ECR already has.
         let is_build = matches!(image.source, ImageSource::Build(_));
         if is_build {
             index.insert(&storage, tag, &found.digest, &asset).await;
@@ -152,6 +155,7 @@ impl<'a> Images<'a> {
             if self.publishing.must_not_start(&image.title, &address) {
                 return;
             }
+
             match self.publish_one(image).await {
                 Ok(digest) => {
                     self.publishing.published.set(self.publishing.published.get() + 1);
@@ -175,12 +179,14 @@ impl<'a> Images<'a> {
                 Err(Refusal::NoStorage | Refusal::Denied { .. }) => continue,
                 Err(refusal) => return Err(refusal.into()),
             };
+
             if let Some(manifest) = found.get(&other.tag) {
                 let copy =
-                    Copy { images: self, registry, from: &other.repository, to: &image.name.repository };
+                    ImageCopy { images: self, registry, from: &other.repository, to: &image.name.repository };
                 return copy.manifest(manifest, Some(&image.name.tag)).await;
             }
         }
+
         match &image.source {
             ImageSource::Archive(path) => self.publish_archive(image, registry, path).await,
             ImageSource::Build(build) => {
@@ -189,6 +195,7 @@ impl<'a> Images<'a> {
                 let manifests = registry.manifests(&image.name.repository, &[&image.name.tag]).await?;
                 Ok(manifests.get(&image.name.tag).map(|manifest| manifest.digest.clone()).unwrap_or_default())
             }
+
             // `read-assembly` refuses these.
             ImageSource::Executable(_) => Err(Error::new(
                 Code::InternalError,
@@ -202,13 +209,14 @@ impl<'a> Images<'a> {
         }
     }
 
+    /// Publishes an image from the archive at `path` in the assembly, and returns its digest.
     async fn publish_archive(
         &self,
         image: &Image,
         registry: &ImageRegistry,
         path: &str,
     ) -> Result<String, Stop> {
-        let FileTreeEntry::File(held) = self.publishing.source.tree.find(path)? else {
+        let FileTreeEntry::File(file) = self.publishing.source.tree.find(path)? else {
             return Err(Error::new(
                 Code::InvalidAssembly,
                 format!(
@@ -220,14 +228,16 @@ impl<'a> Images<'a> {
             .detail("path", path)
             .into());
         };
+
         // The semaphore is never closed.
         let _permit = self.archives.acquire().await;
-        let mut reader = ArchiveReader::open(self.publishing, held).await?;
+        let mut reader = ArchiveReader::open(self.publishing, file).await?;
         let name_image = |error: Error| {
             let message =
                 format!("the `TarballImageAsset` `{}` cannot be published: {}", image.title, error.message());
             error.with_message(message)
         };
+
         let mut scan = Scan::default();
         while let Some(range) = scan.wanted() {
             if self.publishing.is_out_of_time() {
@@ -235,8 +245,9 @@ impl<'a> Images<'a> {
             }
             scan.supply(&reader.read(range).await?).map_err(name_image)?;
         }
+
         let manifest = scan.image().map_err(name_image)?;
-        let archive = Archive { images: self, registry, held, repository: &image.name.repository };
+        let archive = Archive { images: self, registry, file, repository: &image.name.repository };
         let blobs = archive.upload(&manifest).await?;
         Ok(archive.manifest(&manifest, &blobs, Some(&image.name.tag)).await?.digest)
     }
@@ -244,8 +255,8 @@ impl<'a> Images<'a> {
 
 /// Returns the region and the account of the registry to which an image is published.
 fn region_and_account(invocation: &Invocation, image: &Image) -> (Region, String) {
-    let own = invocation.settings.account.as_str();
-    (image.region.clone(), image.role_account.clone().unwrap_or_else(|| own.to_owned()))
+    let own_account = invocation.settings.account.as_str();
+    (image.region.clone(), image.role_account.clone().unwrap_or_else(|| own_account.to_owned()))
 }
 
 pub(crate) fn address(invocation: &Invocation, image: &Image) -> Address {
@@ -255,15 +266,16 @@ pub(crate) fn address(invocation: &Invocation, image: &Image) -> Address {
 }
 
 /// An image that is copied inside of a registry.
-struct Copy<'a> {
+struct ImageCopy<'a> {
     images: &'a Images<'a>,
     registry: &'a ImageRegistry,
     from: &'a str,
     to: &'a str,
 }
 
-impl Copy<'_> {
-    /// Copies a manifest after everything to which it refers. Its bytes stay the same, and so does its digest.
+impl ImageCopy<'_> {
+    /// Copies a manifest, after the child manifests and layers that it refers to. Its bytes stay the same, and so does
+    /// its digest.
     fn manifest<'f>(
         &'f self,
         manifest: &'f StoredManifest,
@@ -279,10 +291,11 @@ impl Copy<'_> {
                     self.manifest(child, None).await?;
                 }
             }
+
             let layers = document["layers"].as_array().map(Vec::as_slice).unwrap_or_default();
             let blobs: BTreeMap<&str, u64> = std::iter::once(&document["config"])
                 .chain(layers)
-                // The base layers of Windows are not in the registry, but at these addresses.
+                // The base layers of Windows images are not in the registry, but at the given URLs.
                 .filter(|blob| blob["urls"].is_null())
                 .filter_map(|blob| Some((blob["digest"].as_str()?, blob["size"].as_u64()?)))
                 .collect();
@@ -292,6 +305,7 @@ impl Copy<'_> {
         })
     }
 
+    /// Makes a layer available in the target repository: by sharing it if ECR allows that, and otherwise by copying it.
     async fn blob(&self, digest: &str, size: u64) -> Result<(), Stop> {
         // The semaphores are never closed.
         {
@@ -300,6 +314,7 @@ impl Copy<'_> {
                 return Ok(());
             }
         }
+
         let _permit = self.images.uploads.acquire().await;
         if !self.registry.layers(self.to, &[digest]).await?.is_empty() {
             return Ok(());
@@ -311,6 +326,7 @@ impl Copy<'_> {
             if self.images.publishing.is_out_of_time() {
                 return Err(Stop::OutOfTime);
             }
+
             let end = size.min(position + READ);
             upload.write(&layer.read(position..end).await?).await?;
             position = end;
@@ -325,7 +341,7 @@ impl Copy<'_> {
 struct Archive<'a> {
     images: &'a Images<'a>,
     registry: &'a ImageRegistry,
-    held: &'a SourceFile,
+    file: &'a SourceFile,
     repository: &'a str,
 }
 
@@ -335,22 +351,22 @@ impl Archive<'_> {
     async fn upload(&self, manifest: &Manifest) -> Result<BTreeMap<u64, Published>, Stop> {
         let mut blobs = BTreeMap::new();
         collect_blobs(manifest, &mut blobs);
-        let known: Vec<&str> = blobs.values().filter_map(|blob| blob.digest.as_deref()).collect();
-        let there = self.registry.layers(self.repository, &known).await?;
-        let (there, missing): (Vec<&Blob>, Vec<&Blob>) = blobs
+        let known_digests: Vec<&str> = blobs.values().filter_map(|blob| blob.digest.as_deref()).collect();
+        let present = self.registry.layers(self.repository, &known_digests).await?;
+        let (present, missing): (Vec<&Blob>, Vec<&Blob>) = blobs
             .values()
-            .partition(|blob| blob.digest.as_ref().is_some_and(|digest| there.contains(digest)));
-        let mut published: BTreeMap<u64, Published> = there
+            .partition(|blob| blob.digest.as_ref().is_some_and(|digest| present.contains(digest)));
+        let mut published: BTreeMap<u64, Published> = present
             .into_iter()
             .filter_map(|blob| {
                 let size = blob.content.end - blob.content.start;
                 Some((blob.content.start, Published { digest: blob.digest.clone()?, size }))
             })
             .collect();
-        let reader = ArchiveReader::open(self.images.publishing, self.held).await?;
+        let reader = ArchiveReader::open(self.images.publishing, self.file).await?;
         if reader.has_random_access() {
             let work = missing.into_iter().map(|blob| async move {
-                let mut reader = ArchiveReader::open(self.images.publishing, self.held).await?;
+                let mut reader = ArchiveReader::open(self.images.publishing, self.file).await?;
                 Ok::<_, Stop>((blob.content.start, self.blob(&mut reader, blob).await?))
             });
             published.extend(stream::iter(work).buffer_unordered(UPLOADS).try_collect::<Vec<_>>().await?);
@@ -363,6 +379,7 @@ impl Archive<'_> {
         Ok(published)
     }
 
+    /// Uploads one layer or configuration from the archive, and gzips it if the manifest needs that.
     async fn blob(&self, reader: &mut ArchiveReader<'_>, blob: &Blob) -> Result<Published, Stop> {
         // The semaphore is never closed.
         let _permit = self.images.uploads.acquire().await;
@@ -375,14 +392,16 @@ impl Archive<'_> {
             if self.images.publishing.is_out_of_time() {
                 return Err(Stop::OutOfTime);
             }
+
             let end = blob.content.end.min(position + READ);
             let bytes = reader.read(position..end).await?;
             if (bytes.len() as u64) < end - position {
-                return Err(broken(self.held, "is cut off").into());
+                return Err(broken(self.file, "is cut off").into());
             }
             write(&mut upload, encoder.as_mut(), &bytes).await?;
             position = end;
         }
+
         if let Some(encoder) = encoder {
             // Writing to memory does not fail.
             upload.write(&encoder.finish().unwrap_or_default()).await?;
@@ -390,7 +409,7 @@ impl Archive<'_> {
         let published = upload.finish().await?;
         if let Some(known) = &blob.digest {
             if *known != published.digest {
-                return Err(broken(self.held, "has a layer that does not match its digest").into());
+                return Err(broken(self.file, "has a layer that does not match its digest").into());
             }
             self.images.uploaded.set(self.images.uploaded.get() + 1);
         }
@@ -417,6 +436,7 @@ impl Archive<'_> {
                     published
                 }
             };
+
             let bytes = manifest.to_bytes(&parts);
             let text = String::from_utf8_lossy(&bytes);
             let digest = self.registry.put(self.repository, tag, &manifest.media_type, &text).await?;
@@ -425,6 +445,7 @@ impl Archive<'_> {
     }
 }
 
+/// Adds bytes to a layer upload, through the gzip encoder if there is one.
 async fn write(
     upload: &mut LayerUpload<'_>,
     encoder: Option<&mut GzEncoder<Vec<u8>>>,

@@ -1,5 +1,6 @@
-//! This module keeps the index of published assets: a document in the runs bucket for each bucket and repository
-//! ([`PublishedAssets`]).
+//! Reads and writes the index of published assets: one document in the runs bucket for each asset bucket and repository
+//! ([`PublishedAssets`]). It has the `ETag` or digest with which cdkd published each asset, so that a later deploy can
+//! skip the assets that are still intact. A *storage* is such a bucket or repository.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,19 +13,19 @@ use cdkd_core::Result;
 use cdkd_core::assets::published::{AssetToPublish, PublishedAssets};
 use cdkd_core::timestamp::Timestamp;
 
-/// How often the documents are written while assets are published. After an invocation that dies, the next one publishes again
-/// what was not written.
+/// How often the index is saved while assets are being published. If the invocation dies, the next one publishes the
+/// unsaved assets again.
 const INTERVAL: Duration = Duration::from_secs(20);
 
 /// The published assets of all buckets and repositories to which this invocation publishes.
 pub(crate) struct PublishedIndex<'a> {
     invocation: &'a Invocation,
     /// What the documents said when the invocation began, by bucket or repository.
-    earlier: BTreeMap<String, PublishedAssets>,
-    /// Those documents as they were read, until they are written.
+    at_start: BTreeMap<String, PublishedAssets>,
+    /// The same documents as S3 objects. The first write of each uses it instead of reading it again.
     read: RefCell<BTreeMap<String, Object>>,
-    /// What is to be written.
-    later: RefCell<BTreeMap<String, PublishedAssets>>,
+    /// The entries that are not written yet, by storage.
+    unwritten: RefCell<BTreeMap<String, PublishedAssets>>,
     written: Cell<Timestamp>,
 }
 
@@ -35,38 +36,39 @@ impl<'a> PublishedIndex<'a> {
             let found = invocation.aws.store.get(&invocation.settings.runs_bucket, &object_key).await?;
             Ok::<_, cdkd_core::Error>(found.map(|object| (storage, object)))
         };
+
         let found = try_concurrently(UNLIMITED, storages.into_iter().map(read)).await?;
         let read: BTreeMap<_, _> = found.into_iter().flatten().collect();
-        let earlier =
+        let at_start =
             read.iter().map(|(name, object)| (name.clone(), PublishedAssets::parse(&object.body))).collect();
         Ok(Self {
             invocation,
-            earlier,
+            at_start,
             read: read.into(),
-            later: RefCell::default(),
+            unwritten: RefCell::default(),
             written: Cell::new(system::now()),
         })
     }
 
     /// Returns what was published to a bucket or repository before this invocation.
     pub fn published_to(&self, storage: &str) -> Option<&PublishedAssets> {
-        self.earlier.get(storage)
+        self.at_start.get(storage)
     }
 
     /// Adds an asset with the `ETag` or digest that it has now.
     pub async fn insert(&self, storage: &str, name: &str, tag: &str, asset: &AssetToPublish) {
-        self.later.borrow_mut().entry(storage.to_owned()).or_default().insert(name, tag, asset);
+        self.unwritten.borrow_mut().entry(storage.to_owned()).or_default().insert(name, tag, asset);
         if system::since(self.written.get()) > INTERVAL {
             // The last write of the invocation tries again, and reports the error.
             let _ = self.write().await;
         }
     }
 
-    /// Writes what is new.
+    /// Merges the unwritten entries into their documents. Entries whose write fails are kept for the next call.
     pub async fn write(&self) -> Result<()> {
         self.written.set(system::now());
-        let later = self.later.take();
-        let writes = later.iter().map(|(storage, new)| async move {
+        let unwritten = self.unwritten.take();
+        let writes = unwritten.iter().map(|(storage, new)| async move {
             let object_key = PublishedAssets::object_key(storage);
             let known = self.read.borrow_mut().remove(storage);
             let written = self.invocation.aws.store.change_known(
@@ -82,9 +84,9 @@ impl<'a> PublishedIndex<'a> {
             );
             if let Err(error) = written.await {
                 // Other tasks may have added more in the meantime.
-                let mut later = self.later.borrow_mut();
-                let newer = later.remove(storage).unwrap_or_default();
-                let entry = later.entry(storage.clone()).or_insert_with(|| new.clone());
+                let mut unwritten = self.unwritten.borrow_mut();
+                let newer = unwritten.remove(storage).unwrap_or_default();
+                let entry = unwritten.entry(storage.clone()).or_insert_with(|| new.clone());
                 entry.extend(&newer);
                 return Err(error);
             }

@@ -1,10 +1,9 @@
 //! `cdkd-publish-assets` publishes files, folders and container images of the assembly, before the resources
 //! that refer to them are touched.
 //!
-//! The `assets.json` of each stack lists them. What cdkd has published before and is still there is skipped
-//! ([`cdkd_core::assets::published`]), and the others are copied, or packed while they are written. The use of
-//! memory is limited, whatever the sizes are. Near its time limit the function starts nothing new, and the
-//! next invocation continues: it finds what this one has published.
+//! Each stack's `assets.json` lists its assets. An asset that cdkd has published before and that still exists is
+//! skipped ([`cdkd_core::assets::published`]). The others are copied, or zipped while they are uploaded, with bounded
+//! memory. Near its time limit the function starts no further asset, and the next invocation continues.
 //!
 //! An asset that cannot be published stops only the stacks that need it.
 
@@ -91,7 +90,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     )?;
     let publishing = Publishing::new(&invocation, &source, index, being_deleted);
 
-    // A run that only publishes does not begin if an asset is known to fail, such as one that the assembly lacks.
+    // A publish-only run stops here if an asset is already known to fail, for example because the assembly lacks it.
     let jobs = publishing.plan(&assets.files, &run.execution);
     if payload.publish_only {
         publishing.check()?;
@@ -127,7 +126,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         return respond(&Response { published, skipped, left, ..Response::default() });
     }
 
-    // A stack that lacks an asset fails in its turn, with the error in this document.
+    // The error is stored for each affected stack, which then fails when it is its turn to deploy.
     let mut writes = Vec::new();
     for (stack, needed) in payload.stacks.iter().zip(&needed_by_stack) {
         let Err(error) = publishing.check_assets(needed) else { continue };
@@ -149,7 +148,7 @@ struct Response {
     stacks: Vec<StackRef>,
 }
 
-/// The place of an asset: the bucket and the key, or the repository with its registry and the tag.
+/// The destination of an asset: a bucket and a key, or a repository (with its registry) and a tag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Address {
     pub storage: String,
@@ -161,7 +160,8 @@ fn addresses(invocation: &Invocation, assets: &Assets) -> BTreeSet<Address> {
     files.chain(assets.images.iter().map(|image| images::address(invocation, image))).collect()
 }
 
-/// Removes the marks by which `collect-garbage` would delete these assets as unused. Returns those that it is deleting already.
+/// Removes the marks with which `collect-garbage` would delete these assets as unused. Returns the assets that it is
+/// already deleting, which have to be published again.
 async fn protect_from_garbage_collection(
     invocation: &Invocation,
     regions: BTreeSet<&Region>,
@@ -208,17 +208,17 @@ pub(crate) struct Publishing<'a> {
     invocation: &'a Invocation,
     source: &'a OpenAssembly,
     index: PublishedIndex<'a>,
-    /// The assets that `collect-garbage` is deleting.
-    again: PublishAgain,
+    /// The assets that `collect-garbage` is deleting, which have to be published again.
+    being_deleted: PublishAgain,
     /// The part of the time limit that is kept free at its end: a fifth, but at most 15 seconds.
     margin: Duration,
     published: Cell<usize>,
     /// Why assets could not be published. Several may have the same error.
     failed: RefCell<BTreeMap<Address, Rc<Error>>>,
-    /// The errors of buckets and repositories that refuse every asset.
-    closed: RefCell<BTreeMap<String, Rc<Error>>>,
+    /// The buckets and repositories that refuse every asset, each with its error.
+    unusable_storages: RefCell<BTreeMap<String, Rc<Error>>>,
     /// The first asset for which the time was too short.
-    slow: RefCell<Option<String>>,
+    first_too_slow: RefCell<Option<String>>,
 }
 
 impl<'a> Publishing<'a> {
@@ -226,29 +226,31 @@ impl<'a> Publishing<'a> {
         invocation: &'a Invocation,
         source: &'a OpenAssembly,
         index: PublishedIndex<'a>,
-        again: PublishAgain,
+        being_deleted: PublishAgain,
     ) -> Self {
         let limit = invocation.left(Duration::ZERO);
         Self {
             invocation,
             source,
             index,
-            again,
+            being_deleted,
             margin: (limit / 5).min(Duration::from_secs(15)),
             published: Cell::new(0),
             failed: RefCell::default(),
-            closed: RefCell::default(),
-            slow: RefCell::default(),
+            unusable_storages: RefCell::default(),
+            first_too_slow: RefCell::default(),
         }
     }
 
-    /// Whether this asset must not be started, because time is short, or because its storage refuses all assets.
+    /// Whether an asset must not be started, because time is short or its storage refuses all assets. Also records that
+    /// reason.
     fn must_not_start(&self, asset: &str, address: &Address) -> bool {
-        let closed = self.closed.borrow().get(&address.storage).cloned();
-        if let Some(error) = closed {
+        let storage_error = self.unusable_storages.borrow().get(&address.storage).cloned();
+        if let Some(error) = storage_error {
             self.failed.borrow_mut().insert(address.clone(), error);
             return true;
         }
+
         if self.is_out_of_time() {
             self.note_out_of_time(asset);
         }
@@ -256,17 +258,17 @@ impl<'a> Publishing<'a> {
     }
 
     fn note_out_of_time(&self, asset: &str) {
-        self.slow.borrow_mut().get_or_insert_with(|| asset.to_owned());
+        self.first_too_slow.borrow_mut().get_or_insert_with(|| asset.to_owned());
     }
 
     fn is_out_of_time(&self) -> bool {
         self.invocation.left(self.margin).is_zero()
     }
 
-    /// Waits until nobody deletes the assets that have to be published again. This takes little more than a minute, and is
-    /// very rare.
+    /// Waits until `collect-garbage` has finished deleting the assets that have to be published again. This is very
+    /// rare, and takes little more than a minute.
     async fn wait_for_deletions(&self) {
-        let left = self.again.after.since(settings::now());
+        let left = self.being_deleted.after.since(settings::now());
         system::sleep(left.min(self.invocation.left(self.margin))).await;
     }
 
@@ -274,12 +276,12 @@ impl<'a> Publishing<'a> {
         self.failed.borrow_mut().insert(address, Rc::new(error));
     }
 
-    /// Remembers the error for a call that a destination has refused.
+    /// Records that a bucket or repository has refused an asset.
     fn refuse(&self, address: Address, to: Destination<'_>, refusal: Refusal) {
-        let is_closed = matches!(refusal, Refusal::Denied { .. } | Refusal::NoStorage);
+        let refuses_all = matches!(refusal, Refusal::Denied { .. } | Refusal::NoStorage);
         let error = Rc::new(self.explain(to, refusal));
-        if is_closed {
-            self.closed.borrow_mut().insert(address.storage.clone(), Rc::clone(&error));
+        if refuses_all {
+            self.unusable_storages.borrow_mut().insert(address.storage.clone(), Rc::clone(&error));
         }
         self.failed.borrow_mut().insert(address, error);
     }
@@ -290,14 +292,14 @@ impl<'a> Publishing<'a> {
         Error::all(distinct(failed.values()))
     }
 
-    /// Fails if an error may be gone in a moment. Then the whole step is tried again.
+    /// Fails if any error is retryable, so that the state machine retries the whole step.
     fn check_retryable(&self) -> Result<()> {
         let failed = self.failed.borrow();
         let error = failed.values().find(|error| error.kind() == Kind::Retryable);
         error.map_or(Ok(()), |error| Err(Error::clone(error)))
     }
 
-    /// Fails with the errors of those of these assets that could not be published.
+    /// Fails if any of the given assets could not be published.
     fn check_assets(&self, assets: &BTreeSet<Address>) -> Result<()> {
         let failed = self.failed.borrow();
         Error::all(distinct(assets.iter().filter_map(|address| failed.get(address))))
@@ -315,7 +317,7 @@ impl<'a> Publishing<'a> {
 
     /// Returns the error for an invocation that has published nothing. The next one would not get further.
     fn too_slow(&self) -> Error {
-        let name = self.slow.borrow().clone().unwrap_or_default();
+        let name = self.first_too_slow.borrow().clone().unwrap_or_default();
         Error::new(
             Code::AssetTooLarge,
             format!("asset `{name}` could not be published within the time limit of the Lambda function `cdkd-publish-assets`"),
@@ -325,7 +327,7 @@ impl<'a> Publishing<'a> {
     }
 }
 
-/// Returns the errors, those that several assets share only once.
+/// Returns the errors without duplicates, because several assets may share one.
 fn distinct<'e>(errors: impl Iterator<Item = &'e Rc<Error>>) -> Vec<Error> {
     let mut found: Vec<&Rc<Error>> = Vec::new();
     for error in errors {

@@ -1,4 +1,6 @@
-//! Decides how each file in `assets.json` is published.
+//! Turns each file asset of a stack's `assets.json` into a [`Job`]: it finds the asset's files in the uploaded cloud
+//! assembly, and works out what the S3 object has to look like. `probe` then drops the jobs whose objects exist, and
+//! `work` carries out the rest.
 
 use cdkd_core::assembly::archive::zip::{Method, check_method};
 use cdkd_core::assembly::manifests::asset_manifest::Packaging;
@@ -16,7 +18,7 @@ use crate::{Address, Publishing};
 pub(crate) struct Job<'a> {
     pub file: &'a File,
     pub body: Body<'a>,
-    /// What the published object has to be like. An existing object that fits is not written again.
+    /// The expected size, checksum or source of the object. An existing object that matches is not written again.
     pub wanted: AssetToPublish,
     pub content_type: String,
     /// Its largest possible size in bytes.
@@ -32,7 +34,7 @@ pub(crate) enum Body<'a> {
 }
 
 impl Publishing<'_> {
-    /// Plans all files. Those that the assembly lacks, or that are too large, fail.
+    /// Plans all file assets. One that is missing from the assembly, or too large, is recorded as failed.
     pub(crate) fn plan<'f>(&'f self, files: &'f [File], execution: &str) -> Vec<Job<'f>> {
         let mut jobs = Vec::new();
         for file in files {
@@ -56,7 +58,7 @@ pub(crate) fn job<'a>(
     execution: &str,
     files_of: impl FnOnce(&'a FileTree<SourceFile>, &str) -> Result<Vec<(String, &'a SourceFile)>>,
 ) -> Result<Job<'a>> {
-    let fault = |problem: &str| {
+    let invalid_asset = |problem: &str| {
         Error::new(
             Code::InvalidAssembly,
             format!(
@@ -70,12 +72,12 @@ pub(crate) fn job<'a>(
 
     let mut wanted = AssetToPublish::default();
     let (body, max_size) = match (source.tree.find(&file.path)?, file.packaging) {
-        (FileTreeEntry::Nothing, _) => return Err(fault("is missing")),
+        (FileTreeEntry::Nothing, _) => return Err(invalid_asset("is missing")),
         (FileTreeEntry::Folder(_), Packaging::File) => {
-            return Err(fault("is a folder, but is to be published as a file"));
+            return Err(invalid_asset("is a folder, but is to be published as a file"));
         }
         (FileTreeEntry::File(_), Packaging::Zip) => {
-            return Err(fault("is a file, but is to be published as a folder"));
+            return Err(invalid_asset("is a file, but is to be published as a folder"));
         }
         (FileTreeEntry::File(source_file), Packaging::File) => {
             if let Some(entry) = &source_file.entry {
@@ -101,7 +103,7 @@ pub(crate) fn job<'a>(
         }
     };
 
-    // A key that is no hash of the content may have had another content, so each execution writes it once.
+    // If the key is not a hash of the content, an existing object may be outdated. So each execution writes it once.
     if !is_content_addressed(&file.key) {
         wanted.source = Some(execution.to_owned());
     }
@@ -124,8 +126,8 @@ pub(crate) fn job<'a>(
     Ok(Job { file, body, wanted, content_type, max_size })
 }
 
-/// Describes a file of an archive. Files from a zip are not compressed again. One that the zip tool has left
-/// uncompressed would not become smaller.
+/// Describes one file of the zip to publish. A file from an uploaded zip is copied without compressing it again: if the
+/// zip tool left it uncompressed, it would not get smaller.
 fn item(name: String, source_file: &SourceFile) -> Result<Item<&SourceFile>> {
     let (mode, content) = match &source_file.entry {
         Some(entry) => {

@@ -1,7 +1,8 @@
-//! This module finds out which objects are still there as cdkd has published them.
+//! Finds out which file assets can be skipped. An asset is skipped if the index of published assets knows it, and the
+//! S3 object still has the `ETag` that the index recorded.
 //!
-//! For many objects in one bucket, it reads a listing. Each page shows a thousand objects with their `ETag`s, and these need no
-//! request of their own.
+//! For a few objects, each `ETag` is requested separately. For many, the bucket is listed, which returns a thousand
+//! `ETag`s per request.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +15,9 @@ use crate::plan::{Job, address};
 /// How many requests about single objects are under way at once.
 const LOOKUPS_AT_ONCE: usize = 32;
 /// From this number of objects in a bucket, a listing is cheaper than single requests.
-const WORTH_A_LISTING: usize = 8;
-/// How many objects justify one more page of the listing.
-const FOR_A_PAGE: usize = 100;
+const MIN_OBJECTS_FOR_LISTING: usize = 8;
+/// A listing may read one more page for each this many wanted objects.
+const OBJECTS_PER_EXTRA_PAGE: usize = 100;
 
 impl Publishing<'_> {
     /// Returns the objects that have to be written, in the order of the list.
@@ -29,7 +30,7 @@ impl Publishing<'_> {
         for (bucket, jobs) in buckets {
             // If nothing was published there before, there is nothing to find.
             let is_known = self.index.published_to(bucket).is_some_and(|published| !published.is_empty());
-            if is_known && jobs.len() >= WORTH_A_LISTING {
+            if is_known && jobs.len() >= MIN_OBJECTS_FOR_LISTING {
                 match self.listing(bucket, &jobs).await {
                     Ok(listing) => drop(listings.insert(bucket.to_owned(), listing)),
                     // Requests for single objects may be allowed, or tell what is wrong.
@@ -42,6 +43,7 @@ impl Publishing<'_> {
                 }
             }
         }
+
         let lookups = jobs.into_iter().map(|job| {
             let listing = listings.get(&job.file.bucket);
             async move { (!self.is_published(&job, listing).await).then_some(job) }
@@ -57,7 +59,8 @@ impl Publishing<'_> {
         let Some(published) = self.index.published_to(bucket).filter(|published| published.knows(key)) else {
             return false;
         };
-        if self.again.assets.contains(key) {
+
+        if self.being_deleted.assets.contains(key) {
             return false;
         }
         let etag = match listing.filter(|listing| listing.covers(key)) {
@@ -73,12 +76,13 @@ impl Publishing<'_> {
         etag.is_some_and(|etag| published.has(key, &etag, &job.wanted))
     }
 
+    /// Lists the parts of a bucket that contain the jobs' keys, within a limited number of pages.
     async fn listing(&self, bucket: &str, jobs: &[&Job<'_>]) -> Result<Listing, Refusal> {
         let mut keys: Vec<&str> = jobs.iter().map(|job| job.file.key.as_str()).collect();
         keys.sort_unstable();
-        let mut listing = Listing { from: before(keys.first().copied()), ..Listing::default() };
+        let mut listing = Listing { from: key_before(keys.first().copied()), ..Listing::default() };
         let mut after = listing.from.clone();
-        for _ in 0..=jobs.len() / FOR_A_PAGE {
+        for _ in 0..=jobs.len() / OBJECTS_PER_EXTRA_PAGE {
             let (page, more) = self.invocation.aws.store.page(bucket, &after).await?;
             let last = page.last().map(|object| object.key.clone());
             listing.etags.extend(page.into_iter().map(|object| (object.key, object.etag)));
@@ -88,12 +92,13 @@ impl Publishing<'_> {
                 break;
             };
             listing.to.clone_from(&last);
+
             // The keys before the next wanted one can be skipped.
             let next = keys.iter().copied().find(|key| *key > last.as_str());
             if next.is_none() {
                 break;
             }
-            after = last.max(before(next));
+            after = last.max(key_before(next));
         }
         Ok(listing)
     }
@@ -112,14 +117,15 @@ struct Listing {
 }
 
 impl Listing {
+    /// Whether the listing is conclusive for a wanted key, so that a missing entry means a missing object.
     fn covers(&self, key: &str) -> bool {
         self.from.as_str() < key && (self.ended || key <= self.to.as_str())
     }
 }
 
 /// Returns a key that sorts before this one, so that a listing after it contains this one.
-fn before(key: Option<&str>) -> String {
-    let mut before = key.unwrap_or_default().to_owned();
-    before.pop();
-    before
+fn key_before(key: Option<&str>) -> String {
+    let mut shortened = key.unwrap_or_default().to_owned();
+    shortened.pop();
+    shortened
 }

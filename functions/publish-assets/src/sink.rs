@@ -1,5 +1,5 @@
-//! This module writes an object whose content arrives bit by bit. If it is larger than one part, it is
-//! uploaded in parts.
+//! Uploads an S3 object whose content arrives piece by piece, with bounded memory. `work` uses it for large assets. An
+//! object smaller than one part takes a single request, and a larger one a multipart upload.
 
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::store::Store;
@@ -15,7 +15,7 @@ const MAX_PARTS: u64 = 10_000;
 /// The largest size of an object, in bytes.
 pub(crate) const MAX_OBJECT: u64 = PART as u64 * MAX_PARTS;
 /// How many parts are being uploaded while the next one is filled.
-const ON_THEIR_WAY: usize = 2;
+const PARTS_IN_FLIGHT: usize = 2;
 
 /// A writer for one object. The object exists once [`finish`](Sink::finish) has succeeded.
 pub(crate) struct Sink<'a> {
@@ -24,10 +24,11 @@ pub(crate) struct Sink<'a> {
     key: &'a str,
     content_type: &'a str,
     buffer: Vec<u8>,
+    /// The multipart upload, once the first part is full.
     parts: Option<Parts>,
-    on_their_way: JoinSet<Result<UploadPart, Refusal>>,
-    done: Vec<UploadPart>,
-    count: i32,
+    in_flight: JoinSet<Result<UploadPart, Refusal>>,
+    uploaded_parts: Vec<UploadPart>,
+    part_count: i32,
 }
 
 impl<'a> Sink<'a> {
@@ -39,19 +40,19 @@ impl<'a> Sink<'a> {
             content_type,
             buffer: Vec::new(),
             parts: None,
-            on_their_way: JoinSet::new(),
-            done: Vec::new(),
-            count: 0,
+            in_flight: JoinSet::new(),
+            uploaded_parts: Vec::new(),
+            part_count: 0,
         }
     }
 
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), Refusal> {
         while !bytes.is_empty() {
-            let (now, later) = bytes.split_at(bytes.len().min(PART - self.buffer.len()));
-            self.buffer.extend_from_slice(now);
-            bytes = later;
+            let (fitting, rest) = bytes.split_at(bytes.len().min(PART - self.buffer.len()));
+            self.buffer.extend_from_slice(fitting);
+            bytes = rest;
             if self.buffer.len() == PART {
-                self.ship().await?;
+                self.upload_buffer().await?;
             }
         }
         Ok(())
@@ -72,7 +73,7 @@ impl<'a> Sink<'a> {
     /// Stops the upload and removes its parts.
     pub async fn give_up(mut self) {
         // A part that arrives after the end of the upload would stay.
-        self.on_their_way.shutdown().await;
+        self.in_flight.shutdown().await;
         if let Some(parts) = &self.parts {
             parts.give_up().await;
         }
@@ -80,36 +81,40 @@ impl<'a> Sink<'a> {
 
     async fn complete(&mut self) -> Result<String, Refusal> {
         if !self.buffer.is_empty() {
-            self.ship().await?;
+            self.upload_buffer().await?;
         }
-        while !self.on_their_way.is_empty() {
-            self.take().await?;
+        while !self.in_flight.is_empty() {
+            self.wait_for_part().await?;
         }
-        let done = std::mem::take(&mut self.done);
+
+        let uploaded_parts = std::mem::take(&mut self.uploaded_parts);
         match &self.parts {
-            Some(parts) => parts.complete(done).await,
+            Some(parts) => parts.complete(uploaded_parts).await,
             None => Ok(String::new()),
         }
     }
 
-    async fn ship(&mut self) -> Result<(), Refusal> {
-        if self.on_their_way.len() >= ON_THEIR_WAY {
-            self.take().await?;
+    /// Starts to upload the buffer as the next part.
+    async fn upload_buffer(&mut self) -> Result<(), Refusal> {
+        if self.in_flight.len() >= PARTS_IN_FLIGHT {
+            self.wait_for_part().await?;
         }
         if self.parts.is_none() {
             self.parts = Some(self.store.parts(self.bucket, self.key, self.content_type).await?);
         }
+
         let full = std::mem::replace(&mut self.buffer, Vec::with_capacity(PART));
         if let Some(parts) = &self.parts {
-            self.count += 1;
-            self.on_their_way.spawn(parts.part(self.count, full));
+            self.part_count += 1;
+            self.in_flight.spawn(parts.part(self.part_count, full));
         }
         Ok(())
     }
 
-    async fn take(&mut self) -> Result<(), Refusal> {
-        match self.on_their_way.join_next().await {
-            Some(Ok(part)) => self.done.push(part?),
+    /// Waits until one of the running part uploads has finished.
+    async fn wait_for_part(&mut self) -> Result<(), Refusal> {
+        match self.in_flight.join_next().await {
+            Some(Ok(part)) => self.uploaded_parts.push(part?),
             Some(Err(error)) => {
                 let message = format!(
                     "the upload of a part of the asset `{}` to S3 stopped unexpectedly: {error}",

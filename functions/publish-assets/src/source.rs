@@ -1,4 +1,8 @@
-//! This module reads the assembly that contains the assets: ranges of zips, or objects below a prefix.
+//! Opens the uploaded cloud assembly, from which the assets are published. The upload is either a zip, whose assets may
+//! be in further zips (*parts*), or plain S3 objects below a prefix.
+//!
+//! Nothing is unpacked. Opening builds a tree that says where in S3 each file's bytes are, and [`OpenAssembly::fetch`]
+//! reads them with range requests.
 
 use std::rc::Rc;
 
@@ -44,7 +48,7 @@ pub(crate) struct SourceFile {
 pub(crate) struct Object {
     pub key: String,
     pub etag: String,
-    /// The bytes of a zip that is so small that reading its directory has read all of it.
+    /// The whole content, if the zip is so small that reading its directory has fetched all of it.
     pub content: Option<Vec<u8>>,
 }
 
@@ -71,8 +75,10 @@ impl OpenAssembly {
 ).hint("start a new deploy")
         })?;
         let tree = match &location {
-            Location::Zip { bucket, key } => zips(invocation, upload, assets, bucket, key).await?,
-            Location::Prefix { bucket, prefix } => objects(invocation, upload, bucket, prefix).await?,
+            Location::Zip { bucket, key } => tree_of_zips(invocation, upload, assets, bucket, key).await?,
+            Location::Prefix { bucket, prefix } => {
+                tree_of_objects(invocation, upload, bucket, prefix).await?
+            }
         };
         Ok(Self { bucket: location.bucket().to_owned(), tree })
     }
@@ -81,21 +87,21 @@ impl OpenAssembly {
     pub async fn fetch(
         &self,
         invocation: &Invocation,
-        of: &SourceFile,
+        file: &SourceFile,
         offset: u64,
         len: u64,
     ) -> Result<Vec<u8>> {
-        if let Some(content) = &of.object.content {
+        if let Some(content) = &file.object.content {
             let [offset, len] = [offset, len].map(|number| usize::try_from(number).unwrap_or(usize::MAX));
             return Ok(content.iter().skip(offset).take(len).copied().collect());
         }
         let store = &invocation.aws.store;
-        store.range_of_upload(&self.bucket, &of.object.key, &of.object.etag, offset, len).await
+        store.range_of_upload(&self.bucket, &file.object.key, &file.object.etag, offset, len).await
     }
 }
 
 /// Lists the files of a zipped assembly, and of those of its parts that the assets need.
-async fn zips(
+async fn tree_of_zips(
     invocation: &Invocation,
     upload: &Upload,
     assets: &Assets,
@@ -108,21 +114,22 @@ async fn zips(
     upload.check(&FoundUpload::Zip(first.object.etag.clone()))?;
     let mut tree = FileTree::default();
     let mut parts = first.parts().await?.parts;
-    add(invocation, bucket, first, "", &mut tree).await?;
+    add_zip(invocation, bucket, first, "", &mut tree).await?;
     parts.retain(|asset, _| assets.paths().any(|path| is_within(path, asset) || is_within(asset, path)));
     let opened = parts.into_iter().map(|(asset, part)| async move {
         Ok::<_, Error>((UploadedZip::open(invocation, bucket, part).await?, asset))
     });
+
     let mut opened = stream::iter(opened).buffer_unordered(AHEAD);
     while let Some((part, asset)) = opened.try_next().await? {
-        add(invocation, bucket, part, &asset, &mut tree).await?;
+        add_zip(invocation, bucket, part, &asset, &mut tree).await?;
         check_count(&tree)?;
     }
     Ok(tree)
 }
 
-/// Adds the files of a zip that are at a path or below it.
-async fn add(
+/// Adds the files of a zip to `tree`, if they are at or below the path `asset`.
+async fn add_zip(
     invocation: &Invocation,
     bucket: &str,
     zip: UploadedZip<'_>,
@@ -132,12 +139,12 @@ async fn add(
     let content = zip.whole();
     let UploadedZip { object: ZipObject { key, etag, .. }, directory: index, .. } = zip;
     // All entries share the object, because there may be a hundred thousand.
-    let whole = Rc::new(Object { key, etag, content });
+    let zip_object = Rc::new(Object { key, etag, content });
 
     let mut links = Vec::new();
     for entry in index.entries().chain(index.folders()).filter(|entry| is_within(&entry.path, asset)) {
         let (offset, len) = index.entry_range(entry);
-        let held = SourceFile { object: Rc::clone(&whole), offset, len, entry: Some(entry.clone()) };
+        let file = SourceFile { object: Rc::clone(&zip_object), offset, len, entry: Some(entry.clone()) };
         if entry.link {
             // The content of a link is a path.
             if entry.size > MAX_LINK {
@@ -145,21 +152,23 @@ async fn add(
             }
             links.push((entry, (offset, len)));
         }
+
         if entry.link || entry.path.ends_with('/') {
-            tree.entry(entry.path.clone(), held);
+            tree.entry(entry.path.clone(), file);
         } else {
-            tree.file(entry.path.clone(), held);
+            tree.file(entry.path.clone(), file);
         }
     }
 
+    // Read the targets of the symbolic links. Links that lie close together share one request.
     links.sort_by_key(|(_, (offset, _))| *offset);
     let ranges: Vec<(u64, u64)> = links.iter().map(|(_, range)| *range).collect();
-    let whole = &*whole;
+    let zip_object = &*zip_object;
     let reads = spans(&ranges).into_iter().map(|span| async move {
         let bytes = invocation
             .aws
             .store
-            .range_of_upload(bucket, &whole.key, &whole.etag, span.offset, span.len)
+            .range_of_upload(bucket, &zip_object.key, &zip_object.etag, span.offset, span.len)
             .await?;
         Ok::<_, Error>((span, bytes))
     });
@@ -175,7 +184,8 @@ async fn add(
     Ok(())
 }
 
-async fn objects(
+/// Lists the files of an assembly that was uploaded as plain objects below a prefix.
+async fn tree_of_objects(
     invocation: &Invocation,
     upload: &Upload,
     bucket: &str,
@@ -188,6 +198,7 @@ async fn objects(
     let mut tree = FileTree::default();
     for object in listed {
         let path = object.key.get(prefix.len()..).unwrap_or_default();
+
         // The console of S3 creates such empty objects for folders.
         if path.is_empty() || path.ends_with('/') && object.size == 0 {
             continue;

@@ -1,4 +1,6 @@
-//! Converts the bytes of a file in the assembly to those that are published, and checks them on the way.
+//! Converts one file of the cloud assembly, piece by piece, to the bytes that are published, and verifies its size and
+//! checksum. `work` uses it while it streams an asset. A file is inflated if it leaves a zip, deflated if it enters
+//! one, and otherwise copied.
 
 use crate::plan::Body;
 use crate::source::SourceFile;
@@ -54,7 +56,7 @@ impl Transcoder {
         Self { mode, left, crc: Crc::new(), size: 0, compressed: 0, out: Vec::new(), entry: None }
     }
 
-    /// Returns those of the bytes that belong to the file.
+    /// Returns the start of `bytes` that still belongs to this file. A read may extend into the next file of the zip.
     pub fn take_own_bytes<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
         let own = usize::try_from(self.left).map_or(bytes, |left| bytes.get(..left).unwrap_or(bytes));
         self.left -= own.len() as u64;
@@ -118,6 +120,7 @@ impl Transcoder {
         if self.left > 0 || !fits {
             return Err(broken(source, "is cut off"));
         }
+
         if let Some(entry) = source.entry.as_ref()
             && !raw_copy
             && entry.crc != crc32
@@ -130,6 +133,8 @@ impl Transcoder {
     }
 }
 
+/// Returns the error for a damaged file of the assembly. `why` completes a sentence about the file, such as "is cut
+/// off".
 pub(crate) fn broken(source: &SourceFile, why: &str) -> Error {
     match &source.entry {
         Some(entry) => damaged(entry, why),

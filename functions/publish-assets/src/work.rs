@@ -1,5 +1,7 @@
-//! Writes the missing objects in one of three ways. S3 copies a file that is an object already. Small objects are made in memory,
-//! several from one read of the uploaded zip. Large ones are streamed.
+//! Uploads the file assets that are missing from S3, in one of three ways:
+//!
+//! A file that is already an S3 object of its own is copied by S3. A small asset is built in memory, and several of
+//! them share one read of the uploaded zip. A large asset is streamed, so that memory stays bounded.
 
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::tasks::concurrently;
@@ -36,12 +38,14 @@ const READ: u64 = 4 << 20;
 const STEP: usize = 8 << 10;
 
 impl<'a> Publishing<'a> {
-    /// Writes the objects. Once time is short or one has failed, no new one is started.
+    /// Writes the objects. No further object is started once time is short, or once its bucket has turned out to refuse
+    /// all assets.
     pub(crate) async fn publish(&self, jobs: Vec<Job<'a>>) {
         let mut copies = Vec::new();
         let mut small = Vec::new();
         let mut large = Vec::new();
         for job in jobs {
+            // An extent is the offset and the length of the asset's files in the zip.
             match (as_single_object(&job.body), extent(&job.body)) {
                 (Some(source), _) if source.len <= MAX_COPY => copies.push((job, source)),
                 (_, Some(extent)) if extent.1 <= WINDOW && job.max_size <= WINDOW => {
@@ -75,7 +79,7 @@ impl<'a> Publishing<'a> {
         concurrently(STREAMS, streams).await;
     }
 
-    /// Counts an object that was written, and remembers its `ETag`.
+    /// Records the result of a write: the `ETag` in the index, or the error.
     async fn note_outcome(&self, job: &Job<'a>, outcome: Result<String, Refusal>) {
         let file = job.file;
         match outcome {
@@ -128,7 +132,7 @@ impl<'a> Publishing<'a> {
             }
 
             // The semaphore is never closed.
-            let Ok(_kept) = memory.acquire_many(kilobytes(job.max_size)).await else { return };
+            let Ok(_permit) = memory.acquire_many(kilobytes(job.max_size)).await else { return };
 
             match build_in_memory(job, span, bytes) {
                 Ok(body) => {
@@ -181,55 +185,55 @@ impl<'a> Publishing<'a> {
             let ahead = &ahead;
             async move {
                 // Reads get their memory in the order in which the stream needs their bytes.
-                let place = ahead.acquire_many(kilobytes(range.len)).await;
+                let permit = ahead.acquire_many(kilobytes(range.len)).await;
                 let bytes = self.source.fetch(self.invocation, range.file, range.offset, range.len).await?;
-                Ok::<_, Error>((range, bytes, place))
+                Ok::<_, Error>((range, bytes, permit))
             }
         });
         let mut reads = stream::iter(reads).buffered(AHEAD);
 
-        let mut open: Option<Transcoder> = None;
+        let mut current_file: Option<Transcoder> = None;
         let refused = |refusal| Stop::from(self.explain(job.file.destination(), refusal));
         while let Some(read) = reads.next().await {
-            let (range, bytes, _place) = read?;
+            let (range, bytes, _permit) = read?;
             if self.is_out_of_time() {
                 return Err(Stop::OutOfTime);
             }
 
-            for n in range.items.clone() {
-                let Some(source) = files.get(n).copied() else { continue };
+            for file_index in range.items.clone() {
+                let Some(source) = files.get(file_index).copied() else { continue };
                 let start = usize::try_from(source.offset.saturating_sub(range.offset)).unwrap_or(usize::MAX);
                 let mut content = bytes.get(if range.first { start } else { 0 }..).unwrap_or_default();
 
                 // A file begins. Its header in the uploaded zip is skipped, and the published archive gets a header of its own.
                 if range.first {
-                    let mut coder = Transcoder::new(&job.body, source);
+                    let mut transcoder = Transcoder::new(&job.body, source);
                     if let Some(entry) = &source.entry {
                         let start = usize::try_from(content_start(entry, content)?).unwrap_or(usize::MAX);
                         content = content.get(start..).unwrap_or_default();
                     }
                     if let Body::Archive(items) = &job.body
-                        && let Some(item) = items.get(n)
+                        && let Some(item) = items.get(file_index)
                     {
                         let (header, entry) = archive.header(&item.name, item.mode, item.content)?;
                         sink.write(&header).await.map_err(refused)?;
-                        coder.entry = Some(entry);
+                        transcoder.entry = Some(entry);
                     }
-                    open = Some(coder);
+                    current_file = Some(transcoder);
                 }
 
-                let Some(coder) = &mut open else { continue };
-                for step in coder.take_own_bytes(content).chunks(STEP) {
-                    coder.push(source, step)?;
-                    sink.write(&coder.out).await.map_err(refused)?;
-                    coder.out.clear();
+                let Some(transcoder) = &mut current_file else { continue };
+                for step in transcoder.take_own_bytes(content).chunks(STEP) {
+                    transcoder.push(source, step)?;
+                    sink.write(&transcoder.out).await.map_err(refused)?;
+                    transcoder.out.clear();
                     tokio::task::yield_now().await;
                 }
 
                 if range.last
-                    && let Some(coder) = open.take()
+                    && let Some(transcoder) = current_file.take()
                 {
-                    let (rest, ended) = coder.finish(source)?;
+                    let (rest, ended) = transcoder.finish(source)?;
                     sink.write(&rest).await.map_err(refused)?;
                     if let Some(Ended { entry, compressed, crc32 }) = ended {
                         sink.write(&archive.trailer(&entry, compressed, crc32)).await.map_err(refused)?;
@@ -279,14 +283,14 @@ fn extent(body: &Body<'_>) -> Option<(u64, u64)> {
 
 /// Creates an object from a range of the zip that contains all its files.
 fn build_in_memory(job: &Job<'_>, span: &Span, bytes: &[u8]) -> Result<Vec<u8>> {
-    let from = |source: &SourceFile| {
+    let bytes_from = |source: &SourceFile| {
         let start = usize::try_from(source.offset.saturating_sub(span.offset)).unwrap_or(usize::MAX);
         bytes.get(start..).unwrap_or_default()
     };
     match &job.body {
         Body::File(source) => match &source.entry {
-            Some(entry) => inflate(entry, from(source)),
-            None => Ok(from(source).to_vec()),
+            Some(entry) => inflate(entry, bytes_from(source)),
+            None => Ok(bytes_from(source).to_vec()),
         },
         Body::Archive(items) => {
             let mut archive = Writer::default();
@@ -294,8 +298,8 @@ fn build_in_memory(job: &Job<'_>, span: &Span, bytes: &[u8]) -> Result<Vec<u8>> 
             for item in items {
                 let (header, entry) = archive.header(&item.name, item.mode, item.content)?;
                 body.extend_from_slice(&header);
-                if let Some(of_zip) = &item.source.entry {
-                    body.extend_from_slice(raw(of_zip, from(item.source))?);
+                if let Some(zip_entry) = &item.source.entry {
+                    body.extend_from_slice(raw(zip_entry, bytes_from(item.source))?);
                 }
                 body.extend_from_slice(&archive.trailer(&entry, 0, 0));
             }
@@ -305,12 +309,12 @@ fn build_in_memory(job: &Job<'_>, span: &Span, bytes: &[u8]) -> Result<Vec<u8>> 
     }
 }
 
-/// One read of a stream.
+/// One range request of a streamed asset.
 pub(crate) struct StreamRead<'a> {
     file: &'a SourceFile,
     pub offset: u64,
     pub len: u64,
-    /// The positions of the files that it contains: several whole files, or one of which it contains a piece.
+    /// The indexes of the files in this range: several whole files, or a single file of which it has one piece.
     items: std::ops::Range<usize>,
     /// Whether it contains the beginning of its files.
     first: bool,
@@ -322,7 +326,11 @@ pub(crate) struct StreamRead<'a> {
 fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
     // Files below a prefix, and those of different zips, are in separate objects.
     if !files.iter().all(|source| files.first().is_some_and(|first| source.is_beside(first))) {
-        return files.iter().enumerate().flat_map(|(n, source)| piecemeal(n, source)).collect();
+        return files
+            .iter()
+            .enumerate()
+            .flat_map(|(file_index, source)| piecemeal(file_index, source))
+            .collect();
     }
 
     let ranges: Vec<(u64, u64)> = files.iter().map(|source| (source.offset, source.len)).collect();
@@ -340,15 +348,22 @@ fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
     ranges_to_read
 }
 
-/// Returns the reads for one file.
-pub(crate) fn piecemeal(n: usize, file: &SourceFile) -> Vec<StreamRead<'_>> {
+/// Splits one file into reads. `file_index` is its index among the files of the asset.
+pub(crate) fn piecemeal(file_index: usize, file: &SourceFile) -> Vec<StreamRead<'_>> {
     let end = file.offset + file.len;
     let pieces = file.len.div_ceil(READ).max(1);
     let piece = |number: u64| {
         let offset = file.offset + number * READ;
         let first = number == 0;
         let last = number + 1 == pieces;
-        StreamRead { file, offset, len: READ.min(end - offset), items: n..n + 1, first, last }
+        StreamRead {
+            file,
+            offset,
+            len: READ.min(end - offset),
+            items: file_index..file_index + 1,
+            first,
+            last,
+        }
     };
     (0..pieces).map(piece).collect()
 }

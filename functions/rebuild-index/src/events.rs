@@ -1,4 +1,6 @@
-//! This module finds out which records an event is about.
+//! Finds out which stacks' state records an event is about. The event is normally an SQS batch of EventBridge events
+//! about writes to the state bucket. An S3 notification, or a single event without the queue, works too. For example,
+//! the key `cdkd/Api/eu-west-1/state.json` names the stack `Api` in `eu-west-1`.
 
 use std::collections::BTreeMap;
 
@@ -14,23 +16,26 @@ use serde_json::Value;
 /// objects need no further work.
 pub(crate) fn records(event: &Value, prefix: &str) -> BTreeMap<RecordKey, Vec<String>> {
     let mut found: BTreeMap<RecordKey, Vec<String>> = BTreeMap::new();
-    let mut note = |message: &str, body: &Value| {
+    let mut add_records = |message: &str, body: &Value| {
         for key in keys(body) {
             if let Some(record) = record(&key, prefix) {
                 found.entry(record).or_default().push(message.to_owned());
             }
         }
     };
+
     // Each message is parsed by itself, so that a malformed one does not hide the others.
     let messages: Vec<SqsMessage> =
         items(event).filter_map(|record| SqsMessage::deserialize(record).ok()).collect();
+    // Without any message body, the event did not come through SQS, and has no message id.
     if messages.iter().all(|message| message.body.is_none()) {
-        note("", event);
+        add_records("", event);
     }
+
     for message in messages {
         // A body that is not JSON names no record.
         if let Ok(body) = serde_json::from_str(&message.body.unwrap_or_default()) {
-            note(&message.message_id.unwrap_or_default(), &body);
+            add_records(&message.message_id.unwrap_or_default(), &body);
         }
     }
     found

@@ -1,5 +1,6 @@
-//! `cdkd-rebuild-index` updates the documents that are derived from the records: the index of exports and
-//! `references.json`.
+//! `cdkd-rebuild-index` updates two documents per region that are derived from the stacks' state records: the *index*,
+//! which maps export names to their stacks, and `references.json`, which has an *extract* of each record with its
+//! imports and exports. They save a run from reading all records.
 //!
 //! Writes and deletes of `state.json` reach it through EventBridge and a queue. It reads the record as it is
 //! now, so events may come twice, late, in any order, or because cdkd itself wrote the record (requirement F4). For
@@ -79,19 +80,20 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
     }
 }
 
-/// Sends a notice for each stack whose record somebody has deleted or replaced. The index does not depend on that, so a failure is
-/// only logged.
+/// Sends an SNS notice for each stack whose record somebody else has deleted or replaced. The index does not depend on
+/// the notice, so a failure is only logged.
 async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation) {
     let Some(topic) = &invocation.settings.notice_topic else { return };
     let replaced = read.iter().filter(|(_, etag, extract)| etag.is_none() && extract.is_ok());
-    let doubtful = gone(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
+    let possibly_lost = gone(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
 
-    for root in doubtful.map(|key| lock_of(&key)).collect::<BTreeSet<_>>() {
+    for root in possibly_lost.map(|key| lock_of(&key)).collect::<BTreeSet<_>>() {
         let sent = match invocation.state.lost_records().in_stack(&root).await.as_deref() {
             Ok([]) => Ok(()),
             Ok([lost, ..]) => publish(invocation, topic, &Notice::for_lost_record(lost)).await,
             Err(error) => Err(error.clone()),
         };
+
         if let Err(error) = sent {
             tracing::warn!(
                 error = error.message(),
@@ -121,8 +123,8 @@ async fn update_region(
         (Err(error), _) | (_, Err(error)) => return (read, Err(error)),
     };
 
-    // While an export moves, two records have it, and the index may name the earlier owner. When that one drops the export, the
-    // entry has to come from the other record.
+    // While an export moves between stacks, both records have it, and the index may name the old owner. When the old
+    // owner drops the export, the entry has to be restored from the other record.
     if lacking.is_empty() {
         return (read, Ok(()));
     }
@@ -142,6 +144,7 @@ async fn update_index(
         .index
         .change(region, async |index| {
             read = Some(read_into(index, keys, invocation).await);
+
             // An entry whose producer is in another region has a name, but no import can use it.
             indexed = index.names().filter(|name| index.lookup(name).is_some()).map(String::from).collect();
             Ok(())
@@ -155,10 +158,11 @@ async fn update_index(
     (read, changed.map(|_| indexed))
 }
 
-/// Enters the exports of stacks that the index lacks. If the index was lost, these are all stacks of the region.
+/// Adds the exports that `references.json` has but the index lacks. If the index was lost, this covers all stacks of
+/// the region.
 ///
-/// It may also be the entry in `references.json` that is wrong, because an earlier read has overwritten a later one. Then it is
-/// corrected, or each batch would read that record again.
+/// The entry in `references.json` may be the wrong one, if an older read has overwritten a newer one. It is then
+/// corrected, or else every batch would read that record again.
 async fn complete_index(region: &Region, lacking: &[UnindexedRecord], invocation: &Invocation) -> Result<()> {
     let mut changed = Vec::new();
     let mut deleted = BTreeSet::new();
@@ -198,10 +202,10 @@ async fn read_into(index: &mut Index, keys: &[RecordKey], invocation: &Invocatio
     read
 }
 
-/// Returns those of the records that do not exist.
+/// Returns the keys whose records do not exist.
 fn gone(keys: &[RecordKey], read: &[Read]) -> BTreeSet<RecordKey> {
-    let there: BTreeSet<&RecordKey> = read.iter().map(|(key, ..)| key).collect();
-    keys.iter().filter(|key| !there.contains(key)).cloned().collect()
+    let existing: BTreeSet<&RecordKey> = read.iter().map(|(key, ..)| key).collect();
+    keys.iter().filter(|key| !existing.contains(key)).cloned().collect()
 }
 
 /// Creates the documents of a region anew, or those of every region that has records.
@@ -222,8 +226,8 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
                 let keys = listed.into_iter().map(|(key, _)| key).collect();
                 read = invocation.catalog.read_extracts(keys).await;
 
-                // Without an unreadable record, the index would lack its exports. A run that imports one of them would then scan all records,
-                // and fail at this one.
+                // An unreadable record fails the rebuild. Skipping it would leave its exports out of the index. A run
+                // that imports one of them would then scan all records, and fail on this one.
                 let mut records = Vec::new();
                 for (key, _, record) in &read {
                     records.push((key, record.as_ref().map_err(Clone::clone)?, None));

@@ -1,5 +1,6 @@
-//! `cdkd-rewrite-template` decides where the assets of each region go, redirects the references in the
-//! templates, and lists what has to be published.
+//! `cdkd-rewrite-template` decides where the assets of each region go, redirects the references to them in the
+//! templates, and lists what has to be published. CDK templates refer to the storage of `cdk bootstrap`. If a region
+//! has cdkd's own storage, which a *marker* in the state bucket names, the assets go there instead.
 //!
 //! If the assets stay where the assembly says, the templates keep every byte.
 
@@ -54,7 +55,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let documents = &invocation.runs.documents(&run);
     let assembly = documents.read::<AssemblyDocument>().await?;
 
-    // A marker says that a region has storage of cdkd's own. Most have one, so the first templates are read at the same time.
+    // Most regions have a marker, so the first templates are read at the same time as the markers.
     let stacks = stacks_to_redirect(&assembly, &settings.account);
     let first_templates =
         stacks.iter().take(IN_FLIGHT).map(|key| documents.read_templates_ahead(&assembly.config, key));
@@ -68,7 +69,8 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         OwnStorage { allowed: &settings.own_asset_storage, reserved: &settings.reserved_buckets() };
     let storages = AssetStorages::new(&assembly, &settings.account, markers.clone(), own_storage);
 
-    // The documents change nothing by themselves, so they need not wait for the check. Its error comes first.
+    // Writing the documents is harmless, so it need not wait for the check. If both fail, the check's error is
+    // reported.
     let (checked, response) = futures::join!(
         check_storages(&invocation, &assembly, &markers),
         Box::pin(rewrite_and_write(&invocation, &run, &assembly, &storages))
@@ -156,7 +158,8 @@ async fn cdk_gc_notices(
     notices
 }
 
-/// Says of each adopted stack how many references to assets its next deploy will move.
+/// Returns a notice for each stack that is adopted from CloudFormation, with the number of asset references that its
+/// next deploy will redirect.
 async fn adoption_notices(invocation: &Invocation, run: &Run, config: &RunConfig) -> Result<Vec<String>> {
     let adopted = config.deploy()?.stacks.iter().filter(|stack| stack.adopted.is_some());
 
@@ -191,7 +194,7 @@ async fn read_markers(
     Ok(try_concurrently(UNLIMITED, regions.into_iter().map(read)).await?.into_iter().collect())
 }
 
-/// A stack whose assets have their final places.
+/// A stack whose asset destinations are decided.
 struct RewrittenStack {
     key: RecordKey,
     config: StackConfig,
@@ -261,7 +264,8 @@ async fn rewrite_stack(
     Ok(stack)
 }
 
-/// Writes the error of each stack that has a refused asset, which its turn then reports. Returns these stacks.
+/// Stores the error of each stack with a refused asset, so that the stack fails with it when it is due to deploy.
+/// Returns these stacks.
 async fn write_refusals(
     invocation: &Invocation,
     run: &Run,

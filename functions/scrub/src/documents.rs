@@ -1,4 +1,9 @@
-//! Reads the documents of stacks and runs, and finds out which secrets they mention.
+//! Reads the stored documents of stacks and runs, and collects the secrets that they *mention* through dynamic
+//! references. The scrub then searches the documents for the values of exactly these secrets.
+//!
+//! A stack may also contain secrets of its *producers*, the stacks from which it imports, so their documents are read
+//! too, even from another batch. A *unit* is all objects of one stack or run, and an object is *known* if an earlier
+//! scrub found it clean.
 //!
 //! A stack may have the secrets of stacks from which it imports. So these are read first, also if they belong to another batch.
 
@@ -26,7 +31,7 @@ use crate::repair::repair_exposed_credentials;
 
 /// How many objects of one stack are read at the same time.
 const OBJECTS: usize = 16;
-/// How many bytes are kept of producers that a consumer has read before their own turn.
+/// How many bytes of producers' documents are cached when a consumer reads them before the producers are examined.
 const BYTES_AHEAD: u64 = 8_000_000;
 
 /// An object with its content.
@@ -70,7 +75,8 @@ impl Mentions {
         }
     }
 
-    /// Adds a secret that AWS has generated. It mostly stands in many versions of a record.
+    /// Adds a secret that AWS has generated, unless it is already there. It usually appears in many versions of a
+    /// record.
     fn add_generated(&mut self, generated: (Secret, Zeroizing<String>)) {
         if !self.generated.contains(&generated) {
             self.generated.push(generated);
@@ -91,7 +97,7 @@ impl Mentions {
 
 /// What was read of a stack.
 struct ReadStack {
-    /// Its recent objects that are new, until its own examination takes them.
+    /// The stack's recent objects that are not known, cached until the stack itself is examined.
     bodies: RefCell<Option<Vec<Body>>>,
     mentions: Mentions,
     /// Whether the stack has any document.
@@ -151,7 +157,7 @@ impl<'d> Documents<'d> {
 
     async fn read_unit(&self, unit: &Unit, region: &Region) -> Result<(Vec<Body>, Mentions)> {
         let mut mentions = Mentions::default();
-        // What the known objects mention was remembered.
+        // An earlier scrub has stored which secrets the known objects mention.
         mentions.secrets.extend(unit.secrets.iter().map(SecretVersions::secret));
         if let Owner::Run { stacks, .. } = &unit.owner {
             mentions.producers.extend(stacks.iter().cloned());
@@ -176,7 +182,7 @@ impl<'d> Documents<'d> {
         Ok(bodies)
     }
 
-    /// Reads those of the objects that still exist.
+    /// Reads the objects, and skips any that no longer exist.
     pub async fn read(&self, objects: &[&StoredObject]) -> Result<Vec<Body>> {
         let store = &self.invocation.aws.store;
         let settings = &self.invocation.settings;
@@ -188,12 +194,14 @@ impl<'d> Documents<'d> {
             };
             Ok::<_, Error>(found.map(|found| (object.clone(), found.body)))
         };
+
         let bodies: Vec<Option<Body>> =
             futures::stream::iter(objects.iter().copied()).map(read).buffered(OBJECTS).try_collect().await?;
         Ok(bodies.into_iter().flatten().collect())
     }
 
-    /// Whether a stack has documents, or may have. The name of one that has none may contain a secret.
+    /// Whether a stack has documents, or could not be read. A name without documents must not be reported, because it
+    /// may contain a secret.
     pub async fn exist_for(&self, key: &RecordKey) -> bool {
         self.producer(key).await.map_or(true, |stack| stack.exists)
     }
@@ -222,7 +230,8 @@ impl<'d> Documents<'d> {
         Ok(())
     }
 
-    /// Reads a stack for its consumers, once. One of this batch is read as its own examination needs it, while memory lasts.
+    /// Reads a producer, at most once. If it belongs to this batch and the cache has room, it is read in full, so that
+    /// its own examination can reuse the result.
     async fn producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
         let read = || async {
             if let Some(unit) = self.units.get(key) {
@@ -291,6 +300,7 @@ fn with_region(secret: &Secret, region: &Region) -> Secret {
     secret.clone().located_in(None, region.as_str())
 }
 
+/// Turns a record's parse error into an error that says how to repair it.
 pub(crate) fn parsed(
     object: &StoredObject,
     record: serde_json::Result<Map<String, Value>>,
@@ -318,6 +328,7 @@ fn repair_hint(object_key: &str) -> String {
         [_, region, stack, ..] => RecordKey::parse(stack, region).ok(),
         _ => None,
     };
+
     match stack {
         Some(stack) => format!(
             "restore the state with {} if the state bucket has an earlier version, or delete the file if the stack is gone",

@@ -1,4 +1,6 @@
-//! `examine` searches what is stored for the units of a batch. An invocation ends near its time limit, and the next one goes on.
+//! The action `examine` searches one batch for plaintext secrets. A batch consists of *units*, each being all stored
+//! objects of one stack or one run. This file schedules the units within the limits of memory and time, and `unit`
+//! searches each. Near the time limit it responds `more`, and the next invocation continues.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +25,7 @@ use crate::unit::{Status, UnitSearch};
 const STACKS: usize = 256;
 /// How many kilobytes of objects are examined at the same time.
 const KILOBYTES: u32 = 25_000;
-/// How long before its time limit an invocation begins no further unit or slice.
+/// An invocation starts no further work when less than this time is left.
 const MARGIN: Duration = Duration::from_secs(20);
 
 pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
@@ -35,8 +37,8 @@ pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<
     let earlier = documents.own_part::<BatchResult>(&part).await?;
     let mut result = earlier.unwrap_or_else(|| BatchResult::new(batch.run.execution.clone()));
 
-    let search = Examiner::new(invocation, &batch, &units, result.examined.len()).await?;
-    let outcome = search.examine_rest(&units, &mut result).await;
+    let examiner = Examiner::new(invocation, &batch, &units, result.examined.len()).await?;
+    let outcome = examiner.examine_rest(&units, &mut result).await;
     documents.write_part(&part, &result).await?;
 
     let status = if result.examined.len() == units.len() { "done" } else { "more" };
@@ -53,7 +55,7 @@ pub(crate) struct Examiner<'e> {
     /// The position of the first unit of this invocation.
     first: usize,
     memory: Semaphore,
-    /// The keys of what earlier tries have found before they removed it.
+    /// The keys of the documents in which earlier tries saved their findings before they removed the secrets.
     found_before: BTreeSet<String>,
 }
 
@@ -64,8 +66,8 @@ impl<'e> Examiner<'e> {
         units: &'e [Unit],
         first: usize,
     ) -> Result<Self> {
-        let found = batch.run.document(&format!("{}-{}-", BeforeRemoval::NAME, batch.batch));
-        let found = invocation.aws.store.list(&invocation.settings.runs_bucket, &found).await?;
+        let key_prefix = batch.run.document(&format!("{}-{}-", BeforeRemoval::NAME, batch.batch));
+        let found = invocation.aws.store.list(&invocation.settings.runs_bucket, &key_prefix).await?;
 
         Ok(Self {
             invocation,
@@ -83,22 +85,24 @@ impl<'e> Examiner<'e> {
         !self.invocation.left(MARGIN).is_zero()
     }
 
-    /// Whether an earlier try has begun to remove secrets from the unit with this part of the documents.
+    /// Whether an earlier try has begun to remove secrets from a unit. `part` is the unit's name in the scrub's
+    /// documents.
     pub fn has_removed_before(&self, part: &str) -> bool {
         self.found_before.contains(&self.run.document(&format!("{}-{part}.json", BeforeRemoval::NAME)))
     }
 
-    /// Each invocation works on at least one unit, so that the batch comes to its end also with a short time limit.
+    /// Each invocation works on at least one unit, so that the batch finishes even with a short time limit.
     fn may_begin(&self, position: usize) -> bool {
         position == self.first || self.has_time()
     }
 
     /// Adds the results of as many further units as the time allows.
     async fn examine_rest(&self, units: &[Unit], result: &mut BatchResult) -> Result<()> {
-        // The documents of a run repeat what has leaked into its stacks, so the stacks come first.
-        let stacks = units.iter().take_while(|unit| matches!(unit.owner, Owner::Stack(_))).count();
+        // Two passes: first the stacks, then the runs. A run's documents repeat what has leaked into its stacks, so
+        // they need the stacks' results.
+        let stack_count = units.iter().take_while(|unit| matches!(unit.owner, Owner::Stack(_))).count();
 
-        for end in [stacks, units.len()] {
+        for end in [stack_count, units.len()] {
             let in_stacks = StackVerdicts::from_examined(&result.examined);
             let positions: Vec<usize> = (0..end).filter(|position| !result.has(*position)).collect();
 
@@ -114,6 +118,7 @@ impl<'e> Examiner<'e> {
                     Err(error) => errors.push(error),
                 }
             }
+
             if result.examined.len() < end {
                 return Error::first(errors);
             }

@@ -1,4 +1,6 @@
-//! `finish` puts together what the batches have found.
+//! The action `finish`, the last step of a scrub (a search for plaintext secrets in cdkd's state). It merges the
+//! results of all batches, and writes the report. Unless the scrub is a dry run, it also rebuilds the export indexes,
+//! which may repeat removed secrets, and remembers which stacks were clean.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +22,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     for batch in 0..plan.batches {
         examined.extend(examined_in(invocation, run, batch).await?);
     }
+
     let mut warnings = plan.warnings.clone();
     if !plan.dry_run {
         let uncorrected = correct_indexes(invocation, &plan, &examined, &mut warnings).await;
@@ -37,6 +40,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
             "secrets in plain text were found, or stacks could not be examined"
         );
     }
+
     let [document, text] = ["report.json", "report.txt"].map(|name| run.document(&format!("scrub/{name}")));
     invocation.runs.write_json(&document, &report.document(&run.execution)).await?;
     invocation.runs.write_text(&text, report.text()).await?;
@@ -46,26 +50,26 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     })
 }
 
-/// Returns what was found in a batch. Units that no invocation has come to count as not examined.
+/// Returns the results of a batch. A stack or run that no invocation reached is reported as not examined.
 async fn examined_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<Examined>> {
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let mut examined =
         documents.own_part::<BatchResult>(&part).await?.map(|result| result.examined).unwrap_or_default();
     let units = documents.own_part::<Batch>(&part).await?.map(|batch| batch.units).unwrap_or_default();
-    let left = units.into_iter().skip(examined.len()).map(|Unit { owner, .. }| {
+    let unexamined = units.into_iter().skip(examined.len()).map(|Unit { owner, .. }| {
         let error = Error::new(Code::InternalError, "the Lambda function that scanned this stack failed")
             .hint(
                 "run the scrub again; if that fails too, see the CloudWatch logs of the function `cdkd-scrub`",
             );
         Examined::new(owner).failed(&error)
     });
-    examined.extend(left);
+    examined.extend(unexamined);
     Ok(examined)
 }
 
-/// Creates the indexes anew whose values may not be on record any more, and deletes their old versions. Returns the regions
-/// where this failed.
+/// Rebuilds the export indexes that may have values which the records no longer have, and deletes their old versions.
+/// Returns the regions where this failed.
 async fn correct_indexes(
     invocation: &Invocation,
     plan: &SearchPlan,
@@ -79,6 +83,7 @@ async fn correct_indexes(
         Owner::Stack(key) => Some(&key.region),
         Owner::Run { .. } => None,
     });
+
     let regions: BTreeSet<&Region> = plan.indexes.iter().chain(regions).collect();
     for region in regions {
         if let Err(error) = invocation.index.correct(region).await {
@@ -104,14 +109,18 @@ async fn remember(
     for region in &plan.indexes {
         by_region.entry(region).or_default();
     }
-    for one in examined {
-        if let Owner::Stack(key) = &one.owner {
-            by_region.entry(&key.region).or_default().push(one);
+    for result in examined {
+        if let Owner::Stack(key) = &result.owner {
+            by_region.entry(&key.region).or_default().push(result);
         }
     }
 
-    let is_settled =
-        |one: &Examined| one.outcome != Outcome::NotExamined && !one.postponed && !one.depends_on_app;
+    // The documents of runs count as searched only after a complete scrub that left nothing open. The installation's
+    // own region stores that time.
+    let is_settled = |result: &Examined| {
+        result.outcome != Outcome::NotExamined && !result.postponed && !result.depends_on_app
+    };
+
     let all_examined = plan.all && examined.iter().all(is_settled);
     let home = &invocation.settings.region;
     if all_examined {
@@ -129,11 +138,11 @@ async fn remember(
         invocation
             .state
             .change_derived(&object_key, async |body| {
-                let known = body.and_then(|body| CleanStacks::parse(body, region));
-                let mut clean = known.clone().unwrap_or_default();
-                for one in &examined {
-                    let Owner::Stack(key) = &one.owner else { continue };
-                    match &one.clean {
+                let stored = body.and_then(|body| CleanStacks::parse(body, region));
+                let mut clean = stored.clone().unwrap_or_default();
+                for result in &examined {
+                    let Owner::Stack(key) = &result.owner else { continue };
+                    match &result.clean {
                         Some(stack) => drop(clean.stacks.insert(key.stack.clone(), stack.clone())),
                         None => drop(clean.stacks.remove(&key.stack)),
                     }
@@ -142,7 +151,7 @@ async fn remember(
                 if all_examined && region == home {
                     clean.runs_until = plan.began;
                 }
-                Ok((known.as_ref() != Some(&clean)).then(|| clean.to_bytes(region)))
+                Ok((stored.as_ref() != Some(&clean)).then(|| clean.to_bytes(region)))
             })
             .await?;
     }

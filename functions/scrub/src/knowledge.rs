@@ -1,4 +1,6 @@
-//! Reads the values of the secrets that a unit mentions, and what its templates say about their places.
+//! Gathers what a scrub needs to recognize and replace the leaked secrets of one stack or run (a *unit*). That is the
+//! values of the secrets that its documents refer to, and what its templates say each property should contain, so that
+//! a plaintext can be replaced by the right dynamic reference.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +25,7 @@ use crate::documents::{Body, Mentions, parsed};
 /// Everything that is needed to clean the documents of a unit.
 pub(crate) struct Knowledge {
     pub secrets: SearchedSecrets,
+    /// The facts that tell a real leak from a value that equals a secret by chance.
     pub evidence: Evidence,
     /// What the templates say about each record.
     wanted: BTreeMap<RecordKey, Wanted>,
@@ -43,8 +46,8 @@ impl Knowledge {
         let mut secrets = mentions.secrets.clone();
         let mut wanted = BTreeMap::new();
 
-        // References that the templates put together are known after the first evaluation, and whether a reference to `ssm`
-        // is a secret after its values were read.
+        // Up to three rounds are needed. Only evaluating a template reveals the references that it assembles from
+        // parts, and only reading an `ssm` reference reveals whether it is a secret.
         for _ in 0..3 {
             wanted.clear();
             for (key, (record, template)) in &records {
@@ -91,7 +94,7 @@ impl Knowledge {
         self.wanted.values().flat_map(|wanted| wanted.warnings.clone())
     }
 
-    /// Finds the secrets in an object. Returns its new content, unless it is as it was.
+    /// Finds the secrets in an object. Returns the findings, and the cleaned content if it differs.
     ///
     /// Fails with `InvalidState` if a record cannot be parsed.
     pub fn clean(
@@ -120,36 +123,44 @@ impl Knowledge {
 
 /// Returns the current records whose templates may refer to secrets, each with its template.
 fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, (Record, Vec<u8>)> {
+    // Iterates over the current versions of the objects, each with its kind and content.
     let current = || {
         let current = bodies.iter().filter(|(object, _)| object.current);
         current.filter_map(|(object, body)| {
             Some((object, Kind::classify(&object.key, prefix)?, body.as_slice()))
         })
     };
+
     if !current().any(|(_, _, body)| template::may_have_secrets(body)) {
         return BTreeMap::new();
     }
-    // Records in plain text are those of other tools. So the newest revision counts also if the record no longer names it.
+    // Choose the revision (the stored templates) that the record names, or else the newest. Plaintext comes from other
+    // tools, and a record that they have rewritten may no longer name its revision.
     let revisions = current().filter(|(_, kind, _)| matches!(kind, Kind::Revision(_)));
-    let has_choice = revisions.clone().nth(1).is_some();
-    let named = current().find_map(|(_, kind, body)| match kind {
-        Kind::Record(key) if has_choice => {
+    let has_several_revisions = revisions.clone().nth(1).is_some();
+    let named_revision = current().find_map(|(_, kind, body)| match kind {
+        Kind::Record(key) if has_several_revisions => {
             Some(key.revision(prefix, &Record::parse(body, &key).ok()?.deploy()?.revision?))
         }
         _ => None,
     });
-    let newest = revisions.max_by_key(|(object, ..)| (Some(&object.key) == named.as_ref(), object.modified));
+
+    let newest =
+        revisions.max_by_key(|(object, ..)| (Some(&object.key) == named_revision.as_ref(), object.modified));
     let revision = newest.and_then(|(_, _, body)| format::read::<Revision>(body).ok()).unwrap_or_default();
     let mut records = BTreeMap::new();
     for (_, kind, body) in current() {
         let Kind::Record(key) = kind else { continue };
-        let kept = current().find(|(object, ..)| object.key == key.kept_template(prefix));
+        let kept_template = current().find(|(object, ..)| object.key == key.kept_template(prefix));
+
+        // A template that is stored beside the record takes precedence over the one in the revision.
         let of_revision =
             || revision.templates.get(&StackPath::below(&lock_of(&key), &key).unwrap_or_default());
-        let template = kept.map(|(_, _, template)| template.to_vec());
+        let template = kept_template.map(|(_, _, template)| template.to_vec());
         let Some(template) = template.or_else(|| Some(of_revision()?.to_string().into_bytes())) else {
             continue;
         };
+
         if !template::may_have_secrets(&template) && !template::may_have_secrets(body) {
             continue;
         }

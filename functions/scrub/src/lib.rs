@@ -1,4 +1,5 @@
-//! `cdkd-scrub` finds secrets in plain text in what is stored, and removes them.
+//! `cdkd-scrub` finds plaintext secrets in cdkd's own buckets (state records, templates, documents of runs), and
+//! removes them. The state machine of the same name invokes it with three actions in order.
 //!
 //! | action | does |
 //! |---|---|

@@ -1,4 +1,6 @@
-//! `list` finds out what has to be examined.
+//! The action `list`, the first step of a scrub (a search for plaintext secrets in cdkd's state). It lists all stored
+//! objects, and groups them into *units*, one per stack or run. It skips the units that an earlier scrub found clean,
+//! unless they or their secrets have changed, and divides the rest into batches for `examine`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +39,7 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         let digest = documents.write_part(&batch.to_string(), &document).await?;
         batches.push((batch, digest));
     }
+
     let plan = SearchPlan {
         execution: run.execution.clone(),
         dry_run: input.dry_run,
@@ -48,9 +51,10 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
         indexes,
         warnings: input.warnings,
     };
+
     let run = documents.write(&plan).await?;
-    let of = |(batch, digest)| BatchRef { run: run.without_documents(), batch, digest };
-    let batches = batches.into_iter().map(of).collect();
+    let batch_ref = |(batch, digest)| BatchRef { run: run.without_documents(), batch, digest };
+    let batches = batches.into_iter().map(batch_ref).collect();
     Ok(Listed { run, batches })
 }
 
@@ -66,6 +70,7 @@ async fn inventory(invocation: &Invocation) -> Result<Inventory> {
         let add = |object: StoredObject| inventory.add(object, prefix, &settings.region);
         store.all_versions(bucket, &folder, add).await?;
     }
+
     for object in store.list(&settings.runs_bucket, "runs/").await? {
         let object = StoredObject {
             key: object.key,
@@ -81,6 +86,7 @@ async fn inventory(invocation: &Invocation) -> Result<Inventory> {
     Ok(inventory)
 }
 
+/// Reads which stacks earlier scrubs have found clean, by region.
 async fn clean_stacks(
     invocation: &Invocation,
     regions: BTreeSet<Region>,
@@ -96,7 +102,8 @@ async fn clean_stacks(
     Ok(clean)
 }
 
-/// Returns the secrets that have a new value since the last run. It may stand in what was clean then.
+/// Returns the secrets that have a new value since the last scrub. Objects that were clean then may contain the new
+/// value.
 async fn rotated(invocation: &Invocation, clean: &BTreeMap<Region, CleanStacks>) -> BTreeSet<SecretVersions> {
     let stacks = clean.values().flat_map(|clean| clean.stacks.values());
     let secrets: BTreeSet<&SecretVersions> = stacks.flat_map(|stack| &stack.secrets).collect();

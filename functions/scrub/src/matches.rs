@@ -1,4 +1,6 @@
-//! Finds the values of secrets in the objects of a unit, and reads the evidence that says which of them are leaks.
+//! Searches the stored objects of one stack or run for the values of secrets. A match is not always a leak, because an
+//! ordinary setting may equal a secret by chance. So if there are matches, this reads the stack's current records and
+//! templates as *evidence*, and searches again to classify them.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +21,7 @@ pub(crate) struct Matches {
     pub with_secrets: Vec<StoredObject>,
 }
 
-/// `stacks` are those whose values the objects may have.
+/// Searches `bodies`, the objects with their content. `stacks` are the stacks whose values may appear in them.
 pub(crate) async fn find_matches(
     invocation: &Invocation,
     bodies: &[Body],
@@ -32,7 +34,8 @@ pub(crate) async fn find_matches(
         return Ok(Matches::default());
     }
 
-    // Mostly there is no match, or only one of a setting in what cdkd has written. Then nothing more has to be read.
+    // Usually there is no match, or only a chance match in a document that cdkd itself wrote. Then no evidence has to
+    // be read.
     let matches = search(bodies, prefix, region, knowledge)?;
     let may_have_leaked =
         matches.findings.has_matches_by_chance() && knowledge.evidence.has_foreign_records();

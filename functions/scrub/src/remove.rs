@@ -1,4 +1,5 @@
-//! Removes secrets: documents are written anew, and old versions of them are deleted.
+//! Removes the plaintext secrets that a scrub has found. A current object is rewritten without them, under the stack's
+//! lock if it belongs to a stack. Old S3 versions that contain secrets are deleted.
 
 use std::collections::BTreeSet;
 
@@ -29,9 +30,9 @@ pub(crate) async fn remove(
     let settings = &invocation.settings;
 
     // Only the state bucket keeps versions. The other objects are documents of runs.
-    let (of_state, of_runs): (Vec<&StoredObject>, Vec<_>) =
+    let (in_state_bucket, in_runs_bucket): (Vec<&StoredObject>, Vec<_>) =
         objects.iter().partition(|object| object.version.is_some());
-    for object in of_runs {
+    for object in in_runs_bucket {
         if let Some(Kind::Run(name) | Kind::StackOfRun { run: name, .. }) =
             Kind::classify(&object.key, &settings.prefix)
             && is_in_progress(invocation, run, &name).await?
@@ -50,25 +51,28 @@ pub(crate) async fn remove(
 
     // Nobody reads old versions, so they can be deleted while a run works on the stack.
     let (current, old): (Vec<&StoredObject>, Vec<_>) =
-        of_state.into_iter().partition(|object| object.current);
-    let mut doomed: BTreeSet<(String, String)> = old.into_iter().filter_map(version).collect();
+        in_state_bucket.into_iter().partition(|object| object.current);
+    let mut to_delete: BTreeSet<(String, String)> = old.into_iter().filter_map(version).collect();
     if let Owner::Stack(key) = &examined.owner
         && !current.is_empty()
     {
-        doomed.extend(rewrite_locked(invocation, run, key, &current, knowledge).await?);
+        to_delete.extend(rewrite_locked(invocation, run, key, &current, knowledge).await?);
     }
 
-    // A bucket may have had its versioning suspended. Then the new version has the id of the one that it replaced.
-    let keys: BTreeSet<&String> = doomed.iter().map(|(key, _)| key).collect();
-    let mut alive = BTreeSet::new();
+    // Never delete a current version. If the bucket's versioning is suspended, a new version has the same id as the one
+    // that it replaced.
+    let keys: BTreeSet<&String> = to_delete.iter().map(|(key, _)| key).collect();
+    let mut current_versions = BTreeSet::new();
     for key in keys {
-        let see = |object: StoredObject| alive.extend(if object.current { version(&object) } else { None });
-        store.all_versions(&settings.state_bucket, key, see).await?;
+        let note_if_current = |object: StoredObject| {
+            current_versions.extend(if object.current { version(&object) } else { None });
+        };
+        store.all_versions(&settings.state_bucket, key, note_if_current).await?;
     }
 
-    let doomed: Vec<_> = doomed.difference(&alive).cloned().collect();
-    store.remove_versions(&settings.state_bucket, &doomed).await?;
-    examined.removed_versions += doomed.len();
+    let to_delete: Vec<_> = to_delete.difference(&current_versions).cloned().collect();
+    store.remove_versions(&settings.state_bucket, &to_delete).await?;
+    examined.removed_versions += to_delete.len();
     Ok(())
 }
 
@@ -112,13 +116,14 @@ async fn rewrite(
     knowledge: &Knowledge,
 ) -> Result<Option<String>> {
     let store = &invocation.aws.store;
-    let Some(now) = store.get(bucket, &object.key).await? else { return Ok(None) };
+    let Some(current) = store.get(bucket, &object.key).await? else { return Ok(None) };
     let Some(kind) = Kind::classify(&object.key, &invocation.settings.prefix) else { return Ok(None) };
-    let (_, Some(cleaned)) = knowledge.clean(&kind, object, &now.body)? else { return Ok(None) };
-    overwrite(invocation, bucket, &object.key, now, cleaned).await
+    let (_, Some(cleaned)) = knowledge.clean(&kind, object, &current.body)? else { return Ok(None) };
+    overwrite(invocation, bucket, &object.key, current, cleaned).await
 }
 
-/// Deletes an earlier revision with a secret. With a reference in the place of that, a rollback would deploy another value.
+/// Deletes an earlier revision (the stored templates of a deploy) that contains a secret. It is not rewritten, because
+/// with a reference in place of the value, a rollback could deploy a different value.
 async fn remove_revision(
     invocation: &Invocation,
     key: &RecordKey,
@@ -165,14 +170,15 @@ async fn overwrite(
     }
 }
 
-/// Whether a run with this name may be running. There may be one of each state machine.
-async fn is_in_progress(invocation: &Invocation, own: &Run, name: &str) -> Result<bool> {
-    // No execution has such a name. It is that of a plan, and nothing is lost if one fails.
+/// Whether a deploy or a destroy with this name is running. `own` is the scrub, from whose ARN theirs are derived.
+async fn is_in_progress(invocation: &Invocation, scrub: &Run, name: &str) -> Result<bool> {
+    // A name with `~` belongs to a dry run and not to an execution. Nothing is lost if rewriting its documents makes it
+    // fail.
     if name.contains('~') {
         return Ok(false);
     }
 
-    let Some((machine, _)) = own.execution.rsplit_once(":cdkd-") else { return Ok(false) };
+    let Some((machine, _)) = scrub.execution.rsplit_once(":cdkd-") else { return Ok(false) };
     for operation in ["deploy", "destroy"] {
         let execution = format!("{machine}:cdkd-{operation}:{name}");
         if invocation.aws.executions.liveness(&execution).await? == Liveness::Running {

@@ -1,5 +1,9 @@
-//! Moves [exposed credentials](cdkd_core::repair::exposed_credentials) to the attribute stores of their custom resources. The record has
-//! the only copy, so they cannot just be removed. Afterwards they are secrets like others, and the search finds their other places.
+//! Repairs [exposed credentials](cdkd_core::repair::exposed_credentials): credentials that a custom resource returned,
+//! and that are in its state record as plaintext attributes. The record has the only copy, so a scrub cannot simply
+//! remove them.
+//!
+//! They are moved to the resource's *attribute store*, a secret that cdkd manages, and the record gets references to
+//! it. The regular search then finds any other copies.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::secrets::SecretReader;
@@ -23,7 +27,7 @@ use cdkd_core::value::Secret;
 
 use crate::documents::Body;
 
-/// Returns the references to what it has moved. `bodies` are the documents of the stack.
+/// Moves a stack's exposed credentials, and returns the references to them. `bodies` are the stack's documents.
 pub(crate) async fn repair_exposed_credentials(
     invocation: &Invocation,
     run: &Run,
@@ -38,14 +42,16 @@ pub(crate) async fn repair_exposed_credentials(
     let mut has_to_change = false;
     for (object, body) in bodies.iter().filter(|(object, body)| object.current && has_custom_resources(body))
     {
-        // Another tool would send a reference in an attribute as a text.
+        // Only records that this cdkd has deployed are repaired. Another tool would send a reference in an attribute as
+        // literal text.
         if let Some(Kind::Record(key)) = Kind::classify(&object.key, &invocation.settings.prefix)
             && let Ok(record) = Record::parse(body, &key)
             && record.deploy().is_some()
         {
-            has_to_change |= !exposing(&key, &record, &reader).await?.is_empty();
+            has_to_change |= !exposing_resources(&key, &record, &reader).await?.is_empty();
         }
     }
+
     if !has_to_change {
         return Ok(Vec::new());
     }
@@ -56,7 +62,7 @@ pub(crate) async fn repair_exposed_credentials(
     .await
 }
 
-/// A handler may repeat any credential of its stack.
+/// Describes which secrets can have reached a custom resource. Its handler may echo any credential of its stack.
 fn flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
     let mut flow =
         SecretFlow { reads_secrets: true, shown: declared_outputs(key, record), ..SecretFlow::default() };
@@ -66,7 +72,11 @@ fn flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
 }
 
 /// Returns the custom resources that have a credential of their own, or repeat one.
-async fn exposing(key: &RecordKey, record: &Record, reader: &SecretReader) -> Result<Vec<ResourceAddress>> {
+async fn exposing_resources(
+    key: &RecordKey,
+    record: &Record,
+    reader: &SecretReader,
+) -> Result<Vec<ResourceAddress>> {
     let mut found = Vec::new();
     for (address, state) in record
         .resource_states()
@@ -85,12 +95,13 @@ async fn exposing(key: &RecordKey, record: &Record, reader: &SecretReader) -> Re
     Ok(found)
 }
 
+/// Moves the credentials, and saves the record. The caller holds the stack's lock.
 async fn move_locked(session: &Session, reader: &SecretReader) -> Result<Vec<Secret>> {
     let Session { run, key, .. } = session;
     let mut records = session.record().await?;
 
     let mut moved = Vec::new();
-    for address in exposing(key, &records.record, reader).await? {
+    for address in exposing_resources(key, &records.record, reader).await? {
         let Some(state) = records.record.resource(&address) else { continue };
         let new_store =
             attribute_store::name(&format!("{key} {} {}", state.id(), state.response().unwrap_or(&address)));

@@ -1,7 +1,10 @@
-//! Examines one stack or run: first its [backlog](cdkd_core::scrub::backlog), if it has one, and then its recent objects.
+//! Searches one *unit*, all stored objects of a stack or a run, for plaintext secrets. A large unit is divided into its
+//! recent objects and a [backlog](cdkd_core::scrub::backlog) of old ones. The backlog is searched first, in slices, and
+//! its progress is saved so that another invocation can continue.
 //!
-//! Any object may mention a secret that stands in another. So the objects of the backlog that no search has seen are read once for
-//! what they mention, before anything is searched. After a rotation that is known, and each object is read once.
+//! One object may have the reference to a secret whose value has leaked into another. So new backlog objects are read
+//! twice: first for the secrets that they *mention*, and then to search them. Objects that an earlier scrub found clean
+//! are *known*. Their mentions are stored, so after a secret's rotation they are read only once.
 
 use std::collections::BTreeSet;
 
@@ -71,6 +74,7 @@ impl<'s> UnitSearch<'s> {
         self.progress.examined
     }
 
+    /// Collects the unit's secrets, reads their values, and searches the backlog and then the recent objects.
     pub async fn run(&mut self) -> Result<Status> {
         let Examiner { invocation, run, documents, values, .. } = self.examiner;
         if !self.division.backlog.is_empty()
@@ -114,7 +118,7 @@ impl<'s> UnitSearch<'s> {
         Ok(Status::Finished)
     }
 
-    /// Notes the producers for the report, and adds the secrets that they may have passed on.
+    /// Lists the stacks that this unit imports from for the report, and adds the secrets that they may have passed on.
     async fn add_producers(&mut self) -> Result<()> {
         let documents = &self.examiner.documents;
 
@@ -127,8 +131,9 @@ impl<'s> UnitSearch<'s> {
         documents.add_passed_on(&mut self.mentions).await
     }
 
-    /// Finds out what the new objects of the backlog mention. Those that are the first to mention something join `bodies`, so that
-    /// they are the last to be deleted, and each invocation can learn it from them.
+    /// Collects the secrets that the new backlog objects mention. An object that is the first to mention a secret is
+    /// *informative*, and is added to `bodies`. It is thus deleted last, and every invocation can learn the secret from
+    /// it.
     async fn read_backlog(&mut self, bodies: &mut Vec<Body>) -> Result<Status> {
         let documents = &self.examiner.documents;
         let prefix = &self.examiner.invocation.settings.prefix;
@@ -161,8 +166,9 @@ impl<'s> UnitSearch<'s> {
         Ok(Status::Finished)
     }
 
+    /// Searches the backlog slice by slice. Known objects are skipped unless `searches_known` is set.
     async fn search_backlog(&mut self, knowledge: &mut Knowledge, searches_known: bool) -> Result<Status> {
-        // Nobody may take the stack for clean if a secret has got a new value between two invocations.
+        // The stack must not be remembered as clean if a secret got a new value between two invocations.
         let first_secrets = self.progress.secrets.get_or_insert_with(|| knowledge.secrets.versions.clone());
         self.progress.has_other_secrets |= *first_secrets != knowledge.secrets.versions;
         if knowledge.is_empty() {
@@ -177,6 +183,7 @@ impl<'s> UnitSearch<'s> {
                     objects.push(*object);
                 }
             }
+
             if objects.is_empty() {
                 self.progress.searched = end;
                 continue;
@@ -193,7 +200,7 @@ impl<'s> UnitSearch<'s> {
         Ok(Status::Finished)
     }
 
-    /// Searches some objects, adds what they have to the result, and removes it.
+    /// Searches some objects, adds the findings to the result, and removes the secrets unless this is a dry run.
     async fn search(&mut self, bodies: Vec<Body>, knowledge: &mut Knowledge) -> Result<Findings> {
         let Examiner { invocation, run, .. } = self.examiner;
         let mut stacks: BTreeSet<RecordKey> = self.mentions.producers.clone();
@@ -203,6 +210,7 @@ impl<'s> UnitSearch<'s> {
             Owner::Stack(key) => drop(stacks.insert(key.clone())),
             Owner::Run { .. } => knowledge.evidence.in_stacks.clone_from(self.in_stacks),
         }
+
         let Matches { findings, with_secrets } =
             find_matches(invocation, &bodies, &stacks, &self.region, knowledge).await?;
         drop(bodies);

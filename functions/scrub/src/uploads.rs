@@ -1,4 +1,6 @@
-//! Names the uploads from which templates with secrets have come. They are the user's files, so they are not changed.
+//! Warns about uploaded cloud assemblies that contain secrets. If a scrub finds a secret in the template of a run, the
+//! upload from which that template came has it too. Uploads are the user's files, so the scrub does not change them,
+//! and only says how to delete them.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +11,7 @@ use cdkd_core::scrub::report::SECRET_IN_UPLOAD;
 use cdkd_core::text::quoted;
 use serde_json::Value;
 
-/// Returns a warning for each such upload, unless it is known to be gone.
+/// Returns a warning for each upload from which one of the objects came, unless the upload is known to be gone.
 pub(crate) async fn warnings(
     invocation: &Invocation,
     with_secrets: &[StoredObject],
@@ -28,7 +30,7 @@ pub(crate) async fn warnings(
         let address = assembly["upload"]["address"].as_str().unwrap_or_default();
         let Some((bucket, key)) = address.trim_start_matches("s3://").split_once('/') else { continue };
 
-        // This role may list only the buckets of the installation.
+        // If the listing fails, warn anyway: this function's role may list only the installation's own buckets.
         if store.list(bucket, key).await.is_ok_and(|listed| listed.is_empty()) {
             continue;
         }
