@@ -1,4 +1,8 @@
-//! Evaluates the templates of an app together, so that a value is followed through parameters, outputs and exports.
+//! Evaluates template expressions for `cdkdctl local`, without deploying anything. All templates of the app are
+//! evaluated together, so that a value can be followed through nested stack parameters, outputs and exports.
+//!
+//! A template is identified by its *position* in the app's list of templates. [`References`] chooses what `Ref` and
+//! `Fn::GetAtt` evaluate to, since the resources may not exist.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +25,7 @@ use crate::template::{
 };
 use crate::value::{Node, Reason};
 
-/// The beginning of the text that stands for a resource. The position of its template and its logical id follow.
+/// The prefix of a marker that stands for a resource. The position of its template and its logical id follow.
 const SYMBOL: &str = "\u{1}resource ";
 
 /// What is known of an app besides its templates.
@@ -49,14 +53,16 @@ pub(super) enum References {
     Described,
 }
 
+/// An evaluator for all templates of an app.
 pub(super) struct App<'a> {
     pub templates: &'a [DeclaredTemplate],
     known: &'a Known,
     references: References,
+    /// The parsed templates by position, filled on first use. `None` means that a template cannot be parsed.
     opened: Vec<OnceCell<Option<Opened>>>,
     /// The evaluations that are in progress, to detect stacks that import each other in a cycle. Each entry is the position of a
     /// template and the name of an output. The name is empty while the template itself is being opened.
-    waiting: RefCell<BTreeSet<(usize, String)>>,
+    in_progress: RefCell<BTreeSet<(usize, String)>>,
 }
 
 /// A template with the parameters and conditions that are known.
@@ -70,7 +76,7 @@ struct Opened {
 impl<'a> App<'a> {
     pub fn new(templates: &'a [DeclaredTemplate], known: &'a Known, references: References) -> Self {
         let opened = templates.iter().map(|_| OnceCell::new()).collect();
-        Self { templates, known, references, opened, waiting: RefCell::default() }
+        Self { templates, known, references, opened, in_progress: RefCell::default() }
     }
 
     /// Evaluates an expression of the template at a position.
@@ -126,16 +132,18 @@ impl<'a> App<'a> {
         cell.get()?.as_ref()
     }
 
+    /// Runs `work`, or returns `None` if the same evaluation is already in progress.
     fn unless_circular<T>(&self, position: usize, name: &str, work: impl FnOnce() -> T) -> Option<T> {
         let entry = (position, name.to_owned());
-        if !self.waiting.borrow_mut().insert(entry.clone()) {
+        if !self.in_progress.borrow_mut().insert(entry.clone()) {
             return None;
         }
         let result = work();
-        self.waiting.borrow_mut().remove(&entry);
+        self.in_progress.borrow_mut().remove(&entry);
         Some(result)
     }
 
+    /// Parses a template, and evaluates its parameters and conditions as far as they are known.
     fn open(&self, position: usize) -> Option<Opened> {
         let declared = &self.templates[position];
         let (account, region) = self.environment(position)?;
@@ -145,16 +153,20 @@ impl<'a> App<'a> {
         let template = Template::parse(declared.document.to_string().as_bytes(), key.stack.as_str()).ok()?;
         let with_placeholders = known_parameters(&template, &self.sources(position));
 
-        // A parameter hides the pseudo parameter of its name.
+        // Pseudo parameters without a known value are made unknown, by shadowing each with a parameter of the same
+        // name.
         let mut parameters = with_placeholders.clone();
-        let mut hidden = vec!["AWS::StackId", "AWS::NotificationARNs"];
+        let mut unknown_pseudo_parameters = vec!["AWS::StackId", "AWS::NotificationARNs"];
         if self.account(position).is_none() {
-            hidden.push("AWS::AccountId");
+            unknown_pseudo_parameters.push("AWS::AccountId");
         }
+
         if self.region(position).is_none() {
-            hidden.extend(["AWS::Region", "AWS::Partition", "AWS::URLSuffix"]);
+            unknown_pseudo_parameters.extend(["AWS::Region", "AWS::Partition", "AWS::URLSuffix"]);
         }
-        parameters.values.extend(hidden.into_iter().map(|name| (name.to_owned(), unknown())));
+        parameters
+            .values
+            .extend(unknown_pseudo_parameters.into_iter().map(|name| (name.to_owned(), unknown())));
 
         if self.references == References::Described {
             // The default of a parameter of an SSM type names where its value comes from.
@@ -175,6 +187,8 @@ impl<'a> App<'a> {
         Some(Opened { template, pseudo, parameters, conditions })
     }
 
+    /// Returns the parameter values of a template. A root stack has them from the manifest and the last deploy, and a
+    /// nested stack from its parent.
     fn sources(&self, position: usize) -> ParameterSources {
         let declared = &self.templates[position];
         if declared.path.is_root() {
@@ -186,11 +200,13 @@ impl<'a> App<'a> {
                 ..ParameterSources::default()
             };
         }
+
         let (path, logical_id) = declared.path.address().parts();
         let passed = self.find_in_same_stack(position, &path).map(|parent| {
             let resource = &self.templates[parent].document["Resources"][logical_id.as_str()];
             self.evaluate(parent, &resource["Properties"]["Parameters"])
         });
+
         let passed = match passed {
             Some(Node::Map(passed)) => passed,
             Some(Node::Null) => IndexMap::new(),
@@ -202,6 +218,7 @@ impl<'a> App<'a> {
         ParameterSources { passed, ..ParameterSources::default() }
     }
 
+    /// Returns the position of the nested template at `path`, in the same root stack as the template at `position`.
     fn find_in_same_stack(&self, position: usize, path: &str) -> Option<usize> {
         let own = &self.templates[position];
         let is_meant = |other: &DeclaredTemplate| {
@@ -222,7 +239,7 @@ impl<'a> App<'a> {
         self.unless_circular(position, name, || self.evaluate(position, value))
     }
 
-    /// Returns the outputs of a template that have an export name.
+    /// Returns the outputs of a template that are exported under this name, each with the template's position.
     fn exporting(&self, position: usize, export: &ExportName) -> Vec<(usize, &'a str)> {
         let outputs = self.templates[position].document["Outputs"].as_object().into_iter().flatten();
         let has_name = |(_, output): &(&String, &Value)| match &output["Export"]["Name"] {
@@ -257,7 +274,7 @@ impl View<'_, '_> {
         self.app.output(position, name)
     }
 
-    /// Does the same for a read of an output.
+    /// Follows an `Fn::GetStackOutput` into the stack of the app that has the output.
     fn read(&self, read: &OutputRead) -> Option<Node> {
         let region = self.app.region(self.position).and(Some(read.source.region.as_str()));
         let is_meant = |position: &usize| {
@@ -293,7 +310,8 @@ impl Resources for View<'_, '_> {
     }
 }
 
-/// A real value is not followed into another stack, because only its last deploy says what that exports.
+/// With `References::Recorded`, values of other stacks stay unknown, because only their last deploys say what they
+/// export.
 impl Imports for View<'_, '_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(match self.app.references {

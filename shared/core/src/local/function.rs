@@ -1,4 +1,6 @@
-//! A Lambda function as it runs on the user's machine.
+//! Derives from the properties of an `AWS::Lambda::Function` what `cdkdctl local` needs to run it on the user's
+//! machine: its runtime, code, layers or image, and its environment variables. Code is found by matching the function's
+//! `S3Key` with the assets of the cloud assembly.
 //!
 //! Source: AWS Lambda Developer Guide, "Defined runtime environment variables".
 
@@ -15,6 +17,7 @@ pub struct Function {
     pub seconds: u64,
 }
 
+/// How the function's code is packaged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Package {
     Files {
@@ -41,7 +44,7 @@ pub enum Runtime {
     Provided,
 }
 
-/// The paths are those in the assembly.
+/// Where code comes from. The paths are relative to the cloud assembly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceOfCode {
     Folder(String),
@@ -56,13 +59,17 @@ impl Function {
 
     /// Returns the variables that Lambda sets, and then those of the function. `name` is that of the deployed function.
     pub fn environment(properties: &Node, name: &str) -> Vec<Variable> {
-        let of_lambda = variables_of_lambda(properties, name).into_iter();
-        let mut all: Vec<Variable> = of_lambda
+        let set_by_lambda = variables_of_lambda(properties, name).into_iter();
+        let mut all: Vec<Variable> = set_by_lambda
             .filter_map(|(name, value)| Some((name.to_owned(), Some(Text::plain(value?)))))
             .collect();
         let environment = field(properties, "Environment");
         match field(environment, "Variables") {
-            Node::Map(own) => all.extend(own.iter().map(|(name, value)| (name.clone(), value.scalar_text()))),
+            Node::Map(declared) => {
+                all.extend(declared.iter().map(|(name, value)| (name.clone(), value.scalar_text())));
+            }
+
+            // `NoValue` marks a value that could not be resolved. That is reported as one unresolved variable.
             Node::Null if *environment != Node::NoValue => {}
             _ => all.push(("Environment".to_owned(), None)),
         }
@@ -79,6 +86,7 @@ impl Function {
                 plain(given).and_then(|text| text.parse().ok()).ok_or_else(|| unresolved("Timeout", given))?
             }
         };
+
         let symbolic_code = field(&values.symbolic, "Code");
         let code = field(properties, "Code");
         if *field(code, "ImageUri") != Node::Null {
@@ -91,6 +99,7 @@ impl Function {
             };
             return Ok(Self { package, seconds });
         }
+
         let required = |name: &str| {
             let value = field(properties, name);
             plain(value).ok_or_else(|| unresolved(name, value))
@@ -101,6 +110,7 @@ impl Function {
             name if name.starts_with("provided") => Runtime::Provided,
             other => return Err(unsupported(&other)),
         };
+
         let code = match field(code, "ZipFile") {
             Node::Null => asset(&values.app, symbolic_code),
             inline => plain(inline).map(SourceOfCode::Inline),
@@ -121,12 +131,13 @@ impl Function {
         if matches!(symbolic_layers, Node::Unknown(_)) {
             missing_layers.push("that `Layers` names".to_owned());
         }
-        for (at, layer) in items(symbolic_layers).iter().enumerate() {
+
+        for (index, layer) in items(symbolic_layers).iter().enumerate() {
             if let Some(source) = layer_code(&values.app, layer) {
                 layers.push(source);
             } else {
-                let arn = items(field(properties, "Layers")).get(at).and_then(plain);
-                missing_layers.push(arn.unwrap_or_else(|| format!("number {}", at + 1)));
+                let arn = items(field(properties, "Layers")).get(index).and_then(plain);
+                missing_layers.push(arn.unwrap_or_else(|| format!("number {}", index + 1)));
             }
         }
         let package = Package::Files { runtime, handler: required("Handler")?, code, layers, missing_layers };
@@ -160,12 +171,14 @@ fn layer_code(app: &App<'_>, layer: &Node) -> Option<SourceOfCode> {
 }
 
 /// Finds the asset that the app publishes under the `S3Key` of a function or a layer.
-fn asset(app: &App<'_>, place: &Node) -> Option<SourceOfCode> {
-    let key = field(place, "S3Key").as_plain()?;
+fn asset(app: &App<'_>, location: &Node) -> Option<SourceOfCode> {
+    let key = field(location, "S3Key").as_plain()?;
     let found = app.templates.iter().enumerate().find_map(|(position, template)| {
-        let table = app.assets(position);
+        let redirections = app.assets(position);
         let mut assets = template.manifests.iter().flat_map(|manifest| manifest.files.values());
-        assets.find(|asset| asset.destinations.values().any(|to| table.fill(&to.key) == key))
+        assets.find(|asset| {
+            asset.destinations.values().any(|destination| redirections.fill(&destination.key) == key)
+        })
     })?;
     match &found.source {
         FileSource::Path { path, packaging: Packaging::Zip } => Some(SourceOfCode::Folder(path.clone())),

@@ -1,4 +1,5 @@
-//! Tells the images that the assembly builds from those that come from a registry.
+//! Finds out where a container image for `cdkdctl local` comes from. If its address matches an image asset of the app,
+//! the image is built or loaded from the cloud assembly. Otherwise it is pulled from its registry.
 
 use super::{Values, plain, unresolved, unsupported};
 use crate::assembly::manifests::asset_manifest::{ImageBuild, ImageSource};
@@ -17,7 +18,9 @@ pub enum Image {
 }
 
 impl Image {
-    /// The template comes first, because it names the current asset, where the record would name the deployed one.
+    /// Identifies an image from its address. `symbolic` is the address according to the template alone, and `resolved`
+    /// has deployed values filled in. The template is tried first, because it names the current asset and not the
+    /// deployed one.
     pub(super) fn from_values(values: &Values<'_>, symbolic: &Node, resolved: &Node) -> Result<Self> {
         let asset = [symbolic, resolved].into_iter().find_map(|address| asset(values, address.as_plain()?));
         asset.or_else(|| plain(resolved).map(Self::Published)).ok_or_else(|| unresolved("Image", resolved))
@@ -32,13 +35,14 @@ fn asset(values: &Values<'_>, address: &str) -> Option<Image> {
         return None;
     }
     values.app.templates.iter().enumerate().find_map(|(position, template)| {
-        let table = values.app.assets(position);
+        let redirections = values.app.assets(position);
         let mut assets = template.manifests.iter().flat_map(|manifest| manifest.images.values());
         let found = assets.find(|asset| {
-            asset.destinations.values().any(|to| {
-                let redirected = table.repository(&to.repository, to.access.region.as_deref());
-                table.fill(&to.tag) == tag
-                    && (table.fill(&to.repository) == repository || redirected == repository)
+            asset.destinations.values().any(|destination| {
+                let redirected =
+                    redirections.repository(&destination.repository, destination.access.region.as_deref());
+                redirections.fill(&destination.tag) == tag
+                    && (redirections.fill(&destination.repository) == repository || redirected == repository)
             })
         })?;
         Some(Image::Asset { tag: tag.to_owned(), source: Box::new(found.source.clone()) })
@@ -52,17 +56,19 @@ pub fn build_arguments(build: &ImageBuild) -> Result<Vec<String>> {
     if build.secrets.values().chain(build.args.values()).any(|value| value.contains(HEAD)) {
         return Err(unsupported("{{resolve:…}} in buildArgs or buildSecrets"));
     }
-    let single = [
+    let options = [
         ("file", &build.file),
         ("target", &build.target),
         ("platform", &build.platform),
         ("network", &build.network),
         ("ssh", &build.ssh),
     ];
-    let single = single.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value.as_ref()?)));
+
+    let options =
+        options.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value.as_ref()?)));
     let args = build.args.iter().map(|(name, value)| format!("--build-arg={name}={value}"));
     let contexts = build.contexts.iter().map(|(name, value)| format!("--build-context={name}={value}"));
     let secrets = build.secrets.iter().map(|(id, value)| format!("--secret=id={id},{value}"));
     let cache = build.cache_disabled.then(|| "--no-cache".to_owned());
-    Ok(single.chain(args).chain(contexts).chain(secrets).chain(cache).collect())
+    Ok(options.chain(args).chain(contexts).chain(secrets).chain(cache).collect())
 }

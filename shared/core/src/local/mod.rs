@@ -1,6 +1,8 @@
-//! What it takes to run a function or a task on the user's machine (`cdkdctl local`).
+//! Works out how to run a Lambda function or an ECS task of the app on the user's machine, for `cdkdctl local`. The
+//! client starts the processes and containers.
 //!
-//! The current template says what runs. What it does not spell out comes from the state record, or is named as unresolved.
+//! The current template says what runs. Values that only a deploy can tell, such as a table's generated name, come from
+//! the stack's state record, or are reported as unresolved. This file has the helpers for reading evaluated properties.
 
 mod app;
 mod function;
@@ -26,6 +28,7 @@ pub const TASK: &str = crate::resource_types::TASK_DEFINITION;
 /// An environment variable. Its value is `None` if it cannot be resolved.
 pub type Variable = (String, Option<Text>);
 
+/// Returns a field of a map, or `Node::Null` if there is none.
 fn field<'n>(node: &'n Node, name: &str) -> &'n Node {
     match node {
         Node::Map(fields) => fields.get(name).unwrap_or(&Node::Null),
@@ -50,6 +53,7 @@ fn words(parent: &Node, name: &str) -> Result<Vec<String>, Error> {
     words.ok_or_else(|| unresolved(name, node))
 }
 
+/// Returns the error for a property whose value is unknown or a secret.
 fn unresolved(property: &str, value: &Node) -> Error {
     if value.secrets().is_empty() {
         let message = format!("`{property}` is only known when the stack is deployed");

@@ -1,4 +1,5 @@
-//! A task definition of ECS as it runs on the user's machine.
+//! Derives from an `AWS::ECS::TaskDefinition` what `cdkdctl local` needs to run its containers on the user's machine:
+//! their images, commands, environments and start order. Settings that work only in ECS are refused.
 //!
 //! Source: Amazon ECS Developer Guide, "Task definition parameters".
 
@@ -7,7 +8,7 @@ use crate::error::{Code, Error, Result};
 use crate::value::{Node, Piece, Secret, Text};
 
 /// The settings of a container that need ECS, or would not mean the same here.
-const OF_ECS: &[&str] = &[
+const UNSUPPORTED_SETTINGS: &[&str] = &[
     "EnvironmentFiles",
     "FirelensConfiguration",
     "Links",
@@ -18,7 +19,7 @@ const OF_ECS: &[&str] = &[
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Task {
-    /// Each comes after those on which it depends.
+    /// The containers in start order: each comes after the containers that it depends on.
     pub containers: Vec<Container>,
 }
 
@@ -40,6 +41,7 @@ pub struct Container {
     pub health_check: Option<HealthCheck>,
 }
 
+/// The state of another container for which a container waits (`DependsOn`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString)]
 #[strum(serialize_all = "UPPERCASE")]
 pub enum Condition {
@@ -52,7 +54,7 @@ pub enum Condition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HealthCheck {
     pub command: Vec<String>,
-    /// The seconds after which ECS would give the container up.
+    /// The seconds after which ECS would consider the container unhealthy.
     pub seconds: u64,
 }
 
@@ -76,29 +78,17 @@ impl Task {
 
     /// Fails with `InvalidInput` if it cannot run here.
     pub fn new(values: &Values<'_>) -> Result<Self> {
-        for volume in items(field(&values.properties, "Volumes")) {
-            let Node::Map(settings) = volume else { continue };
-            let is_shared = |(name, value): &(&String, &Node)| match name.as_str() {
-                "Name" => false,
-                "Host" => *field(value, "SourcePath") != Node::Null,
-                _ => matches!(value, Node::Map(_) | Node::NoValue) || is_true(value),
-            };
-            if let Some((name, _)) = settings.iter().find(is_shared) {
-                return Err(unsupported(name));
-            }
+        refuse_external_volumes(&values.properties)?;
+
+        let mut waiting = Vec::new();
+        for definition in items(field(&values.properties, "ContainerDefinitions")) {
+            waiting.push(container(values, definition)?);
         }
-        let all = items(field(&values.properties, "ContainerDefinitions")).iter();
-        let all = all.map(|node| container(values, node));
-        let mut waiting = all.collect::<Result<Vec<_>>>()?;
+
+        // Sort the containers into their start order.
         let mut containers = Vec::<Container>::new();
         while !waiting.is_empty() {
-            let is_met = |(name, condition): &(String, Condition)| {
-                let can_meet = |container: &Container| {
-                    *condition != Condition::Healthy || container.health_check.is_some()
-                };
-                containers.iter().any(|container| container.name == *name && can_meet(container))
-            };
-            let Some(next) = waiting.iter().position(|container| container.depends_on.iter().all(is_met))
+            let Some(next) = waiting.iter().position(|container| can_start_after(container, &containers))
             else {
                 let message = format!(
                     "the container `{}` waits for a condition that can never be met",
@@ -111,6 +101,7 @@ impl Task {
             };
             containers.push(waiting.remove(next));
         }
+
         if !containers.iter().any(|container| container.is_essential) {
             return Err(Error::new(
                 Code::InvalidInput,
@@ -119,6 +110,36 @@ impl Task {
         }
         Ok(Self { containers })
     }
+}
+
+/// Refuses volumes whose data lives outside the task, such as a folder of the host or an EFS file system.
+fn refuse_external_volumes(properties: &Node) -> Result<()> {
+    for volume in items(field(properties, "Volumes")) {
+        let Node::Map(settings) = volume else { continue };
+
+        for (name, value) in settings {
+            let is_external = match name.as_str() {
+                "Name" => false,
+                "Host" => *field(value, "SourcePath") != Node::Null,
+                _ => matches!(value, Node::Map(_) | Node::NoValue) || is_true(value),
+            };
+
+            if is_external {
+                return Err(unsupported(name));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether the containers in `started` can meet all conditions for which `container` waits.
+fn can_start_after(container: &Container, started: &[Container]) -> bool {
+    container.depends_on.iter().all(|(name, condition)| {
+        let needs_health_check = *condition == Condition::Healthy;
+        started
+            .iter()
+            .any(|other| other.name == *name && (!needs_health_check || other.health_check.is_some()))
+    })
 }
 
 fn name_of(node: &Node) -> &str {
@@ -134,7 +155,7 @@ fn is_true(value: &Node) -> bool {
 }
 
 fn container(values: &Values<'_>, node: &Node) -> Result<Container> {
-    refuse(node, OF_ECS)?;
+    refuse(node, UNSUPPORTED_SETTINGS)?;
     let mut all_symbolic = items(field(&values.symbolic, "ContainerDefinitions")).iter();
     let symbolic = all_symbolic.find(|other| name_of(other) == name_of(node)).unwrap_or(&Node::Null);
     let list = |name| items(field(node, name)).iter();
@@ -142,6 +163,7 @@ fn container(values: &Values<'_>, node: &Node) -> Result<Container> {
     let mount = |mount| {
         Some((text(mount, "SourceVolume")?, text(mount, "ContainerPath")?, is_true(field(mount, "ReadOnly"))))
     };
+
     let dependency =
         |dependency| Some((text(dependency, "ContainerName")?, text(dependency, "Condition")?.parse().ok()?));
     Ok(Container {
@@ -178,6 +200,7 @@ fn health_check(node: &Node) -> Result<Option<HealthCheck>> {
     }))
 }
 
+/// Returns the variables and secrets of a container. A list that could not be resolved becomes one unresolved variable.
 fn environment(container: &Node) -> Vec<Variable> {
     let mut all = Vec::new();
     for (list, is_secret) in [("Environment", false), ("Secrets", true)] {
@@ -205,6 +228,7 @@ fn secret(from: &str) -> Text {
         ["arn", _, "secretsmanager", ..] => format!("secretsmanager:{from}"),
         _ => format!("ssm-secure:{from}"),
     };
+
     let mut text = Text::default();
     text.push(Piece::Secret(Secret::own(format!("{{{{resolve:{token}}}}}"))));
     text

@@ -1,4 +1,6 @@
-//! Evaluates the properties of a function or a task from its current template. A value that only a deploy can tell comes from the record.
+//! Evaluates the properties of a function or a task for `cdkdctl local`. They come from the current template, so that
+//! edits take effect without a deploy. A value that only a deploy can tell, such as a generated table name, comes from
+//! the stack's state record.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +15,15 @@ use crate::template::MovedAssets as _;
 use crate::template::partial::unknown;
 use crate::value::Node;
 
+/// The evaluated properties of the resource that is run locally.
 pub struct Values<'v> {
     pub resource: &'v DeclaredResource,
     /// The properties. A value that is not known is [`Node::NoValue`].
     pub properties: Node,
     /// The properties as far as the template and the recorded resources tell them.
     evaluated: Node,
-    /// The properties with symbolic references, which tell the assets that they name.
+    /// The properties with a marker in place of each reference to a resource. They serve to find the assets of code,
+    /// layers and images.
     pub(super) symbolic: Node,
     pub(super) app: App<'v>,
     known: &'v Known,
@@ -51,19 +55,21 @@ impl<'v> Values<'v> {
     /// Returns the variables whose deployed values may be out of date, because the template now takes them from another source, such
     /// as another export. `deployed` has the templates of the last deploy by their paths.
     pub fn edited_variables(&self, deployed: &BTreeMap<StackPath, Value>) -> Vec<String> {
-        let own = self.resource.template();
+        let own_template = self.resource.template();
         let mut earlier = self.resource.templates.to_vec();
-        for template in earlier.iter_mut().filter(|template| template.stack == own.stack) {
+        for template in earlier.iter_mut().filter(|template| template.stack == own_template.stack) {
             template.document = deployed.get(&template.path).cloned().unwrap_or_default();
         }
+
         let now = self.sources(&self.resource.templates);
         let before = self.sources(&earlier);
         let is_edited = |name: &String| before.get(name).is_some_and(|source| now.get(name) != Some(source));
-        let open = variables(&self.evaluated).into_iter().filter(|(_, value)| value.unknown().is_some());
-        open.map(|(name, _)| name).filter(is_edited).collect()
+        let unresolved =
+            variables(&self.evaluated).into_iter().filter(|(_, value)| value.unknown().is_some());
+        unresolved.map(|(name, _)| name).filter(is_edited).collect()
     }
 
-    /// Says for each variable from where these templates take it.
+    /// Returns for each variable a description of where these templates take its value from.
     fn sources(&self, templates: &[DeclaredTemplate]) -> BTreeMap<String, Node> {
         let position = self.resource.position;
         let properties =
@@ -71,6 +77,7 @@ impl<'v> Values<'v> {
         let described = App::new(templates, self.known, References::Described).evaluate(position, properties);
         let mut sources = BTreeMap::new();
         let written = Node::literal(properties);
+
         // An expression that cannot be evaluated is compared as it is written.
         for (name, source) in variables(&written).into_iter().chain(variables(&described)) {
             if source.unknown() != unknown().unknown() {
@@ -81,7 +88,8 @@ impl<'v> Values<'v> {
     }
 }
 
-/// Makes the texts unknown that name the storage of `cdk bootstrap`. Only the deployed value says where the asset has gone.
+/// Marks every string that names the storage of `cdk bootstrap` as unknown. A deploy redirects such references, so only
+/// the deployed value says where the asset is.
 fn forget_old_storage(value: &mut Node, assets: &AssetRedirections) {
     match value {
         Node::Map(fields) => fields.values_mut().for_each(|field| forget_old_storage(field, assets)),
@@ -91,7 +99,7 @@ fn forget_old_storage(value: &mut Node, assets: &AssetRedirections) {
     }
 }
 
-/// Puts the deployed values in the place of the unknown ones.
+/// Replaces unknown values with the deployed ones. List items are matched by their `Name`, or else by index.
 fn with_deployed_values(evaluated: &Node, deployed: Option<&Node>) -> Node {
     match evaluated {
         Node::Map(fields) => {
@@ -102,14 +110,14 @@ fn with_deployed_values(evaluated: &Node, deployed: Option<&Node>) -> Node {
         }
         Node::List(evaluated) => {
             let deployed = deployed.map_or(&[][..], items);
-            let merged = evaluated.iter().enumerate().map(|(at, item)| {
-                let same = match field(item, "Name").as_plain() {
+            let merged = evaluated.iter().enumerate().map(|(index, item)| {
+                let deployed_item = match field(item, "Name").as_plain() {
                     Some(name) => deployed.iter().find(|other| field(other, "Name").as_plain() == Some(name)),
-                    None if deployed.len() == evaluated.len() => deployed.get(at),
+                    None if deployed.len() == evaluated.len() => deployed.get(index),
                     // After an item was added or removed, a position says nothing.
                     None => None,
                 };
-                with_deployed_values(item, same)
+                with_deployed_values(item, deployed_item)
             });
             Node::List(merged.collect())
         }
@@ -121,8 +129,8 @@ fn with_deployed_values(evaluated: &Node, deployed: Option<&Node>) -> Node {
 /// Returns the variables of a function, or those of all containers of a task.
 fn variables(properties: &Node) -> Vec<(String, &Node)> {
     let mut all = Vec::new();
-    if let Node::Map(own) = field(field(properties, "Environment"), "Variables") {
-        all.extend(own.iter().map(|(name, value)| (name.clone(), value)));
+    if let Node::Map(declared) = field(field(properties, "Environment"), "Variables") {
+        all.extend(declared.iter().map(|(name, value)| (name.clone(), value)));
     }
     for container in items(field(properties, "ContainerDefinitions")) {
         for (list, value) in [("Environment", "Value"), ("Secrets", "ValueFrom")] {
