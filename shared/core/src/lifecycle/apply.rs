@@ -1,5 +1,8 @@
-//! Carries out a step of a plan. It evaluates the template again with what is known by now, and decides whether the resource is
-//! created, updated or replaced.
+//! Carries out one create, update or replace step of a plan. `phases` calls [`Deploy::apply`] for each step.
+//!
+//! The plan was made before some values were known. So a step evaluates the template again, compares the result (the
+//! [`Target`]) with the state record, and only then decides what to do. A step may run again in a later invocation, and
+//! continues where it has stopped.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +38,7 @@ use crate::state::{Origin, ResourceState};
 use crate::template::{Resource, StackTree, ValueSources};
 use crate::value::Node;
 
-/// A plan with the templates of its stacks.
+/// A plan that is being applied, with the templates of the stack and its nested stacks.
 pub(super) struct Deploy<'d> {
     pub engine: &'d Engine<'d>,
     pub tree: &'d StackTree<'d>,
@@ -48,11 +51,12 @@ pub(super) struct Deploy<'d> {
     pub new_dependencies: BTreeSet<ResourceAddress>,
     /// The new resources for which the run does not wait until AWS has finished them.
     pub stabilize_later: BTreeSet<ResourceAddress>,
-    /// It is there if the stack comes from CloudFormation.
+    /// Set if the run takes the stack over from CloudFormation.
     pub adoption: Option<Adoption<'d>>,
     /// What the stack goes back to, if the run is a rollback.
     pub rollback_resources: Option<&'d RollbackResources>,
-    /// Whether the run is a rollback, or deploys the templates and parameters that the stack has published last.
+    /// Whether the run returns to an earlier deploy: it is a rollback, or repeats the templates and parameters of the
+    /// last successful deploy.
     pub goes_back: bool,
     /// The name of the run.
     pub run: &'d str,
@@ -97,14 +101,15 @@ impl<'d> Deploy<'d> {
         let continues_create = step.operation == Operation::Create && engine.has_open_call(address);
         let has_begun_early = self.has_early_call(address);
 
-        // An earlier invocation may have left a call. Its error is kept for now, because a denied replacement may be allowed below, and
-        // a failed rollback may be only a warning.
+        // An earlier invocation may have left a call open. Its error is not returned yet, because a denied replacement
+        // may be allowed below, and a failed rollback may be only a warning.
         let earlier_failure = match engine.recover_calls(address, true).await {
             Ok(End::Unfinished) => return Ok(StepEnd::Unfinished),
             Ok(End::Done) => None,
             Err(error) if has_begun_early && self.can_try_again(step, &error) => {
-                // Other steps may have used the unfinished resource. The next invocation goes through all steps again, so they
-                // get the values of the second try.
+                // The create was sent early, before the stack's dependencies were deployed, and gets a second try.
+                // Other steps may have used the unfinished resource. The next invocation repeats all steps, so they get
+                // the new values.
                 engine.note_early_failure(address, &error);
                 engine.interrupt();
                 return Ok(StepEnd::Unfinished);
@@ -116,6 +121,7 @@ impl<'d> Deploy<'d> {
             let message = format!("the plan includes `{address}`, but the template does not");
             return Err(Error::new(Code::InternalError, message));
         };
+
         let is_nested_stack = self.tree.stack(&address.nested_stack()).is_ok();
         if is_nested_stack {
             return match earlier_failure {
@@ -124,7 +130,7 @@ impl<'d> Deploy<'d> {
             };
         }
 
-        // Two failures of the earlier call lead to a replacement. Any other ends the step.
+        // Two kinds of failure of the earlier call can lead to a replacement. Any other kind ends the step.
         let target = self.target(step, resource).await;
         let mut replacement_was_denied = false;
         let mut refused_update = None;
@@ -153,15 +159,17 @@ impl<'d> Deploy<'d> {
             engine.wait_for_permissions().await;
         }
 
-        // Two logical ids can stand for one physical resource. Locking the present and the wanted identities
-        // keeps their steps from running at the same time.
+        // Two logical ids can stand for one physical resource. Locking the identities (type and name) of the current
+        // and the desired resource keeps their steps from running at the same time.
         let mut wanted = identity::described(target.type_name(), &target.desired);
         if let Some(state) = engine.resource(address) {
             wanted.extend(identity::embedded(&state, &target.desired));
         }
         let wanted_identities = wanted.into_iter().map(|physical| physical.identity);
         let identities = wanted_identities.chain(engine.identities_of(address)).collect();
-        let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Unfinished) };
+        let Some(_locked) = engine.lock_and_recover(&identities).await? else {
+            return Ok(StepEnd::Unfinished);
+        };
 
         let end = match refused_update {
             Some(error) => {
@@ -178,8 +186,8 @@ impl<'d> Deploy<'d> {
         self.note_unannounced_replacement(step, end).await
     }
 
-    /// Ends a step in which only the response, such as that of a handler, may have shown a replacement. The old resource is there until
-    /// the clean-up.
+    /// Detects a replacement that only the response has revealed, as when a custom resource's handler returns a new
+    /// physical id. Fails if the replacement is not allowed. The old resource exists until the clean-up.
     async fn note_unannounced_replacement(&self, step: &Step, end: StepEnd) -> Result<StepEnd> {
         if !step.may_replace || end == StepEnd::Did(Work::Replace) {
             return Ok(end);
@@ -196,7 +204,7 @@ impl<'d> Deploy<'d> {
         Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end })
     }
 
-    /// Notes that this run has created the resource that a handler has put in the place of an imported one.
+    /// Records that this run has created a custom resource, after its handler has replaced an imported one.
     async fn note_creation(&self, address: &ResourceAddress) -> Result<()> {
         if let Some(mut state) = self.engine.resource(address).filter(ResourceState::is_imported)
             && schema::is_custom(state.type_name())
@@ -207,7 +215,8 @@ impl<'d> Deploy<'d> {
         Ok(())
     }
 
-    /// Compares the resource on record with its target, and does what that takes. The plan may have foreseen more, but not less.
+    /// Compares the recorded resource with its target, and creates, updates or replaces it. This may do less than the
+    /// plan has shown, but not more.
     async fn converge(&self, step: &Step, target: &Target<'_>, resource: &Resource) -> Result<StepEnd> {
         let engine = self.engine;
         if step.operation == Operation::Adopt {
@@ -218,8 +227,8 @@ impl<'d> Deploy<'d> {
         finish!(engine.discard_unfinished(target.address).await?);
         let work_if_new = if step.before.is_some() { Work::Replace } else { Work::Create };
 
-        // The plan may take a resource of an earlier deploy into use again.
-        if let Some(earlier) = Box::pin(self.planned_return(step, target)).await? {
+        // The plan may reuse a resource of an earlier deploy.
+        if let Some(earlier) = Box::pin(self.planned_reuse(step, target)).await? {
             let current = engine.resource(target.address);
             let end = Box::pin(engine.reuse(target, earlier, current.as_ref())).await?;
             return Ok(end.did(work_if_new));
@@ -246,7 +255,8 @@ impl<'d> Deploy<'d> {
             return Ok(end);
         }
 
-        // The comparison keeps a repeated invocation from replacing the new resource once more.
+        // A forced replacement applies only to the planned resource, so that a repeated invocation does not replace the
+        // new one too.
         if step.is_forced() && step.before.as_ref().is_some_and(|old| old.is_same_resource(&state)) {
             return self.replace(step, target, &state).await;
         }
@@ -265,16 +275,17 @@ impl<'d> Deploy<'d> {
         }
     }
 
-    /// Updates a resource. A target that `may_be_imported` must not be replaced by its provider until that is allowed.
+    /// Updates a resource. If the target `may_be_imported` by other stacks, its provider may replace it only after
+    /// [`Self::allow_replacement`] has agreed.
     async fn update(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
         let provider = engine.host.provider(engine.updater(target, state, &target.patch(state)));
 
-        // The recursion ends, because `replaceable` clears `may_be_imported`.
-        // Only the response of a handler shows a replacement, and the old resource stays until the clean-up.
+        // Custom resources are exempt: only the handler's response shows a replacement, and the old resource stays
+        // until the clean-up. The recursion ends, because `replaceable` clears `may_be_imported`.
         if target.may_be_imported
             && !schema::is_custom(target.type_name())
-            && engine.ask(|| provider.replaces_in_place(state, &target.desired)).await?
+            && engine.read_with_retries(|| provider.replaces_in_place(state, &target.desired)).await?
         {
             return Box::pin(self.update(step, &self.replaceable(step, target).await?, state)).await;
         }
@@ -326,9 +337,10 @@ impl<'d> Deploy<'d> {
         Ok(Target { may_be_imported: false, ..target.clone() })
     }
 
-    /// Fails unless the plan has shown a replacement, and no stack outside of the run imports what names the resource.
+    /// Fails if the plan has not shown the replacement, if it would lose protected data, or if a stack outside of the
+    /// run imports an export that names the resource.
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
-        // What was built on an early create that has failed since is made again for the second try.
+        // If an early create has failed, the resources that were built on it are created again for its second try.
         let is_made_again = step.operation == Operation::Create
             && self.plan.coordination.turn_started_at.is_some()
             && !holds_data(&step.type_name);
@@ -382,8 +394,9 @@ impl<'d> Deploy<'d> {
         Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
     }
 
-    /// Ends the step of an update that has failed. If it was only to roll back what an earlier deploy may have changed, the deploy goes
-    /// on with a warning, unless AWS shows that the resource differs from the template.
+    /// Handles a failed update, normally by returning its error. The exception is an update that was only to undo a
+    /// failed update of an earlier deploy. Then the deploy continues with a warning, unless AWS shows that the resource
+    /// differs from the template.
     async fn fail_update(&self, target: &Target<'_>, state: &ResourceState, error: Error) -> Result<StepEnd> {
         let engine = self.engine;
         let is_open = engine.has_open_call(target.address);
@@ -391,7 +404,7 @@ impl<'d> Deploy<'d> {
             return Err(error);
         }
 
-        // What a handler or CloudFormation has done cannot be read.
+        // cdkd cannot read what a custom resource's handler or CloudFormation has done ("opaque" providers).
         if !choose(Subject::Existing(state)).is_opaque() {
             let Ok(Some(live)) = engine.live_model(state, &engine.identifier(state)).await else {
                 return Err(error);
@@ -423,8 +436,11 @@ impl<'d> Deploy<'d> {
         let before = self.engine.resource(path).filter(|state| !state.is_unfinished());
         let mut state = before.clone().unwrap_or_else(|| ResourceState::new(NESTED, stack_id));
         let (properties, outputs) = self
-            .evaluate(|known| {
-                Ok((self.tree.properties(path, known)?, self.tree.attributes(&path.nested_stack(), known)?))
+            .evaluate(|sources| {
+                Ok((
+                    self.tree.properties(path, sources)?,
+                    self.tree.attributes(&path.nested_stack(), sources)?,
+                ))
             })
             .await?;
 
@@ -463,8 +479,11 @@ impl<'d> Deploy<'d> {
         let schema = schema_of(&resource.type_name)?;
         let (path, id_in_template) = address.parts();
         let location = TemplateLocation::stack(self.tree.stack(&path)?.key.stack.as_str()).at(id_in_template);
+
         let (node, tags) = self
-            .evaluate(|known| Ok((self.tree.properties(address, known)?, self.tree.tags(&path, known)?)))
+            .evaluate(|sources| {
+                Ok((self.tree.properties(address, sources)?, self.tree.tags(&path, sources)?))
+            })
             .await?;
 
         let was_left_unadopted =
@@ -478,7 +497,7 @@ impl<'d> Deploy<'d> {
         let is_unfinished =
             |id: &ResourceAddress| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
         let (body, placeholders) = match SecretPlaceholders::substitute(&node) {
-            Ok(known) => known,
+            Ok(substituted) => substituted,
             Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
             Err(reason) => return Err(not_known(&reason).location(&location)),
         };
@@ -554,50 +573,56 @@ impl<'d> Deploy<'d> {
             let Some(state) = engine.resource(&logical_id) else { continue };
             let live = engine.live_model(&state, &engine.identifier(&state)).await?;
             let (Some(live), Some(schema)) = (live, schema::lookup(state.type_name())) else { continue };
-            let mut found = attributes(&schema, &live);
+            let mut values = attributes(&schema, &live);
 
-            // By now, an empty list is the response. Attributes that are also properties are kept only if they are needed.
-            let top = name.split('.').next().unwrap_or_default();
-            if let Some(value) =
-                live.get(top).filter(|value| **value == json!([]) || !found.contains_key(top))
+            // At this point, an empty list is the real value. An attribute that is also a property is stored only when
+            // a template needs it.
+            let top_level_name = name.split('.').next().unwrap_or_default();
+            if let Some(value) = live
+                .get(top_level_name)
+                .filter(|value| **value == json!([]) || !values.contains_key(top_level_name))
             {
-                found.insert(top.to_owned(), value.clone());
+                values.insert(top_level_name.to_owned(), value.clone());
             }
 
             // The state is fetched again, because other steps may have changed it during the read.
             let Some(mut state) = engine.resource(&logical_id) else { continue };
-            found.extend(state.attributes());
-            has_found |= schema::attribute(state.type_name(), &Value::Object(found.clone()), &name).is_some();
-            state.set_attributes(found);
+            values.extend(state.attributes());
+            has_found |=
+                schema::attribute(state.type_name(), &Value::Object(values.clone()), &name).is_some();
+            state.set_attributes(values);
             engine.change(vec![put(&logical_id, state)]).await?;
         }
         Ok(has_found)
     }
 }
 
-/// Whether an update only rolls back what an earlier one may have changed before it failed: the template has what is on record.
+/// Whether the template equals the record, so that an update only undoes what a failed update may have changed.
 fn is_only_rollback(state: &ResourceState, target: &Target<'_>) -> bool {
-    let mut known = state.clone();
-    known.clear_deviations();
+    let mut as_deployed = state.clone();
+    as_deployed.clear_deviations();
     state.attempted().next().is_some()
         && state.changed_by_hand().next().is_none()
         && !state.is_incomplete()
         && state.type_name() == target.type_name()
-        && schema::changed(target.type_name(), &target.before(&known), &target.desired).is_empty()
+        && schema::changed(target.type_name(), &target.before(&as_deployed), &target.desired).is_empty()
 }
 
-/// Whether AWS shows anything of what a failed update should have changed.
+/// Whether the `live` model shows any of the changes that a failed update has attempted.
 fn shows_attempt(target: &Target<'_>, state: &ResourceState, live: &Value) -> bool {
     let differences = compare(&target.schema, &deployed(state), None, live);
     state.attempted().any(|(name, attempted)| {
-        let has = |list: &Value, item: &Value| {
+        let contains = |list: &Value, item: &Value| {
             list.as_array().is_some_and(|list| list.iter().any(|other| schema::loosely_equal(other, item)))
         };
         let mut items = attempted.as_array().into_iter().flatten();
-        let is_added = items.any(|item| has(&live[name], item) && !has(&target.desired[name], item));
+        let is_added =
+            items.any(|item| contains(&live[name], item) && !contains(&target.desired[name], item));
+
         let is_set = live.get(name).is_some_and(|value| {
             schema::loosely_equal(value, attempted) && !schema::loosely_equal(value, &target.desired[name])
         });
+
         is_added || is_set || changed_properties(&differences.deployed).any(|changed| changed == name)
     })
 }

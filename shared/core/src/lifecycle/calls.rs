@@ -1,11 +1,16 @@
-//! Makes the calls of steps: it lets their provider and the host carry out what the machines of [`crate::protocol::call`] ask for.
+//! Sends the calls and reads with which steps change AWS, and recovers the calls that an earlier invocation has left
+//! *open* (the journal has their intent, but no outcome).
+//!
+//! A state machine of [`crate::protocol::call`] decides what a call does next, and returns that as an [`Effect`]: write
+//! to the journal, send, poll or pause. This module carries out each effect with a provider or the host, and passes the
+//! reply back.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::engine::{Engine, Locked, concerned, finish};
+use super::engine::{Engine, Locked, affected_identities, finish};
 use super::host::Pending;
 use crate::address::ResourceAddress;
 use crate::error::{DIAGNOSIS, Result};
@@ -32,20 +37,20 @@ const MAX_READ_TRIES: u32 = 8;
 /// The time between two polls of whether AWS has finished a resource.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A call while its machine runs.
+/// The data of a call while its state machine runs.
 struct RunningCall {
     provider: ProviderKind,
-    /// The resource state that the call changes. For a create, it is the one that goes on record.
+    /// The resource state that the call changes. For a create, it is the state that will be recorded.
     state: Option<ResourceState>,
-    /// The entries of this call, which say whether it is open.
+    /// The journal entries of this call, which say whether it is open.
     journal: Journal,
     /// The id of the intent that was sent last.
     sent: Option<String>,
-    /// What explains the last failure of the call.
+    /// Lines that explain the last failure of the call.
     diagnosis: Vec<String>,
     /// Whether the provider has been asked to cancel the call, or nobody follows it any more.
     is_cancelled: bool,
-    /// The turn to change the API or the policy to which the resource belongs, until the call is answered.
+    /// The lock on the resource's parent, such as its API or policy. It is held until AWS has answered the call.
     turn: Locked,
 }
 
@@ -97,7 +102,8 @@ impl Engine<'_> {
         state: Option<&'a ResourceState>,
     ) -> Pending<'a, Result<End>> {
         Box::pin(async move {
-            // AWS refuses calls until it has finished the resource. If it does not tell, the call says what is wrong.
+            // AWS refuses calls until it has finished the resource. If its status is unknown, the call is sent, and
+            // reports any problem.
             if let Some(token) = state.and_then(ResourceState::stabilizing)
                 && self.wait_for_stabilization(token).await? == Stabilization::No
             {
@@ -132,7 +138,7 @@ impl Engine<'_> {
         })
     }
 
-    /// Asks whether AWS has finished a resource that went on record while AWS still worked on it (requirement P31).
+    /// Asks whether AWS has finished a resource that was recorded while AWS still worked on it (requirement P31).
     pub(super) async fn stabilization(&self, request_token: &str) -> Result<Stabilization> {
         Ok(stabilization_of(&self.host.provider(ProviderKind::CloudControl).poll(request_token).await?))
     }
@@ -141,39 +147,42 @@ impl Engine<'_> {
     pub(super) async fn wait_for_stabilization(&self, request_token: &str) -> Result<Stabilization> {
         loop {
             let stabilization = self.stabilization(request_token).await?;
-            if stabilization != Stabilization::No || self.is_late() {
+            if stabilization != Stabilization::No || self.is_out_of_time() {
                 return Ok(stabilization);
             }
             self.pause(POLL_INTERVAL, false).await;
         }
     }
 
-    /// Finds out the outcome of the calls for an address that an earlier invocation or run has left open. With `may_fail`, this
-    /// fails if one of them has failed for good.
+    /// Finds out the outcome of the open calls for an address. With `may_fail`, a call that has failed permanently
+    /// makes this fail too.
     pub(super) async fn recover_calls(&self, address: &ResourceAddress, may_fail: bool) -> Result<End> {
-        let is_own = |intent: &Intent| intent.address == address;
+        let is_for_address = |intent: &Intent| intent.address == address;
 
         let mut identities = BTreeSet::new();
         for open in self.open.borrow().iter() {
-            if is_own(&open.intent) {
+            if is_for_address(&open.intent) {
                 identities.extend(self.identities_changed_by(&open.intent));
             }
         }
 
         let _locked = self.lock(&identities).await;
-        self.recover_calls_where(&is_own, may_fail).await
+        self.recover_calls_where(&is_for_address, may_fail).await
     }
 
-    /// Locks physical resources for a step, once no call is open that could change them. Returns `None` if
-    /// the time budget ends before.
-    pub(super) async fn take(&self, identities: &BTreeSet<ResourceIdentity>) -> Result<Option<Locked>> {
+    /// Locks physical resources for a step, and recovers the open calls that could change them. Returns `None` if the
+    /// time budget ends first.
+    pub(super) async fn lock_and_recover(
+        &self,
+        identities: &BTreeSet<ResourceIdentity>,
+    ) -> Result<Option<Locked>> {
         let mut identities = identities.clone();
         let mut locked = Locked::new();
 
         while !identities.is_empty() {
             locked = self.lock(&identities).await;
 
-            // An open call may also change other physical resources, and whoever recovers it needs them all.
+            // An open call may also change other physical resources, and its recovery needs the locks on all of them.
             let mut needed = identities.clone();
             for open in self.open.borrow().iter() {
                 let changed = self.identities_changed_by(&open.intent);
@@ -210,17 +219,21 @@ impl Engine<'_> {
     fn identities_changed_by(&self, intent: &Intent) -> BTreeSet<ResourceIdentity> {
         let mut identities = BTreeSet::new();
         for (address, state) in intent.then.iter().filter_map(Change::resource) {
-            identities.extend(concerned(address, state));
+            identities.extend(affected_identities(address, state));
         }
 
         identities.extend(self.identities_of(&intent.address));
         identities
     }
 
-    /// Recovers, one after the other, the open calls that `is_meant` selects. The caller has locked their physical resources.
-    async fn recover_calls_where(&self, is_meant: &dyn Fn(&Intent) -> bool, may_fail: bool) -> Result<End> {
+    /// Recovers the selected open calls, one after the other. The caller has locked their physical resources.
+    async fn recover_calls_where(
+        &self,
+        is_selected: &dyn Fn(&Intent) -> bool,
+        may_fail: bool,
+    ) -> Result<End> {
         loop {
-            let position = self.open.borrow().iter().position(|open| is_meant(&open.intent));
+            let position = self.open.borrow().iter().position(|open| is_selected(&open.intent));
             let Some(position) = position else { return Ok(End::Done) };
             let mut open = self.open.borrow_mut().remove(position);
 
@@ -250,7 +263,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Returns the resource state that an open call changes. A call for one part of a resource has none.
+    /// Returns the resource state that an open call changes. Returns `None` for a call that changes only one part of a
+    /// resource, such as one inline policy of an `AWS::IAM::Policy`.
     fn state_of_call(&self, intent: &Intent) -> Option<ResourceState> {
         let named = intent.then.iter().find_map(|change| match change {
             Change::Put { state, .. } if intent.operation == Operation::Create => Some(state.clone()),
@@ -268,7 +282,7 @@ impl Engine<'_> {
             let (machine, effects) = match next {
                 Next::Go(machine, effects) => (machine, effects),
                 Next::End(end) => {
-                    // A call without an outcome may still take effect, so nothing may build on its absence.
+                    // A call without an outcome may still take effect, so it stays in the list of open calls.
                     self.open.borrow_mut().append(&mut running.journal.open);
                     if running.diagnosis.is_empty() {
                         return end;
@@ -354,7 +368,8 @@ impl Engine<'_> {
                 let call = running.journal.open.first().map(|open| &open.intent);
                 return Ok(Reply::Model(provider.read(Address { type_name, identifier, state, call }).await));
             }
-            // What a cancelled create has left stays on record for the clean-up, so that no restore waits for its delete.
+            // The remains of a cancelled create stay in the record for the clean-up, so that the rollback does not wait
+            // for their delete.
             Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Is(true)),
             Effect::Discard(left) => {
                 let end =
@@ -373,8 +388,8 @@ impl Engine<'_> {
         Ok(Reply::Done)
     }
 
-    /// Waits until no other direct call changes the API or the policy to which a resource belongs. A call waits for this before its
-    /// intent is stored, so that a run which has been stopped sends none of those in line.
+    /// Waits until no other direct call changes the parent of a resource, such as its API or policy. A call waits here
+    /// before its intent is stored, so that a stopped run sends none of the waiting calls.
     async fn lock_parent(&self, provider: ProviderKind, state: Option<&ResourceState>) -> Locked {
         let parent =
             state.and_then(|state| services::children::parent(state.type_name(), state.properties()));
@@ -384,8 +399,8 @@ impl Engine<'_> {
         self.lock(&BTreeSet::from([identity])).await
     }
 
-    /// Sends a call. If a service refuses to repeat a create whose identifier only the lost response had, this looks
-    /// for what the first try has made.
+    /// Sends a call. A create may be repeated because its response was lost, and the identifier with it. If the service
+    /// refuses that repetition, this looks for the resource that the first try has created.
     async fn send(&self, provider: ProviderKind, call: Sent<'_>) -> Result<ProviderResult<Progress>> {
         let Intent { address, operation, type_name, identifier, .. } = call.intent;
         let refused = match self.host.provider(provider).send(call).await? {
@@ -432,7 +447,8 @@ impl Engine<'_> {
             entries.retain(|entry| !matches!(entry, Entry::Change(Change::FailedUpdate { .. })));
         }
 
-        // The stored attributes of a deleted resource go before the outcome is written, because nobody would know of them afterwards.
+        // The secret attributes of a deleted resource are deleted before the outcome is written, because no record
+        // leads to them afterwards.
         if let Some(Entry::Outcome { outcome: Outcome::Done { .. }, .. }) = entries.first()
             && running.journal.open.first().is_some_and(|open| open.intent.operation == Operation::Delete)
             && let Some(state) = &running.state
@@ -440,8 +456,8 @@ impl Engine<'_> {
             self.delete_attribute_store(state).await?;
         }
 
-        // Nobody has to wait until it is stored that a call was accepted. Without that, the call is sent again under its token, and
-        // gets the same response.
+        // The entry that AWS has accepted a call can usually be stored later. If it is lost, the call is sent again
+        // with the same client token, and gets the same response.
         let removes_mark = running.provider == ProviderKind::Service
             && running
                 .state
@@ -471,7 +487,10 @@ impl Engine<'_> {
     }
 
     /// Makes a read, and repeats it while it is throttled or not answered.
-    pub(super) async fn ask<'a, T>(&self, read: impl Fn() -> Pending<'a, ProviderResult<T>>) -> Result<T> {
+    pub(super) async fn read_with_retries<'a, T>(
+        &self,
+        read: impl Fn() -> Pending<'a, ProviderResult<T>>,
+    ) -> Result<T> {
         let mut tries = 0;
         loop {
             tries += 1;
@@ -492,7 +511,10 @@ impl Engine<'_> {
         identifier: &PhysicalId,
     ) -> Result<Option<Value>> {
         let provider = self.host.provider(choose(Subject::Existing(state)));
-        self.ask(|| provider.read(Address { type_name, identifier, state: Some(state), call: None })).await
+        self.read_with_retries(|| {
+            provider.read(Address { type_name, identifier, state: Some(state), call: None })
+        })
+        .await
     }
 
     /// Reads a resource on record, and masks its secrets. Returns `None` if it does not exist.

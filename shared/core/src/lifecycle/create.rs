@@ -1,4 +1,7 @@
-//! Creates resources, and never in the place of one that the stack does not own.
+//! Creates resources. A create must never overwrite or take over a resource that the stack does not own.
+//!
+//! [`Deploy::create`] chooses between a new resource and the reuse of an earlier one, and generates the name.
+//! [`Engine::create`] builds the request. [`Engine::send_create`] checks that the name is free, and sends the request.
 
 use serde_json::{Value, json};
 
@@ -43,7 +46,7 @@ pub(super) fn superseded(target: &Target<'_>, old: &ResourceState) -> Change {
     } else {
         stack_plan::replacement_policy(target.update_replace_policy, old, target.type_name())
     };
-    // From now on, the policy for replacements is the one that counts.
+    // The clean-up reads the deletion policy, but `UpdateReplacePolicy` applies to a replaced resource.
     state.set_deletion_policy(Some(policy));
     Change::Later(pending(target.address, &state))
 }
@@ -58,7 +61,8 @@ impl Deploy<'_> {
     ) -> Result<End> {
         let engine = self.engine;
 
-        // In a rollback, a resource may just have moved back from this id, and the earlier deploy may have had another one there.
+        // In a rollback, a resource may just have moved away from this logical id, which had another resource in the
+        // earlier deploy.
         let is_displaced = |state: &ResourceState| {
             state.destination().is_some()
                 && self
@@ -67,7 +71,7 @@ impl Deploy<'_> {
         };
         Box::pin(engine.check_departures(target.address, &is_displaced)).await?;
 
-        // An earlier resource that still waits for its delete is used again, if it fits.
+        // An earlier resource that still waits for its delete is reused, if it fits the template.
         let is_unfit = |state: &ResourceState| {
             let is_unknown_to_plan = self.plan.spared_leftovers.has(target.address, state)
                 && self.plan.delete_of(target.address, state).is_none();
@@ -96,7 +100,7 @@ impl Deploy<'_> {
         }
     }
 
-    /// Returns the state with which a new resource goes on record, and its name if cdkd has to choose one.
+    /// Returns the state to record for a new resource, and its name if cdkd has to generate one.
     fn new_resource(
         &self,
         step: &Step,
@@ -147,7 +151,8 @@ impl Deploy<'_> {
         let mut next = 0;
 
         for recorded in self.engine.resources_of(target.address) {
-            // A tainted resource of a part has another type, and was never the resource of this logical id.
+            // A failed create of a part (such as an inline policy) leaves an entry of another type, which is no
+            // generation of this logical id.
             if recorded.taint().is_none() || recorded.state.type_name() == target.type_name() {
                 next = next.max(recorded.state.generation() + 1);
             }
@@ -162,7 +167,8 @@ impl Deploy<'_> {
         next
     }
 
-    /// Returns the generated name of the resource that a logical id has had, if that resource is gone.
+    /// Returns the generated name of the previous resource of a logical id, if that resource is gone. `is_first` says
+    /// that the new resource has generation 0.
     fn former_name(
         &self,
         step: &Step,
@@ -202,7 +208,7 @@ impl Engine<'_> {
             state.set_parts(Vec::new());
             return self.write_parts(target, &state, later).await;
         }
-        if let Some(shared) = self.shared(target, &state) {
+        if let Some(shared) = self.shared_attachment(target, &state) {
             return self.write_whole(target, &state, &shared, later).await;
         }
 
@@ -212,8 +218,8 @@ impl Engine<'_> {
         };
         let provider = self.provider_for(&request, None);
 
-        // This says in which form the physical id is on record.
-        // What `Ref` returns for the child of an API does not name that API, so it gets the identifier of Cloud Control in any case.
+        // `provisioned_by` says which form the recorded physical id has. The `Ref` of an API's child does not name the
+        // API, so a child is always recorded with Cloud Control's identifier.
         let is_child = services::children::is_child(target.type_name());
         state.set_provisioned_by(if is_child {
             ProvisionedBy::CloudControl
@@ -242,8 +248,8 @@ impl Engine<'_> {
         self.send_create(request, &new_ids, &state).await
     }
 
-    /// Sends a create, unless something exists in its place. Every create passes this function. `new_ids` are names and ids that
-    /// nothing had before this run.
+    /// Sends a create, unless the resource exists already. Every create goes through this function. `new_ids` are names
+    /// and ids that no resource had before this run.
     pub(super) async fn send_create(
         &self,
         mut request: Request,
@@ -270,7 +276,8 @@ impl Engine<'_> {
             request.identifier = wanted.identifier;
         }
 
-        // AWS may make the identifier of a parent's name, as for the alias of a function.
+        // AWS may build the identifier from a parent's name, as for the alias of a function. If that name is new, so is
+        // the identifier.
         if request.unused_name.is_none() {
             request.unused_name = new_ids
                 .iter()
@@ -279,7 +286,8 @@ impl Engine<'_> {
                 .cloned();
         }
 
-        // Some services answer a create with a resource that exists, so the call has to know which one that would be.
+        // Some services answer a create with their latest existing resource. The call needs its identifier to notice
+        // that.
         if provider == ProviderKind::Service && services::may_return_latest(&request.type_name) {
             let properties = request.placeholders.stored(&request.body);
             match self.find_existing(&request.type_name, &properties).await {
@@ -298,7 +306,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Returns the provider for a create. Cloud Control gets those that a service could take, but not safely or not as asked.
+    /// Returns the provider for a create. A direct call to the service is replaced by Cloud Control if it would be
+    /// unsafe, or could not wait as requested.
     async fn provider_for_create(&self, request: &Request, new_ids: &[PhysicalId]) -> Result<ProviderKind> {
         let provider = self.provider_for(request, None);
         if provider != ProviderKind::Service {
@@ -326,28 +335,28 @@ impl Engine<'_> {
         }
     }
 
-    /// Deletes the tainted resources, which failed creates have left, that may have the name which a create needs.
+    /// Deletes the *tainted* resources (the remains of failed creates) that may have the name which a create needs.
     async fn make_room(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
-        let is_in_the_way = |left: &RecordedResource| match wanted {
-            Some(wanted) => identity::identities(&left.address, &left.state).contains(&wanted.identity),
+        let is_in_the_way = |remnant: &RecordedResource| match wanted {
+            Some(wanted) => identity::identities(&remnant.address, &remnant.state).contains(&wanted.identity),
             None => {
-                left.address == request.address
-                    && left.state.type_name() == request.type_name
-                    && !needs_consent(&left.state)
+                remnant.address == request.address
+                    && remnant.state.type_name() == request.type_name
+                    && !needs_consent(&remnant.state)
             }
         };
 
-        let mut tainted = self.waiting();
-        tainted.retain(|left| {
-            left.taint().is_some() && stack_plan::is_deleted(&left.state) && is_in_the_way(left)
+        let mut tainted = self.pending_deletes();
+        tainted.retain(|remnant| {
+            remnant.taint().is_some() && stack_plan::is_deleted(&remnant.state) && is_in_the_way(remnant)
         });
 
-        for left in tainted {
-            match self.throw_away(&left).await {
+        for remnant in tainted {
+            match self.delete_if_owned(&remnant).await {
                 Err(error)
-                    if error.code() == Code::ProvisioningFailed && !self.has_open_call(&left.address) =>
+                    if error.code() == Code::ProvisioningFailed && !self.has_open_call(&remnant.address) =>
                 {
-                    // Without a name in common, it can wait for the clean-up.
+                    // If no name collides, the delete can wait for the clean-up.
                     if wanted.is_some() {
                         return Err(error.hint(
                             "an earlier deploy left a resource with this name, and cdkd could not delete \
@@ -361,8 +370,8 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Returns the generated ids of those dependencies of a resource that an earlier run has created, if the stack has never
-    /// been deployed. Nobody else knows them.
+    /// Returns the generated ids of a resource's dependencies, if earlier runs have created them but no deploy of the
+    /// stack has succeeded yet. No other stack can know these ids.
     fn unpublished_ids(&self, state: &ResourceState) -> Vec<PhysicalId> {
         let record = self.record();
         if !record.is_new() {
@@ -397,7 +406,8 @@ impl Engine<'_> {
             return Ok(false);
         }
 
-        // Two stacks could both find nothing, and no mark would tell later who owns the resource.
+        // Two stacks could both find the name free, and no tag would tell later which of them owns the resource. So the
+        // name is reserved first.
         if (overwrites || !can_be_marked(&schema, properties))
             && !self.host.claim(identity, overwrites).await?
         {
@@ -429,7 +439,10 @@ impl Engine<'_> {
         type_name: &ResourceType,
         properties: &Value,
     ) -> Result<Option<PhysicalId>> {
-        self.ask(|| self.host.provider(ProviderKind::Service).find_existing(type_name, properties)).await
+        self.read_with_retries(|| {
+            self.host.provider(ProviderKind::Service).find_existing(type_name, properties)
+        })
+        .await
     }
 
     /// Returns the error for a create whose name somebody else has.

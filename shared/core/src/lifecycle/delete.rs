@@ -1,9 +1,13 @@
-//! Takes resources off the record. Every delete, in clean-up, replacement, rollback, recovery and destroy, passes
-//! [`Engine::give_up`].
+//! Deletes or retains resources, and removes them from the state record. Clean-up, replacement, rollback, recovery and
+//! destroy all end in [`Engine::give_up`], which deletes a resource only if its policy allows that, nothing else uses
+//! it, and this stack owns it.
+//!
+//! A *pending delete* is an old resource that the record lists beside the current one of its logical id. A *tainted*
+//! resource is the remains of a failed create.
 
 use serde_json::Value;
 
-use super::engine::{Engine, concerned, finish};
+use super::engine::{Engine, affected_identities, finish};
 use super::host::Reach;
 use super::steps::StepEnd;
 use super::target::with_placeholders;
@@ -32,7 +36,7 @@ impl RecordedResource {
         Some(Self { is_pending: step.id != step.address, ..Self::live(&step.address, step.before.as_ref()?) })
     }
 
-    /// Returns what is known of a resource that no deploy has ever put to use.
+    /// If the resource is the remains of a failed create, returns whether it is proven that this stack has created it.
     pub(crate) fn taint(&self) -> Option<Taint> {
         if self.is_pending { Taint::from_state(&self.state) } else { None }
     }
@@ -45,7 +49,8 @@ impl Engine<'_> {
         let Some(planned) = RecordedResource::to_delete(step) else { return Ok(StepEnd::Unchanged) };
 
         finish!(self.recover_calls(address, true).await?);
-        let Some(_locked) = self.take(&concerned(address, &planned.state)).await? else {
+        let Some(_locked) = self.lock_and_recover(&affected_identities(address, &planned.state)).await?
+        else {
             return Ok(StepEnd::Unfinished);
         };
 
@@ -53,13 +58,13 @@ impl Engine<'_> {
         // record.
         let Some(recorded) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
 
-        // A resource that has left for another stack is listed as a pending delete, but must not be deleted.
+        // A resource that has moved to another stack is listed as a pending delete, but must not be deleted.
         if let Some(destination) = recorded.state.destination()
             && recorded.is_pending
         {
             return match step.operation {
                 stack_plan::Operation::Retain => Ok(self.change(recorded.leaves()).await?.did(Work::Retain)),
-                _ => Box::pin(self.let_go(&recorded, &destination)).await,
+                _ => Box::pin(self.forget_moved_resource(&recorded, &destination)).await,
             };
         }
 
@@ -77,64 +82,66 @@ impl Engine<'_> {
     /// Whether anything of a nested stack is on record.
     pub(super) fn has_resources_inside(&self, nested_stack: &ResourceAddress) -> bool {
         self.record().addresses().any(|id| id.is_inside(nested_stack))
-            || self.waiting().iter().any(|recorded| recorded.address.is_inside(nested_stack))
+            || self.pending_deletes().iter().any(|recorded| recorded.address.is_inside(nested_stack))
     }
 
-    /// Deletes what a failed create has left. Returns `None` if AWS refuses that. It then stays on record for a later clean-up.
-    pub(super) async fn discard(&self, left: &RecordedResource) -> Result<Option<End>> {
-        let error = match self.throw_away(left).await {
+    /// Deletes a tainted resource. If AWS refuses, this warns and returns `None`, and the resource stays in the record
+    /// for a later clean-up.
+    pub(super) async fn discard(&self, tainted: &RecordedResource) -> Result<Option<End>> {
+        let error = match self.delete_if_owned(tainted).await {
             Ok(end) => return Ok(Some(end)),
             Err(error) if is_raised(&error) => return Err(error),
             Err(error) => error,
         };
-        self.host.log_failure(&left.address, &error);
-        self.log.warn(&left.address, error.message().to_owned());
+        self.host.log_failure(&tainted.address, &error);
+        self.log.warn(&tainted.address, error.message().to_owned());
 
-        let Some(mut left) = self.current(left) else { return Ok(None) };
-        if !choose(Subject::Existing(&left.state)).is_opaque() {
-            // Until a later run comes to it, somebody else may take its name.
-            left.state.set_doubtful(true);
+        let Some(mut tainted) = self.current(tainted) else { return Ok(None) };
+        if !choose(Subject::Existing(&tainted.state)).is_opaque() {
+            // Before a later run tries again, somebody else may reuse the name. A doubtful resource is read before it
+            // is used.
+            tainted.state.set_doubtful(true);
         }
-        if left.state.failed_delete().is_none() {
-            left.state.set_failed_delete(Some(&self.settings.budget.nonce));
+        if tainted.state.failed_delete().is_none() {
+            tainted.state.set_failed_delete(Some(&self.settings.budget.nonce));
         }
 
-        self.change(left.becomes(left.state.clone())).await?;
+        self.change(tainted.becomes(tainted.state.clone())).await?;
         Ok(None)
     }
 
-    /// Deletes what failed creates of a logical id have left, unless that was refused before. After another create, the delete could
-    /// hit what that has made.
+    /// Deletes the tainted resources of a logical id, except those whose delete was refused before. This has to precede
+    /// the next create, because afterwards the delete could hit the new resource.
     pub(super) async fn discard_tainted(&self, address: &ResourceAddress) -> Result<End> {
-        for left in self.resources_of(address) {
-            if left.taint().is_some() && left.state.failed_delete().is_none() {
-                finish!(self.discard(&left).await?.unwrap_or(End::Done));
+        for recorded in self.resources_of(address) {
+            if recorded.taint().is_some() && recorded.state.failed_delete().is_none() {
+                finish!(self.discard(&recorded).await?.unwrap_or(End::Done));
             }
         }
         Ok(End::Done)
     }
 
-    /// Deletes what a failed create has left. Without proof that this stack has created it, it stays in AWS.
-    /// It then stays on record as retained, so that the result names it even if this invocation dies.
-    pub(super) async fn throw_away(&self, left: &RecordedResource) -> Result<End> {
-        let mut left = left.clone();
-        let physical = self.physical_resources(&left.address, &left.state).pop();
+    /// Deletes a tainted resource. Without proof that this stack has created it, it stays in AWS, and is recorded as
+    /// retained, so that the result names it even if this invocation dies.
+    pub(super) async fn delete_if_owned(&self, tainted: &RecordedResource) -> Result<End> {
+        let mut tainted = tainted.clone();
+        let physical = self.physical_resources(&tainted.address, &tainted.state).pop();
 
         if let Some(physical) = physical
-            && left.taint() == Some(Taint::Unproven)
+            && tainted.taint() == Some(Taint::Unproven)
         {
-            match self.ownership(&left, &physical).await? {
-                Ownership::Gone => return self.change(left.leaves()).await,
-                Ownership::Own => Taint::Proven.note(&mut left.state),
+            match self.ownership(&tainted, &physical).await? {
+                Ownership::Gone => return self.change(tainted.leaves()).await,
+                Ownership::Own => Taint::Proven.note(&mut tainted.state),
                 Ownership::Foreign(why) => {
-                    self.warn_that_it_stays(&left, &physical, &why);
-                    left.state.set_deletion_policy(Some(DeletionPolicy::Retain));
-                    return self.change(left.becomes(left.state.clone())).await;
+                    self.warn_that_it_stays(&tainted, &physical, &why);
+                    tainted.state.set_deletion_policy(Some(DeletionPolicy::Retain));
+                    return self.change(tainted.becomes(tainted.state.clone())).await;
                 }
             }
         }
 
-        Ok(self.dispose(&left, stack_plan::policy_of(&left.state)).await?.end())
+        Ok(self.dispose(&tainted, stack_plan::policy_of(&tainted.state)).await?.end())
     }
 
     pub(super) fn warn_that_it_stays(
@@ -150,8 +157,9 @@ impl Engine<'_> {
         self.log.warn(logical_id, warning);
     }
 
-    /// Takes a resource state off the record, and does with its physical resources what a deletion policy
-    /// says.
+    /// Removes a resource from the record, and deletes or retains its physical resources according to `policy`. Most
+    /// resources have one physical resource. Some have several *parts*, such as an `AWS::IAM::Policy` with one inline
+    /// policy per role.
     pub(super) async fn dispose(
         &self,
         recorded: &RecordedResource,
@@ -169,7 +177,8 @@ impl Engine<'_> {
                 recorded.state = state;
             }
         } else {
-            // Without the resource state, no later run would know a single-resource stack.
+            // cdkd may manage the resource through a CloudFormation stack of its own. That stack has to go now, because
+            // no later run would know of it.
             let provider = self.host.provider(choose(Subject::Existing(&recorded.state)));
             if !provider.retain(&recorded.state).await {
                 return Ok(StepEnd::Unfinished);
@@ -203,9 +212,9 @@ impl Engine<'_> {
         self.give_up(&recorded, &last, policy, recorded.leaves()).await
     }
 
-    /// Ends a resource state's claim to a physical resource, and then makes the changes `then`. The resource
-    /// is deleted only if the policy says so, no other resource state stands for it (requirement P11), and it is the
-    /// stack's own (requirement P2).
+    /// Ends the claim of a recorded resource to one physical resource, and then applies the changes `then` to the
+    /// record. The physical resource is deleted only if the policy says so, no other entry of the record uses it
+    /// (requirement P11), and this stack owns it (requirement P2).
     pub(super) async fn give_up(
         &self,
         recorded: &RecordedResource,
@@ -256,8 +265,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Finds out whether a physical resource on record is the stack's own. A name from a template may be
-    /// somebody else's by now.
+    /// Finds out whether this stack still owns a physical resource. The evidence is a generated id, the tags that cdkd
+    /// has set on the create (its *marks*), or the records of other stacks.
     pub(super) async fn ownership(
         &self,
         recorded: &RecordedResource,
@@ -288,10 +297,10 @@ impl Engine<'_> {
                     }
                 }
                 Ok(None) if is_unproven => return Ok(Ownership::Gone),
-                // A read may miss what is new, so a delete is sent all the same where that is allowed.
+                // A read may miss a resource that was just created, so the delete is sent anyway.
                 Ok(None) => return Ok(Ownership::Own),
                 Err(error) if is_unsure => return Err(error),
-                // The record is proof enough for a role that may delete, but not read.
+                // The role may be allowed to delete, but not to read. Then the record is proof enough.
                 Err(_) => {}
             }
         }
@@ -305,7 +314,7 @@ impl Engine<'_> {
         self.ownership_by_records(state, physical).await
     }
 
-    /// Takes a physical resource as the stack's own unless the record of another stack has it too.
+    /// Assumes that this stack owns a physical resource, unless the record of another stack lists it too.
     async fn ownership_by_records(
         &self,
         state: &ResourceState,
@@ -315,7 +324,8 @@ impl Engine<'_> {
             self.resources_of(address).iter().any(|recorded| physical.identity.belongs_to(&recorded.state))
         };
 
-        // Two runs at the same moment may both have written a setting of something that is outside of both stacks.
+        // Two concurrent runs may both have written a setting of a resource that belongs to neither stack, such as the
+        // policy of an external bucket.
         let is_setting_outside = physical.identity.is_attachment()
             && services::has_existence_check(&physical.type_name)
             && !state.depends_on().any(is_parent);
@@ -342,7 +352,7 @@ impl Engine<'_> {
         }
 
         let body = delete_options(state, takes_snapshot);
-        let direct = |operation: Operation, body: Value| Request {
+        let request_by_physical_id = |operation: Operation, body: Value| Request {
             identifier: Some(state.id().to_owned()),
             body,
             ..Request::new(operation, &request.address, state.type_name(), Vec::new())
@@ -351,7 +361,7 @@ impl Engine<'_> {
         if body.is_object()
             && let Some(patch) = deletes::preparation(state.type_name(), state.properties())
         {
-            match self.call(direct(Operation::Update, patch), None).await {
+            match self.call(request_by_physical_id(Operation::Update, patch), None).await {
                 // An earlier try has made the update, or the resource is gone.
                 Err(error) if matches!(Fault::from_error(&error), Fault::NotUpdatable | Fault::NotFound) => {}
                 end => finish!(end?),
@@ -359,7 +369,7 @@ impl Engine<'_> {
         }
 
         if takes_snapshot && provider.has_own_stack() {
-            finish!(self.call(direct(Operation::Delete, body), None).await?);
+            finish!(self.call(request_by_physical_id(Operation::Delete, body), None).await?);
             // CloudFormation deletes the stack, and accepts that its resource is gone.
             return self.call(request, Some(state)).await;
         }

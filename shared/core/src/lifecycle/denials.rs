@@ -1,8 +1,9 @@
-//! A role may be allowed to use a service only through Cloud Control. If a direct call is denied to the role before it has changed
-//! anything, Cloud Control gets that call with the same role, and so all further ones of the invocation for this resource.
+//! Falls back to Cloud Control when IAM denies a direct call to a service. A role may be allowed to use a service only
+//! through Cloud Control. If the denied call has changed nothing, Cloud Control gets it with the same role, and also
+//! gets all further calls for that resource in this invocation.
 //!
-//! The denied call has its outcome in the journal like any other, so nothing else has to be stored. A later invocation makes a
-//! direct call again, and is denied again.
+//! The fallback is not stored: the journal has the denied call like any other failure. A later invocation tries the
+//! direct call again.
 
 use super::engine::Engine;
 use crate::error::Error;
@@ -14,7 +15,7 @@ use crate::services::update_scope::is_updated_by_item;
 use crate::state::ResourceState;
 
 impl Engine<'_> {
-    /// Notes whether the refusal of a call leaves its resource to Cloud Control.
+    /// If a direct call was denied, routes the further calls for its resource to Cloud Control.
     pub(super) fn note_denial(&self, provider: ProviderKind, intent: &Intent, refused: &Refused) {
         if provider == ProviderKind::Service
             && is_denied_to(&self.settings.budget.acting_role, &refused.code, &refused.message)
@@ -24,7 +25,7 @@ impl Engine<'_> {
         }
     }
 
-    /// Whether a call that has failed with this provider is made again, because Cloud Control gets it now.
+    /// Whether a failed direct call is to be repeated through Cloud Control.
     pub(super) fn goes_to_cloud_control(
         &self,
         provider: ProviderKind,
@@ -45,7 +46,8 @@ impl Engine<'_> {
     }
 }
 
-/// Whether a direct update leaves items alone that Cloud Control would remove, although the plan has not named them.
+/// Whether a direct update changes a list item by item. Cloud Control would write the whole list, and so remove items
+/// that the plan has not named. Such an update must not fall back.
 fn spares_items_of_others(intent: &Intent) -> bool {
     let mut patched = intent.body.as_array().into_iter().flatten().filter_map(schema::patched);
     intent.operation == Operation::Update && patched.any(|list| is_updated_by_item(&intent.type_name, &list))

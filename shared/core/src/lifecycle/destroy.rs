@@ -1,5 +1,7 @@
-//! Destroys a stack. What its policies retain leaves the record last, so that a deploy after a failed destroy goes on with these
-//! resources. It would otherwise create empty ones, or find their names taken.
+//! Destroys a stack in two passes: first the resources that are deleted, then the ones that a deletion policy retains.
+//!
+//! If the first pass fails, the retained resources are still in the state record, and a later deploy continues with
+//! them. Otherwise that deploy would create empty resources, or find their names taken.
 
 use super::engine::Engine;
 use super::phases::Worked;
@@ -37,7 +39,8 @@ impl Engine<'_> {
         self.delete_all(deletes, async |step| self.delete_or_give_up(step).await).await
     }
 
-    /// Whether the next destroy would retain the resource of a step too. That is not so if only the input of this one lists it.
+    /// Whether the deletion policy of a step's resource, or of a nested stack around it, retains it. A resource that
+    /// only the input of this destroy retains does not qualify.
     fn is_retained_by_policy(&self, step: &Step) -> bool {
         let retains = |address: &ResourceAddress| {
             self.resource(address).is_some_and(|state| !stack_plan::is_deleted(&state))
@@ -46,7 +49,8 @@ impl Engine<'_> {
         step.id == step.address && (retains(&step.id) || step.id.ancestors().any(|stack| retains(&stack)))
     }
 
-    /// Leaves a retained resource on record for now. AWS may delete it together with what it is built on.
+    /// Leaves a retained resource in the record for now. It may be marked as possibly gone, because AWS may delete it
+    /// together with its dependencies.
     async fn hold_back(&self, step: &Step) -> Result<StepEnd> {
         let Some(state) = self.resource(&step.id) else { return Ok(StepEnd::Unchanged) };
 

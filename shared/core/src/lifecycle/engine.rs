@@ -1,4 +1,9 @@
-//! The state that the steps of one invocation share.
+//! Defines [`Engine`], which carries out steps on one stack during one Lambda invocation. The other files of
+//! `lifecycle` add methods to it.
+//!
+//! This file has what the concurrent steps share: the state record and its journal, the time budget, and locks on
+//! physical resources. Several entries of the record can stand for one physical resource, so the locks use its
+//! [`ResourceIdentity`], not a logical id.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -41,10 +46,12 @@ pub struct Engine<'h> {
     pub log: StepLog,
     pub(super) interrupt: Interrupt,
     pub(super) giving_up: GivingUp,
-    /// When the calls that are followed now are left open again. That is the end of the time budget, unless other work waits for them.
+    /// When steps stop waiting for their calls, and leave them open. This is the end of the time budget, unless a
+    /// rollback shortens it to do other work.
     pub(super) waits_until: Cell<Timestamp>,
-    /// The calls without an outcome that no step follows at the moment.
+    /// The *open* calls (the journal has their intent, but no outcome) that no step follows at the moment.
     pub(super) open: RefCell<Vec<Open>>,
+    /// How many intents of calls have been numbered so far.
     pub(super) intents: Cell<u64>,
     /// See [`TimeBudget::in_use_until`].
     pub(super) in_use_until: Cell<Timestamp>,
@@ -52,24 +59,27 @@ pub struct Engine<'h> {
     pub(super) permissions_changed: Cell<Timestamp>,
     /// Tells the schedule which resources others can use although AWS still works on them (requirement P30).
     pub(super) usable: RefCell<Option<UnboundedSender<ResourceAddress>>>,
-    /// The steps for which a failed apply does not wait, because its rollback can begin without them.
+    /// The steps that a failed apply does not wait for, because the rollback can begin without them.
     pub(super) dispensable: RefCell<BTreeSet<ResourceAddress>>,
-    /// The errors of the patches that Cloud Control has refused and that a temporary stack gets next, by logical id.
+    /// The errors of the updates that Cloud Control has refused, and that CloudFormation tries next in a temporary
+    /// stack.
     pub(super) refused_patches: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// The resources for which a direct call was [denied](super::denials).
     pub(super) denied_direct_calls: RefCell<BTreeSet<ResourceAddress>>,
     /// The resources that the clean-up, destroy or rollback of this invocation deletes.
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
-    /// The logical ids whose states stand or stood for each physical resource. It is made when it is first
-    /// needed.
+    /// For each physical resource, the logical ids that refer or have referred to it. The index is built on first use.
     index: RefCell<Option<HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>>>,
     locks: RefCell<HashMap<ResourceIdentity, Arc<Mutex<()>>>>,
-    /// The physical resources of other stacks, as far as they were needed.
+    /// A cache of the physical resources of other stacks, each with its stack.
     elsewhere: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
 }
 
 /// Returns the physical resources that a resource state has, or is about to have.
-pub(super) fn concerned(address: &ResourceAddress, state: &ResourceState) -> BTreeSet<ResourceIdentity> {
+pub(super) fn affected_identities(
+    address: &ResourceAddress,
+    state: &ResourceState,
+) -> BTreeSet<ResourceIdentity> {
     let described = identity::described(state.type_name(), state.properties());
     let mut identities: BTreeSet<_> = described.into_iter().map(|physical| physical.identity).collect();
     if !state.id().is_empty() {
@@ -78,12 +88,12 @@ pub(super) fn concerned(address: &ResourceAddress, state: &ResourceState) -> BTr
     identities
 }
 
-/// The right to work on some physical resources. It ends when it is dropped.
+/// Locks on some physical resources, which are released on drop.
 pub(super) type Locked = Vec<OwnedMutexGuard<()>>;
 
 impl<'h> Engine<'h> {
-    /// `found` is the journal as the invocation has found it.
-    pub fn new(host: &'h dyn Host, mut settings: Settings, found: &Journal) -> Self {
+    /// Creates an engine that continues from the journal which earlier invocations have left.
+    pub fn new(host: &'h dyn Host, mut settings: Settings, journal: &Journal) -> Self {
         // Each invocation begins this wait anew, so one that is longer than an invocation would never end.
         let time_left = settings.budget.ends.since(host.now());
         settings.permission_delay = settings.permission_delay.min(time_left / 2);
@@ -95,11 +105,11 @@ impl<'h> Engine<'h> {
             settings,
             log: StepLog::default(),
             interrupt: Interrupt::new(),
-            open: RefCell::new(found.open.clone()),
-            intents: Cell::new(found.intents),
+            open: RefCell::new(journal.open.clone()),
+            intents: Cell::new(journal.intents),
             in_use_until: Cell::new(Timestamp::EPOCH),
-            // An earlier invocation may have changed some just now.
-            permissions_changed: Cell::new(if found.intents > 0 { host.now() } else { Timestamp::EPOCH }),
+            // An earlier invocation may have changed permissions just now.
+            permissions_changed: Cell::new(if journal.intents > 0 { host.now() } else { Timestamp::EPOCH }),
             usable: RefCell::default(),
             dispensable: RefCell::default(),
             refused_patches: RefCell::default(),
@@ -128,23 +138,24 @@ impl<'h> Engine<'h> {
         self.open.borrow().iter().any(|open| open.intent.address == address)
     }
 
-    /// Returns the pending deletes.
-    pub(super) fn waiting(&self) -> Vec<RecordedResource> {
+    /// Returns the pending deletes: old resources that are still in the record, and wait for a clean-up.
+    pub(super) fn pending_deletes(&self) -> Vec<RecordedResource> {
         self.record().pending_resources().map(|(id, state)| RecordedResource::pending(id, state)).collect()
     }
 
     /// Returns the resource state of a logical id and its pending deletes.
     pub(super) fn resources_of(&self, address: &ResourceAddress) -> Vec<RecordedResource> {
-        let waiting = self.waiting().into_iter().filter(|recorded| recorded.address == address);
+        let waiting = self.pending_deletes().into_iter().filter(|recorded| recorded.address == address);
         let live = self.resource(address).map(|state| RecordedResource::live(address, &state));
         live.into_iter().chain(waiting).collect()
     }
 
-    /// Returns a resource state as the record has it by now.
+    /// Looks a resource up in the record again, to get its latest state.
     pub(super) fn current(&self, recorded: &RecordedResource) -> Option<RecordedResource> {
         self.resources_of(&recorded.address).into_iter().find(|other| other.is(recorded))
     }
 
+    /// Returns the physical resources of a record entry, with identifiers for this account and region.
     pub(super) fn physical_resources(
         &self,
         address: &ResourceAddress,
@@ -172,7 +183,7 @@ impl<'h> Engine<'h> {
 
     /// Whether the time budget is spent, or the work is interrupted. Then no new step starts, and calls that still run are left to
     /// the next invocation.
-    pub(super) fn is_late(&self) -> bool {
+    pub(super) fn is_out_of_time(&self) -> bool {
         self.host.now() >= self.waits_until.get() || self.interrupt.has_come()
     }
 
@@ -193,10 +204,12 @@ impl<'h> Engine<'h> {
         for entry in &entries {
             let Entry::Change(change) = entry else { continue };
             change.apply(&mut self.host.record().borrow_mut());
+
             let Some((logical_id, state)) = change.resource() else { continue };
             if let Some(index) = &mut *self.index.borrow_mut() {
-                note(index, logical_id, state);
+                add_to_index(index, logical_id, state);
             }
+
             if matches!(change, Change::Put { .. })
                 && state.is_unfinished()
                 && let Some(usable) = &*self.usable.borrow()
@@ -213,33 +226,40 @@ impl<'h> Engine<'h> {
             index.get_or_insert_with(|| {
                 let mut index = HashMap::new();
                 for recorded in all_recorded(&self.record()) {
-                    note(&mut index, &recorded.address, &recorded.state);
+                    add_to_index(&mut index, &recorded.address, &recorded.state);
                 }
                 index
             })
         })
     }
 
-    /// Notes that a resource state may come back on record.
-    pub(super) fn expect(&self, address: &ResourceAddress, state: &ResourceState) {
-        note(&mut self.index(), address, state);
+    /// Adds a resource state to the index, because a rollback may write it to the record again.
+    pub(super) fn index_state(&self, address: &ResourceAddress, state: &ResourceState) {
+        add_to_index(&mut self.index(), address, state);
     }
 
-    /// Returns the resource states that stand for a physical resource, except `own`. What is only to be
-    /// thrown away, or has left for another stack, does not count.
+    /// Returns the entries of the record that stand for a physical resource, apart from `excluded`. The remains of
+    /// failed creates, and resources that have moved to another stack, are left out.
     pub(super) fn other_users(
         &self,
         identity: &ResourceIdentity,
-        own: &RecordedResource,
+        excluded: &RecordedResource,
     ) -> Vec<RecordedResource> {
         let index = self.index();
-        let holds = |recorded: &RecordedResource| {
-            !recorded.is(own)
+        let is_user = |recorded: &RecordedResource| {
+            !recorded.is(excluded)
                 && recorded.taint().is_none()
                 && recorded.state.destination().is_none()
                 && identity::identities(&recorded.address, &recorded.state).contains(identity)
         };
-        index.get(identity).into_iter().flatten().flat_map(|id| self.resources_of(id)).filter(holds).collect()
+
+        index
+            .get(identity)
+            .into_iter()
+            .flatten()
+            .flat_map(|id| self.resources_of(id))
+            .filter(is_user)
+            .collect()
     }
 
     /// Returns another stack that has a physical resource on record.
@@ -248,27 +268,29 @@ impl<'h> Engine<'h> {
         identity: &ResourceIdentity,
         reach: Reach,
     ) -> Result<Option<RecordKey>> {
-        let mut known = self.elsewhere.lock().await;
-        if let Some(identities) = known.get(&reach) {
+        let mut cache = self.elsewhere.lock().await;
+        if let Some(identities) = cache.get(&reach) {
             return Ok(identities.get(identity).cloned());
         }
+
         let mut identities = BTreeMap::new();
         let mut visit = |key: &RecordKey, record: &Record| {
-            let sure = all_recorded(record)
+            let certain = all_recorded(record)
                 .into_iter()
                 .filter(|recorded| !recorded.state.is_doubtful() && recorded.taint().is_none());
-            let held = sure.flat_map(|recorded| identity::identities(&recorded.address, &recorded.state));
+            let held = certain.flat_map(|recorded| identity::identities(&recorded.address, &recorded.state));
             identities.extend(
                 held.filter(|identity| identity.is_global() || key.region == self.key().region)
                     .map(|identity| (identity, key.clone())),
             );
         };
+
         self.host.other_stacks(reach, &mut visit).await?;
-        Ok(known.entry(reach).or_insert(identities).get(identity).cloned())
+        Ok(cache.entry(reach).or_insert(identities).get(identity).cloned())
     }
 
-    /// Waits until no other step works on these physical resources. They are taken in their order, so two
-    /// steps never wait for each other.
+    /// Waits until no other step works on these physical resources. The locks are taken in sorted order, which prevents
+    /// deadlocks.
     pub(super) async fn lock(&self, identities: &BTreeSet<ResourceIdentity>) -> Locked {
         let mut locked = Vec::new();
         if Safeguard::LockIdentities.is_on() {
@@ -285,7 +307,7 @@ impl<'h> Engine<'h> {
     pub(super) fn identities_of(&self, address: &ResourceAddress) -> BTreeSet<ResourceIdentity> {
         let mut identities = BTreeSet::new();
         for RecordedResource { state, .. } in self.resources_of(address) {
-            identities.extend(concerned(address, &state));
+            identities.extend(affected_identities(address, &state));
             if let Some(embedded) = &facts(state.type_name()).identity.embedded {
                 let is_item = |identity: &&ResourceIdentity| {
                     identity.kind == embedded.type_name && identity.belongs_to(&state)
@@ -297,7 +319,7 @@ impl<'h> Engine<'h> {
     }
 }
 
-fn note(
+fn add_to_index(
     index: &mut HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>,
     address: &ResourceAddress,
     state: &ResourceState,
@@ -307,7 +329,8 @@ fn note(
     }
 }
 
-/// Returns from a function unless a call or step has come to its end in this invocation.
+/// Like `?` for the time limit: returns `Unfinished` from the enclosing function if a call or step has not ended in
+/// this invocation.
 macro_rules! finish {
     ($end:expr) => {
         if $end == $crate::protocol::call::End::Unfinished {

@@ -1,4 +1,8 @@
-//! What the lifecycle needs from the place where it runs.
+//! Defines [`Host`], through which the lifecycle reaches everything outside of itself: the clock, the journal, secrets,
+//! providers and the records of other stacks.
+//!
+//! The core has no I/O. The Lambda function `provision` implements this trait with AWS, and tests implement it in
+//! memory.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,17 +27,17 @@ use crate::template::macros::Confirmation;
 use crate::timestamp::Timestamp;
 use crate::value::{Node, Text};
 
-/// Something for which the lifecycle waits.
+/// A boxed future, which lets [`Host`] be a trait object.
 pub type Pending<'a, T> = futures::future::LocalBoxFuture<'a, T>;
 
-/// Which other stacks are looked at.
+/// Which other stacks a search covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reach {
-    /// Those that the same run deploys.
+    /// The stacks that the same run deploys.
     Run,
-    /// All that are on record, apart from those that the same run destroys.
+    /// All stacks that have a record, except the ones that the same run destroys.
     StackCatalog,
-    /// Those too. Their resources are still theirs, and may be retained.
+    /// All stacks that have a record. A stack that is being destroyed still owns its resources, and may retain them.
     EveryRecord,
 }
 
@@ -59,10 +63,10 @@ pub trait Host {
 
     fn provider(&self, kind: ProviderKind) -> &dyn Provider;
 
-    /// Fails if an alarm that the deploy watches has gone off. It need not ask each time.
+    /// Fails if an alarm that the deploy watches has gone off. The host may reuse a recent answer.
     fn check_alarms(&self) -> Pending<'_, Result<()>>;
 
-    /// Waits until a provider may get a further call for a type (requirement P7).
+    /// Waits until the rate limit allows another call to a provider for a type (requirement P7).
     fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a ResourceType) -> Pending<'a, ()>;
 
     /// Reads the secrets that a call sends, and returns their versions.
@@ -74,7 +78,8 @@ pub trait Host {
     /// Reads the secrets of a resource state as far as possible, so that they are masked when AWS repeats them.
     fn recognize_secrets<'a>(&'a self, state: &'a ResourceState) -> Pending<'a, ()>;
 
-    /// Compares values on record with those in the `desired` properties by their plaintexts, and by what AWS has at the address.
+    /// Finds out whether masked values in the record equal the `desired` ones. It compares their plaintexts, and what
+    /// AWS has at `address`.
     fn compare_live_forms<'a>(
         &'a self,
         address: Option<Address<'a>>,
@@ -82,14 +87,15 @@ pub trait Host {
         values: &'a [UndecidedValue],
     ) -> Pending<'a, Result<Vec<Comparison>>>;
 
-    /// Returns attributes as they go on record if a handler responds with them. Returns `None` if their secrets cannot be read.
+    /// Returns the attributes of a custom resource as the record stores them, with their secrets hidden. Returns `None`
+    /// if these secrets cannot be read.
     fn conceal_attributes<'a>(
         &'a self,
         state: &'a ResourceState,
         attributes: &'a Node,
     ) -> Pending<'a, Result<Option<Map<String, Value>>>>;
 
-    /// Returns the attributes of an adopted resource as they go on record.
+    /// Reads the attributes that an adoption has asked CloudFormation for, and returns them as the record stores them.
     fn read_probes<'a>(
         &'a self,
         address: &'a ResourceAddress,
@@ -99,13 +105,14 @@ pub trait Host {
     /// Deletes an [attribute store](crate::secrets::attribute_store), unless it is gone.
     fn delete_attribute_store<'a>(&'a self, name: &'a str) -> Pending<'a, Result<()>>;
 
-    /// Returns a text with the values of its attributes that are [kept on suspicion](crate::secrets::attribute_store::is_kept_on_suspicion).
+    /// Fills in the values of a text that cdkd has [hidden only as a
+    /// precaution](crate::secrets::attribute_store::is_kept_on_suspicion).
     fn reveal<'a>(&'a self, text: &'a Text) -> Pending<'a, Result<String>>;
 
     /// Returns the properties whose secrets can still be read.
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>>;
 
-    /// Answers the dynamic references for which an evaluation has asked. Returns whether there were any.
+    /// Resolves the dynamic references that an evaluation has asked for. Returns whether there were any.
     fn look_up<'a>(&'a self, lookups: &'a Lookups) -> Pending<'a, Result<bool>>;
 
     /// Runs macros with the real values of their parameters, and fails if their result is not the one that was planned.
@@ -114,14 +121,14 @@ pub trait Host {
     /// Withdraws the [exports](Step::exports) of a step. Fails while a stack outside of the run imports one.
     fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>>;
 
-    /// Shows values to the stacks of the run that [start early](crate::run::early).
+    /// Passes output values to the later stacks of the run, so that they can [start early](crate::run::early).
     fn offer(&self, values: Published) -> Pending<'_, Result<()>>;
 
     /// Reserves a physical resource for this stack. Returns `false` if another stack was first. `overwrites`
     /// says whether its create succeeds although the resource exists.
     fn claim<'a>(&'a self, identity: &'a ResourceIdentity, overwrites: bool) -> Pending<'a, Result<bool>>;
 
-    /// Shows the records of other stacks to `visit`, except of those that the same run destroys.
+    /// Calls `visit` with the record of each other stack within `reach`.
     fn other_stacks<'a>(
         &'a self,
         reach: Reach,

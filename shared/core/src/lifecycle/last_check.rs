@@ -1,6 +1,7 @@
-//! The last check before a call: nothing that cdkd has put in the place of a value reaches a service as a text.
+//! The last check before a call is sent: no placeholder for a secret or an unknown value may reach AWS as literal text.
+//! That could happen if a template uses a secret as a JSON key, for example. `calls` runs the check for every call.
 //!
-//! A reference that a template has as a plain text is the user's own, and is sent as it is (requirement S15).
+//! A dynamic reference that a template has as plain text is the user's own, and is sent unchanged (requirement S15).
 
 use crate::error::{Code, Error, Result};
 use crate::protocol::call::Request;
@@ -11,6 +12,7 @@ use crate::services::Operation;
 use crate::stack_plan::changes::update_route::fits_template;
 use crate::value::{Node, Piece};
 
+/// Fails if the request would write a placeholder to AWS.
 pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
     if !writes_placeholder(provider, request.operation, &request.placeholders.node(&request.body)) {
         return Ok(());
@@ -31,14 +33,16 @@ pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
 
 fn writes_placeholder(provider: ProviderKind, operation: Operation, body: &Node) -> bool {
     if provider == ProviderKind::TemporaryStack {
-        // The import may write its template, also before a delete. That has the stored form, in which a reference is a text.
+        // The template that imports the resource into the temporary stack may be written to AWS, even for a delete.
+        // That template has the recorded properties, in which a secret is only the text of its reference.
         let imported = body.pointer("/Before").map(Node::preview).unwrap_or_default();
         let desired = body.pointer("/Desired");
         return !fits_template(&lift(&imported, None))
             || desired.is_some_and(|desired| contains_placeholder(desired, provider));
     }
 
-    // Any other delete writes nothing, and has to work for whatever is on record. So do the old properties of a custom resource.
+    // Any other delete writes nothing, and has to work whatever the record contains. The old properties of a custom
+    // resource are exempt for the same reason.
     let written = body.pointer("/ResourceProperties").unwrap_or(body);
     operation != Operation::Delete && contains_placeholder(written, provider)
 }
@@ -51,7 +55,7 @@ fn contains_placeholder(node: &Node, provider: ProviderKind) -> bool {
         Node::List(items) => items.iter().any(|item| contains_placeholder(item, provider)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
             Piece::Plain(plain) => named_in(plain).is_some(),
-            // A template has the stored form, which is a mask for such a secret.
+            // This provider puts the recorded form into a template, and a generated secret is recorded only as a mask.
             Piece::Secret(secret) => provider.has_own_stack() && secret.minted.is_some(),
             Piece::Unknown(_) => true,
         }),

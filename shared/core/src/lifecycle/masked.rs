@@ -1,4 +1,9 @@
-//! Finds out what [masked values](crate::stack_plan::changes::masked) stand for, so that they alone change nothing.
+//! Keeps a [masked value](crate::stack_plan::changes::masked) from causing a change by itself.
+//!
+//! The state record never has a secret, only its *stored form*: a mask or a dynamic reference. So the record and the
+//! template can differ although both stand for the same value. Before a step, cdkd compares the real values. If they
+//! are equal, it *respells* the recorded value: it stores the template's form without calling AWS. A rollback undoes
+//! that.
 
 use serde_json::Value;
 
@@ -16,7 +21,7 @@ use crate::stack_plan::{self, Operation, Plan, PropertyChange, RequiredChange, S
 use crate::state::{Change, ResourceState};
 
 impl Deploy<'_> {
-    /// Gives the values on record the stored forms of the target, wherever both stand for the same value.
+    /// Respells the recorded values that stand for the same value as in the target.
     ///
     /// Fails if a value that may only be masked would replace the resource, or generate a new secret.
     pub(super) async fn compare_masked_values(&self, step: &Step, target: &Target<'_>) -> Result<()> {
@@ -49,7 +54,8 @@ impl Deploy<'_> {
         let mut unknown = Vec::new();
         for (value, comparison) in values.into_iter().zip(comparisons) {
             match comparison {
-                // A handler has got the reference as a text, and another resource an earlier value of the secret.
+                // The last deploy has sent the reference itself. A handler got it as text, and any other resource got a
+                // possibly older value of the secret.
                 Comparison::SameToday
                     if value.drops_reference() && !state.own().references_are_sent.is_absent() =>
                 {
@@ -84,7 +90,8 @@ impl Deploy<'_> {
 }
 
 impl Engine<'_> {
-    /// Deletes the attribute store of a resource that is about to leave the record. A replacement has the same one, and then it stays.
+    /// Deletes the stored secret attributes of a custom resource that is about to leave the record. The store stays if
+    /// a replacement shares it.
     pub(super) async fn delete_attribute_store(&self, state: &ResourceState) -> Result<()> {
         let Some(store) = state.attribute_store() else { return Ok(()) };
         let owners = all_recorded(&self.record())
@@ -96,8 +103,8 @@ impl Engine<'_> {
         self.host.delete_attribute_store(store).await
     }
 
-    /// Begins a rollback by putting the plain texts from before the run on record again, so that its calls send these. A reference
-    /// would be read anew, and its secret may have been rotated since.
+    /// Begins a rollback by recording the plain texts from before the run again, so that the rollback's calls send
+    /// these texts. A reference would be resolved anew, and its secret may have been rotated since.
     pub(super) async fn restore_plain_texts(&self, plan: &Plan) -> Result<()> {
         let nonce = &self.settings.budget.nonce;
         if self.record().resource_states().all(|(_, state)| state.respelled_by(nonce).is_empty()) {
@@ -105,7 +112,8 @@ impl Engine<'_> {
         }
         let respelled = self.with_respelled_values(plan);
 
-        // Snapshots show their sources as the rollback will leave them, with either form.
+        // A snapshot (such as a Lambda version) has a digest of its source. To update that digest, this builds the
+        // record as the rollback will leave it, once with references and once with plain texts.
         let mut with_references = self.record().clone();
         let mut with_plain_texts = with_references.clone();
         let mut changes = Vec::new();
@@ -129,7 +137,8 @@ impl Engine<'_> {
         self.change(changes).await.map(drop)
     }
 
-    /// Returns the plan with the stored forms that this run has found to mean the same, so that a rollback sends no mask.
+    /// Returns the plan with this run's respellings applied to the earlier states, so that a rollback sends no mask to
+    /// AWS.
     pub(super) fn with_respelled_values(&self, plan: &Plan) -> Plan {
         let nonce = &self.settings.budget.nonce;
         let mut plan = plan.clone();
@@ -189,10 +198,12 @@ fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
     )
 }
 
+/// Returns the values whose stored forms do not tell whether they have changed.
 fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<UndecidedValue> {
     let mut pointers = undecided_pointers(state.properties(), &target.desired);
 
-    // Each response of a handler counts as another secret, which is no reason for a replacement if the value is the same.
+    // Each response of a custom resource's handler is treated as a new secret. That must not cause a replacement if the
+    // value is the same.
     if let Some(Value::Object(notes)) = &state.own().texts
         && matches!(target.required_change(state), RequiredChange::Replace { .. })
     {

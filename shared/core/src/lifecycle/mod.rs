@@ -1,20 +1,22 @@
-//! The life of a resource: create, update, replace, delete and roll back. `docs/concepts/lifecycle.md` states what always holds.
+//! Creates, updates, replaces, deletes and rolls back the resources of one stack. `docs/concepts/lifecycle.md` states
+//! the guarantees. Start with `phases`, which has the entry points of the [`Engine`].
 //!
-//! This code waits for others, so it is `async`, but it has no runtime and no clock. Everything outside comes from a [`Host`]
-//! and its four [providers](crate::provider). The function `provision` gives it AWS, and the simulation a cloud in memory.
+//! This code is `async`, but it has no runtime and no clock. It reaches the outside only through a [`Host`] and the
+//! host's [providers](crate::provider). The Lambda function `provision` connects it to AWS, and the simulation to a
+//! cloud in memory.
 //!
 //! | topic | here | related modules |
 //! |---|---|---|
 //! | replacing a resource after AWS has refused its update | `apply` | `stack_plan::changes::replacement` |
 //! | rolling back, also properties that the old template does not set | `rollback`, `found_values` | `stack_plan::rollback` |
-//! | calls of a run that has died | `recover` | `protocol::journal`, `protocol::call` |
+//! | calls of a run that has died | `open_calls` | `protocol::journal`, `protocol::call` |
 //! | cancelling, and updates that AWS goes on with | `give_up`, `ongoing` | `run::cancellation`, `services::rds_changes` |
 //! | direct calls that the role may not make | `denials` | `provider::choice` |
 //! | deletes that keep failing | `leftovers` | `stack_plan::removal::leftovers`, `run::plan::held_by_leftovers` |
 //! | Lambda versions and API deployments | `snapshots`, `stages` | `resource_types::snapshots`, `stack_plan::changes::snapshots`, `stack_plan::changes::pins` |
-//! | custom resources that empty others | `companions` | `resource_types::companions`, `stack_plan::removal::companions` |
+//! | custom resources that empty a bucket or repository | `companions` | `resource_types::companions`, `stack_plan::removal::companions` |
 //! | using a retained resource again | `reuse` | `stack_plan::rollback::resources`, `stack_plan::rollback::retained` |
-//! | resources that stay in an adopted stack | `remains` | `references::unadopted` |
+//! | resources that stay in an adopted stack | `unadopted` | `references::unadopted` |
 //! | masked values | `masked` | `stack_plan::changes::masked`, `secrets::comparison` |
 //! | secret attributes of custom resources | `last_check` | `provider::custom_attributes`, `secrets::attribute_store` |
 //! | records that version 0.1.0 has damaged | `repair` | [`crate::repair`] |

@@ -1,4 +1,9 @@
-//! The work of one invocation: to apply a plan and roll it back if it fails, or to delete.
+//! The entry points of a deploy: [`Engine::apply`] runs the create and update steps of a plan, and
+//! [`Engine::roll_back`] undoes them after a failure. [`Engine::delete_all`] runs the deletes of a clean-up or a
+//! destroy.
+//!
+//! A Lambda invocation may end before the work does. The result is then [`Worked::Unfinished`], and the next invocation
+//! calls the same function again, which continues from the journal.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,10 +46,13 @@ pub enum Worked {
     Done {
         deletes: usize,
     },
+    /// A step has failed, and the stack was left in this state.
     Failed(Error, UnfinishedState),
-    /// A step has failed, and the rollback has to wait until later stacks have rolled back their early creates.
+    /// A step has failed. Later stacks have already created resources from this stack's outputs, and have to roll them
+    /// back first.
     AwaitsConsumers(Error),
-    /// After this alarm, the earlier resources are restored as far as possible. The rest of the rollback waits for the other stacks.
+    /// An alarm has gone off, and the earlier resources are restored as far as possible. The deletes of the rollback
+    /// wait until the other stacks are restored too.
     Restored(Error),
 }
 
@@ -57,14 +65,14 @@ impl Worked {
     }
 }
 
-/// What the run says about the deploy of a stack.
+/// The settings of the run that apply to the deploy of one stack.
 pub struct DeployOptions<'a> {
     pub execution: &'a str,
     pub rollback: bool,
     pub wait: Wait,
     /// Whether the stack reads values of other stacks of the run.
     pub reads_from_run: bool,
-    /// It is there if the stack comes from CloudFormation.
+    /// Set if the run takes the stack over from CloudFormation.
     pub adoption: Option<Adoption<'a>>,
     /// What the stack goes back to, if the run is a rollback.
     pub rollback_resources: Option<&'a RollbackResources>,
@@ -93,7 +101,9 @@ impl Deploy<'_> {
         let Some(expansion) = expansion else { return Ok(End::Done) };
 
         let confirmation = self
-            .evaluate(|known| self.tree.scope(path, known, |scope| Ok(expansion.confirmation(scope, check))))
+            .evaluate(|sources| {
+                self.tree.scope(path, sources, |scope| Ok(expansion.confirmation(scope, check)))
+            })
             .await?;
         match confirmation {
             Some(confirmation) => self.engine.host.confirm_macros(&confirmation).await,
@@ -189,7 +199,7 @@ impl Engine<'_> {
         let has_early_consumers =
             plan.coordination.offers.is_some() && Safeguard::UndoEarlyCreatesFirst.is_on();
         if has_early_consumers && cancellation::is_cause_of(&error) {
-            // They are built only on new resources, so the earlier version is restored at once.
+            // The later stacks use only new resources of this one, so the earlier version can be restored at once.
             return Ok(match self.roll_back(plan, options, error, RollbackExtent::Restore).await? {
                 Worked::Restored(error) => Worked::AwaitsConsumers(error),
                 worked => worked,
@@ -253,7 +263,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Creates and updates the resources of a plan, each as soon as those that it needs allow. After a failure, no further one begins.
+    /// Creates and updates the resources of a plan, each as soon as its dependencies allow. After a failure, no further
+    /// step begins.
     pub(super) async fn apply_steps(
         &self,
         tree: &StackTree<'_>,
@@ -266,7 +277,8 @@ impl Engine<'_> {
         // Unless the run waits for everything, some resources may still be stabilizing when it ends.
         let mut stabilize_later = BTreeSet::new();
         if options.wait != Wait::Settled {
-            // An importer waits by itself, unless it is a stack of CloudFormation, which reads from the proxy stack.
+            // An importing cdkd stack waits for a resource by itself. A CloudFormation stack cannot: it reads the
+            // exports from a proxy stack. So with a proxy, this run waits for the exported resources.
             let root = tree.stack(&StackPath::ROOT)?;
             let awaited = if plan.proxy.is_some() {
                 exported_resources(&root.template, &root.conditions)
@@ -284,7 +296,7 @@ impl Engine<'_> {
         Box::pin(self.repair_masked_attributes(plan)).await?;
         deploy.complete_snapshots().await?;
 
-        // Later stacks that start early are offered the values of this one as its resources come into being.
+        // Later stacks that start early get each output as soon as its resources exist.
         let offers = Offers::begin(&deploy).await?;
         let expansions = Expansion::kept_in(tree);
         let apply_step = async |address: &ResourceAddress| {
@@ -309,7 +321,8 @@ impl Engine<'_> {
         }
 
         for (path, _) in tree.stacks() {
-            // A template without steps may have had some if its macros had known the values.
+            // A template without steps was not checked above, and its macros may give another result with the real
+            // values.
             if deploy.confirm_macros(path, expansions.get(&path), options.macro_check).await?
                 == End::Unfinished
             {
@@ -317,7 +330,7 @@ impl Engine<'_> {
             }
 
             // This checks that the outputs can be published, and reads attributes that only they use.
-            deploy.evaluate(|known| tree.outputs(path, known)).await?;
+            deploy.evaluate(|sources| tree.outputs(path, sources)).await?;
         }
         Ok(End::Done)
     }
@@ -338,7 +351,8 @@ impl Engine<'_> {
         Ok(Worked::from_end(end, plan.deletes.len()))
     }
 
-    /// Lets deletes be repeated while something still uses their resources, if AWS frees one of these late (requirement P27).
+    /// If one of the steps has a type that AWS frees late, lets deletes be retried while their resources are still in
+    /// use (requirement P27).
     pub(super) async fn retry_deletes_while_in_use(&self, steps: &[Step]) -> Result<()> {
         if steps.iter().any(|step| facts(&step.type_name).timing.is_freed_late) {
             self.in_use_until.set(self.host.locked_since().await? + DELETE_RETRY_TIMEOUT);

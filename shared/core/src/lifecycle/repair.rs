@@ -1,4 +1,9 @@
-//! Carries out the [repairs](crate::repair) that need AWS or secrets, and puts their results on record.
+//! Carries out the [repairs](crate::repair) of state records that cdkd 0.1.0 has damaged, as far as they need AWS or
+//! secrets.
+//!
+//! That version stored some credentials of custom resources in plain text, and masked some attributes that only
+//! happened to contain the text of a secret. The recovery repairs the credentials, and the start of an apply repairs
+//! the attributes.
 
 use super::engine::Engine;
 use crate::address::ResourceAddress;
@@ -11,7 +16,8 @@ use crate::stack_plan::restored_response::RestoredResponse;
 use crate::value::Node;
 
 impl Engine<'_> {
-    /// Moves the credentials that custom resources have in plain text into their attribute stores.
+    /// Moves plain-text credentials from the attributes of custom resources into their attribute stores in Secrets
+    /// Manager.
     pub(super) async fn repair_exposed_credentials(&self) -> Result<()> {
         let addresses = resources_to_repair(&self.record());
         for address in addresses {
@@ -31,7 +37,7 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Repairs the attributes that were masked by chance, before any step uses one.
+    /// Repairs the attributes that were masked by coincidence, before any step uses one.
     pub(super) async fn repair_masked_attributes(&self, plan: &Plan) -> Result<()> {
         let ids: Vec<ResourceAddress> = self.record().addresses().cloned().collect();
         for id in ids {
@@ -43,7 +49,7 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Reads a resource if it has masked attributes that AWS can tell again, and puts those on record.
+    /// Reads the masked attributes of a resource from AWS again, where that is possible, and records them.
     pub(super) async fn repair_attributes_from_aws(&self, address: &ResourceAddress) -> Result<()> {
         let names = self.record().view(address).map(readable_masked_attributes).unwrap_or_default();
         if names.is_empty() {
@@ -65,6 +71,7 @@ impl Engine<'_> {
         self.change(vec![put(address, state)]).await.map(drop)
     }
 
+    /// Records the attributes of a custom resource as the plan has reconstructed them.
     async fn restore_response(&self, address: &ResourceAddress, response: &RestoredResponse) -> Result<()> {
         let Some(mut state) = self.resource(address) else { return Ok(()) };
         let Some(restored) = response.attributes_of(&state) else { return Ok(()) };

@@ -1,4 +1,6 @@
-//! This module notes what the steps of an invocation do, for people: `progress.json` while they run, and
+//! Tracks which steps of an invocation are running, done or failed, and collects their warnings.
+//!
+//! `steps` reports each start and end here. Users see the log in `progress.json` while the steps run, and in
 //! `result.json` afterwards.
 
 use std::cell::RefCell;
@@ -19,17 +21,17 @@ pub struct StepLog {
     /// The finished steps that had an effect.
     pub done: RefCell<Vec<DoneStep>>,
     pub failed: RefCell<Vec<DoneStep>>,
-    /// The steps that are being carried out, or were last.
+    /// The schedule that is being carried out, or was carried out last.
     pub(super) schedule: RefCell<Schedule>,
     /// What these steps are to do, by their ids.
     planned: RefCell<BTreeMap<ResourceAddress, PlannedStep>>,
-    /// When the steps running have started, by their ids.
+    /// The start times of the running steps, by their ids.
     running: RefCell<BTreeMap<ResourceAddress, Timestamp>>,
-    /// Until when the handlers of these logical ids may answer.
+    /// When the handlers of these custom resources time out.
     deadlines: RefCell<BTreeMap<ResourceAddress, Timestamp>>,
     /// The logical ids whose services have to finish an earlier change first.
     awaiting_service: RefCell<BTreeSet<ResourceAddress>>,
-    /// What people should know about the steps, by logical id.
+    /// The warnings for the user, by logical id.
     warnings: RefCell<BTreeMap<ResourceAddress, String>>,
 }
 
@@ -44,18 +46,20 @@ impl StepLog {
     pub(super) fn start(&self, engine: &Engine<'_>, address: &ResourceAddress) {
         let recovers = self.planned.borrow().get(address).is_some_and(|step| step.operation == Work::Recover);
         let open = engine.open.borrow();
-        // A call to be recovered is that of another run.
+        // The call of a recovery step belongs to another run, so its time is ignored.
         let calls = open.iter().filter(|open| !recovers && open.intent.address == address.without_number());
         let since = calls.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
         self.running.borrow_mut().insert(address.to_owned(), since);
     }
 
-    /// Notes that a step has come to its end. `did` is what it did, or `None` if it failed.
+    /// Notes that a step has ended. `did` is its work, or `None` if it has failed. The id of a step is its address,
+    /// with a number added for a pending delete.
     pub(super) fn end(&self, engine: &Engine<'_>, id: &ResourceAddress, did: Option<Work>) {
         self.end_wait_for_service(&id.without_number());
         let now = engine.host.now();
         let started = self.running.borrow_mut().remove(id).unwrap_or(now);
         let planned = self.planned.borrow().get(id).cloned();
+
         let state = if matches!(did, Some(Work::Delete | Work::Retain)) {
             None
         } else {
@@ -67,6 +71,7 @@ impl StepLog {
             None
         };
         let type_name = state.as_ref().map(|state| state.type_name().to_owned());
+
         let step = DoneStep {
             logical_id: id.without_number().into(),
             operation: did.or(planned.as_ref().map(|step| step.operation)).unwrap_or(Work::Recover),
@@ -77,6 +82,7 @@ impl StepLog {
             waited_for: self.schedule.borrow().waited_for(id).map(|id| id.without_number().into()),
             warning: self.warnings.borrow_mut().remove(&id.without_number()),
         };
+
         let list = if did.is_some() { &self.done } else { &self.failed };
         list.borrow_mut().push(step);
     }
@@ -99,7 +105,7 @@ impl StepLog {
         self.awaiting_service.borrow_mut().remove(address);
     }
 
-    /// Puts a step back that has started too early.
+    /// Returns a step to the schedule, because an attribute that it needs is not available yet.
     pub(super) fn put_back(&self, address: &ResourceAddress) {
         self.running.borrow_mut().remove(address);
         self.schedule.borrow_mut().put_back(address);
@@ -115,13 +121,13 @@ impl StepLog {
     pub(super) fn warn(&self, address: &ResourceAddress, warning: String) {
         let mut warnings = self.warnings.borrow_mut();
         match warnings.get_mut(address) {
-            Some(known) if known.contains(&warning) => {}
-            Some(known) => known.extend(["; ", &warning]),
+            Some(existing) if existing.contains(&warning) => {}
+            Some(existing) => existing.extend(["; ", &warning]),
             None => drop(warnings.insert(address.to_owned(), warning)),
         }
     }
 
-    /// Whether some steps are running, and all of them are among these.
+    /// Whether at least one step is running, and all running steps are among `ids`.
     pub(super) fn runs_only(&self, ids: &BTreeSet<ResourceAddress>) -> bool {
         let running = self.running.borrow();
         !running.is_empty() && running.keys().all(|id| ids.contains(id))

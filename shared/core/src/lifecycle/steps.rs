@@ -1,4 +1,8 @@
-//! This module runs the steps of a schedule within one invocation.
+//! Runs steps concurrently, in the order of their dependencies, until all have ended or the invocation runs out of
+//! time.
+//!
+//! Apply, clean-up, rollback and recovery all use [`Engine::run`]. Each passes its steps and a function that carries
+//! out one step.
 
 use futures::StreamExt as _;
 use futures::channel::mpsc;
@@ -14,9 +18,8 @@ use crate::run::documents::done::Work;
 use crate::run::steps::apply::{OtherSteps, error_of_steps, is_raised};
 use crate::schedule::{Needs, Schedule};
 
-/// The largest number of steps that run at the same time. Most of its time, a step waits for AWS. Those whose
-/// calls wait for their turn keep their order, so one that is more urgent and starts later has to wait for
-/// them.
+/// The largest number of steps that run at the same time. A step mostly waits for AWS. The limit matters because
+/// rate-limited calls are served in order, so an urgent step that starts late has to wait for all earlier ones.
 const MOST_STEPS: usize = 100;
 
 /// How a step ended.
@@ -24,10 +27,11 @@ const MOST_STEPS: usize = 100;
 pub(crate) enum StepEnd {
     /// Some of its calls have not ended. A later invocation continues with the step.
     Unfinished,
-    /// It uses an attribute that AWS does not return yet, because the resource is still being created. It
-    /// starts again after that.
+    /// The step needs an attribute of a resource that is still being created. It starts again when that create has
+    /// ended.
     TooEarly,
-    /// It is an early create that waits for the turn of its stack, or a delete that waits for the next run. So does all that needs it.
+    /// The step is an early create that waits for its stack's dependencies, or a delete that waits for the next run.
+    /// The steps that need it wait too.
     Postponed,
     /// There was nothing to do.
     Unchanged,
@@ -69,9 +73,9 @@ impl Engine<'_> {
         }
     }
 
-    /// Starts each step as soon as what it needs is done or usable, as many at a time as [`MOST_STEPS`].
-    /// Near the time limit no new step starts, and those that run come to their end. `others` says what
-    /// happens after a failure.
+    /// Runs `work` for each step as soon as its dependencies are done or usable, for at most [`MOST_STEPS`] at a time.
+    /// Each of the `steps` is an id, its dependencies and its weight in the schedule. Near the time limit, no new step
+    /// starts. `others` says what the other steps do after a failure.
     pub(super) async fn run<N: Into<Needs>>(
         &self,
         others: OtherSteps,
@@ -90,7 +94,7 @@ impl Engine<'_> {
         let mut results = StepResults::default();
 
         loop {
-            if self.is_late() {
+            if self.is_out_of_time() {
                 schedule.borrow_mut().stop();
             }
 

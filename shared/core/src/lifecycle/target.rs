@@ -1,4 +1,7 @@
-//! The desired state of one resource.
+//! Defines [`Target`], the desired state of one resource together with the options for its calls.
+//!
+//! A deploy builds a target from the template, and a rollback from the state before the run. `create` and `update` take
+//! it, and derive from it both their requests and the state that they record afterwards.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -28,11 +31,11 @@ use crate::value::{Node, Reason};
 pub(crate) struct Target<'a> {
     /// For a resource of a nested stack, this begins with the path of that stack.
     pub address: &'a ResourceAddress,
-    /// How resources of this type are made.
+    /// The provider that the resource's type alone suggests. A single call may use another one.
     pub by_type: ProviderKind,
     pub schema: Cow<'static, TypeSchema>,
-    /// The desired properties in stored form, with the tags of the stack, but without the name and the tags that cdkd adds to
-    /// a create.
+    /// The desired properties as the record stores them, with dynamic references instead of secrets. They include the
+    /// tags of the stack, but not the name and the tags that cdkd adds to a create.
     pub desired: Value,
     /// The same properties with placeholders for secrets. Calls are made from them.
     pub body: Value,
@@ -50,13 +53,14 @@ pub(crate) struct Target<'a> {
     pub new_ids: Vec<PhysicalId>,
     /// See [`Request::wait`].
     pub wait: Wait,
-    /// Whether other stacks may still import what names the resource.
+    /// Whether other stacks may import an export that names the resource. A replacement then needs a check first.
     pub may_be_imported: bool,
     /// The resource state to which a rollback returns.
     pub restores: Option<&'a ResourceState>,
     /// Whether a replaced resource stays in AWS, whatever the template says.
     pub keeps_old: bool,
-    /// Whether the properties are those of an earlier deploy, so that what is [irreversible](stack_plan::rollback::irreversible) may stay.
+    /// Whether the properties are those of an earlier deploy. A change that is
+    /// [irreversible](stack_plan::rollback::irreversible) may then stay.
     pub goes_back: bool,
     /// See [`Request::used_attributes`].
     pub used_attributes: Vec<UsedAttribute>,
@@ -75,12 +79,13 @@ pub(super) fn not_known(reason: &Reason) -> Error {
 }
 
 impl<'a> Target<'a> {
-    /// Returns the state that a resource state had before the run.
+    /// Returns the target that brings a resource back to a recorded state.
     pub fn from_state(address: &'a ResourceAddress, state: &'a ResourceState) -> Result<Self> {
         let by_type = choose(Subject::Type(state.type_name()));
         let schema = schema_of(state.type_name())?;
         let (mut body, placeholders) = with_placeholders(&state.lifted())?;
         schema::coerce(&schema, &mut body);
+
         Ok(Self {
             address,
             by_type,
@@ -114,6 +119,7 @@ impl<'a> Target<'a> {
         if self.keeps_old { Some(DeletionPolicy::Retain) } else { self.update_replace_policy }
     }
 
+    /// Returns the desired properties as a tree in which the secrets are marked.
     pub fn node(&self) -> Node {
         self.placeholders.node(&self.body)
     }
@@ -132,6 +138,7 @@ impl<'a> Target<'a> {
             .required_for(state)
     }
 
+    /// Builds a request for this resource. `then` are the changes of the record if the call succeeds.
     pub fn request(&self, operation: Operation, body: Value, then: Vec<Change>) -> Request {
         Request {
             body,
@@ -144,7 +151,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Returns the resource state with the dependencies and policies of the target.
+    /// Returns a resource state with the dependencies and policies of the target, and with its properties unchanged.
     pub fn noted(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
         state.cancel_departure();
@@ -163,21 +170,26 @@ impl<'a> Target<'a> {
         if self.goes_back {
             state.keep_unanswered_update(before);
         }
+
         state.set_marked(&self.body, &self.placeholders);
         forget_found_values(&mut state, &self.desired);
+
         if self.restores.is_none() {
             let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
             state.change_own(|own| own.references_are_sent.set(has_references.then_some(true)));
         }
+
         if state.provisioned_by().is_none() {
-            // This says in which form the physical id is on record, so it does not change with later calls. A resource
-            // state that exists without it is one of the command line tool, from before version 7.
+            // `provisioned_by` says which form the recorded physical id has, so later calls do not change it. An
+            // existing state without it was written by the command line tool before version 7.
             state.set_provisioned_by(if before.id().is_empty() {
                 ProvisionedBy::CloudControl
             } else {
                 ProvisionedBy::Sdk
             });
         }
+
+        // The residue is the properties that a rollback cannot remove from the resource in AWS.
         state.change_own(|own| own.residue.set(None));
         if let Some(restored) = self.restores {
             state.set_rank(restored.rank());

@@ -1,4 +1,8 @@
-//! Gives an update or a delete to a [temporary stack](crate::provider::temporary_stack), before or after Cloud Control.
+//! Lets CloudFormation make the updates and deletes that Cloud Control cannot make. cdkd imports the resource into a
+//! [temporary stack](crate::provider::temporary_stack), and changes it there.
+//!
+//! Every patch of `update` passes [`Engine::route_update`]. Depending on the changed properties, the temporary stack is
+//! the only way, the first choice, or the fallback after the patch was refused.
 
 use serde_json::Value;
 
@@ -29,20 +33,21 @@ pub(super) struct Update<'a> {
 
 /// The properties in the two templates of an update.
 struct Templates {
+    /// The properties with which the resource is imported.
     before: Value,
-    /// These have placeholders for secrets.
+    /// The properties after the update, with placeholders for secrets.
     desired: Value,
 }
 
 /// What has become of an update that was meant for CloudFormation.
 enum Attempt {
     Sent(End),
-    /// CloudFormation has not got the resource, for this reason.
+    /// The resource could not be imported, for this reason.
     Impossible(String),
 }
 
 impl Engine<'_> {
-    /// Sends an update on its route.
+    /// Sends an update as a patch, through a temporary stack, or both ways one after the other.
     pub(super) async fn route_update(&self, update: &Update<'_>) -> Result<End> {
         let Update { target, state, patch, .. } = update;
         let id = target.address;
@@ -89,11 +94,13 @@ impl Engine<'_> {
         self.send_patch(update, false).await.map_err(|error| without_stack(error, &reason))
     }
 
+    /// Sends the patch, and falls back to a temporary stack if Cloud Control refuses it in a way that CloudFormation
+    /// may not.
     async fn patch_first(&self, update: &Update<'_>) -> Result<End> {
         let has_fallback = update_route::may_be_imported(update.target.type_name());
         let take_refusal = || self.refused_patches.borrow_mut().remove(update.target.address);
 
-        // The patch may be that of an earlier invocation.
+        // An earlier invocation may have sent the patch already.
         let refusal = match take_refusal() {
             Some(refusal) => refusal,
             None => match (self.send_patch(update, has_fallback).await, take_refusal()) {
@@ -108,7 +115,7 @@ impl Engine<'_> {
         }
     }
 
-    /// Notes whether the outcome of a call leads to a temporary stack.
+    /// Remembers the error of a refused patch if a temporary stack is to try the update next.
     pub(super) fn note_refused_patch(&self, intent: &Intent, outcome: &Outcome) {
         let Intent { address: logical_id, type_name, .. } = intent;
         let mut refused = self.refused_patches.borrow_mut();
@@ -122,6 +129,7 @@ impl Engine<'_> {
         };
     }
 
+    /// Imports the resource into a temporary stack, and updates it there.
     async fn update_in_stack(&self, update: &Update<'_>) -> Result<Attempt> {
         let Update { target, state, .. } = update;
         if !fits_template(&target.node()) {
@@ -171,7 +179,8 @@ impl Engine<'_> {
         }
     }
 
-    /// `plain` is the request that Cloud Control would get.
+    /// Imports the resource into a temporary stack and deletes it there, because only CloudFormation applies the
+    /// options of `delete`. `plain` is the ordinary delete request, which may serve as a fallback.
     pub(super) async fn delete_in_stack(
         &self,
         state: &ResourceState,
@@ -222,7 +231,8 @@ impl Engine<'_> {
         self.call(plain, Some(state)).await
     }
 
-    /// Returns the reason if no template can say what the resource has.
+    /// Builds the properties for the import and for the update. Fails with a reason if no template can describe the
+    /// `live` resource.
     fn properties_of_templates(&self, update: &Update<'_>, live: &Value) -> Result<Templates, String> {
         let Update { target, state, patch, .. } = update;
         let found = import_template::before_update(&target.schema, state, &target.desired, live)?;

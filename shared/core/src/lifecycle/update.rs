@@ -1,4 +1,8 @@
-//! Updates resources in place, and keeps what others have added to them.
+//! Updates resources in place, for a deploy or a rollback. [`Engine::update`] is the entry point.
+//!
+//! Most updates are a JSON Patch from the recorded to the desired properties. Tags and list items that others have
+//! added in AWS are kept. Custom resources get all properties instead, and some changes, such as several new indexes of
+//! a table, take several patches.
 
 use std::time::Duration;
 
@@ -21,17 +25,17 @@ use crate::state::{Change, ResourceState};
 use crate::value::GeneratedSecret;
 use crate::{schema, stack_plan};
 
-/// The time between two looks at the indexes of a table.
+/// The time between two reads of the status of a table's indexes.
 const INDEX_POLL: Duration = Duration::from_secs(2);
 
 impl Target<'_> {
-    /// Returns the way through several updates, if a property changes that may need them.
-    fn way_through(&self, state: &ResourceState) -> Option<IntermediateState> {
-        let way = facts(self.type_name()).update.intermediate_state?;
+    /// Returns the rule for intermediate states, if a property changes that may need several updates.
+    fn intermediate_state_rule(&self, state: &ResourceState) -> Option<IntermediateState> {
+        let rule = facts(self.type_name()).update.intermediate_state?;
         schema::changed(self.type_name(), &self.before(state), &self.desired)
             .iter()
-            .any(|name| name == way.property)
-            .then_some(way)
+            .any(|name| name == rule.property)
+            .then_some(rule)
     }
 
     /// Returns the patch for a resource on record, with placeholders for secrets.
@@ -86,12 +90,13 @@ impl Engine<'_> {
         if let Some(state) = &outside {
             finish!(self.change(vec![put(target.address, state.clone())]).await?);
         }
+
         let state = outside.as_ref().unwrap_or(state);
         if target.by_type.has_parts() {
             Box::pin(self.write_parts(target, state, Vec::new())).await
         } else if target.by_type.takes_all_properties() {
             self.update_custom(target, state).await
-        } else if let Some(shared) = self.shared(target, state) {
+        } else if let Some(shared) = self.shared_attachment(target, state) {
             Box::pin(self.write_whole(target, state, &shared, Vec::new())).await
         } else {
             Box::pin(self.send_patches(target, state)).await
@@ -103,9 +108,9 @@ impl Engine<'_> {
     async fn send_patches(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         let mut state = self.note_found_values(target, state).await?;
 
-        while let Some(way) = target.way_through(&state) {
+        while let Some(rule) = target.intermediate_state_rule(&state) {
             finish!(self.wait_for_indexes(target, &state).await);
-            let Some(next) = self.intermediate_target(target, &state, way).await? else { break };
+            let Some(next) = self.intermediate_target(target, &state, rule).await? else { break };
 
             finish!(self.update_once(&next, &state).await?);
             state = self.resource(target.address).unwrap_or(state);
@@ -119,22 +124,23 @@ impl Engine<'_> {
 
         while service.has_changing_indexes(&table, &target.desired).await {
             self.interrupt.cut_short(self.pause(INDEX_POLL, false)).await;
-            if self.is_late() || self.interrupt.has_come() {
+            if self.is_out_of_time() || self.interrupt.has_come() {
                 return End::Unfinished;
             }
         }
         End::Done
     }
 
+    /// Returns the next intermediate state on the way to `target`, or `None` if one more update is enough.
     async fn intermediate_target<'a>(
         &self,
         target: &Target<'a>,
         state: &ResourceState,
-        way: IntermediateState,
+        rule: IntermediateState,
     ) -> Result<Option<Target<'a>>> {
         // A failed update may have changed more than the record says.
         let Some(live) = self.live_model(state, &self.identifier(state)).await? else { return Ok(None) };
-        let Some(body) = (way.next)(&live, state.properties(), &target.body) else { return Ok(None) };
+        let Some(body) = (rule.next)(&live, state.properties(), &target.body) else { return Ok(None) };
         let next = Target { desired: target.placeholders.stored(&body), body, ..target.clone() };
         // If AWS does not show the last update yet, the same one would follow again and again.
         Ok((!next.patch(state).is_empty()).then_some(next))
@@ -149,7 +155,8 @@ impl Engine<'_> {
     ) -> Request {
         Request {
             identifier: Some(self.identifier(state)),
-            // A rollback may reverse a replacement by another one, because consumers were looked for before the first.
+            // A rollback may undo a replacement with another replacement, because the importing stacks were checked
+            // before the first one.
             denies_replacement: target.may_be_imported
                 && target.restores.is_none_or(|before| before.has_same_id(state)),
             ..target.request(Operation::Update, patch.into(), then.to_vec())
@@ -239,7 +246,8 @@ impl Engine<'_> {
         stack_plan::keep_items_of_others(state, live, patch).map_err(name_resource)
     }
 
-    /// Drops what AWS cannot roll back, unless a new template asks for just that.
+    /// Drops the operations that would lower a value which AWS can only raise. They stay if a new template explicitly
+    /// asks for the lower value.
     pub(super) fn drop_irreversible(
         &self,
         target: &Target<'_>,
@@ -274,10 +282,12 @@ impl Engine<'_> {
         // and then delete the resource that is still in use.
         let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
         let changed = schema::changed(target.type_name(), &target.before(state), &target.desired);
-        // The template of an unadopted resource has to follow, or CloudFormation would call the handler during a release.
+        // If the resource has stayed in a CloudFormation stack, that stack's template is updated even then. Otherwise
+        // CloudFormation would call the handler when the stack is released to it.
         if changed.is_empty() || changed.iter().all(is_of_request) && state.stack().is_none() {
             return self.change(vec![put(target.address, after)]).await;
         }
+
         // If the handler returns another physical id, the clean-up deletes the old resource.
         let mut old = state.clone();
         old.leave_stack();
@@ -310,15 +320,17 @@ impl Engine<'_> {
         later: Vec<Change>,
     ) -> Result<End> {
         if target.has_new_permissions {
-            // A handler that is called before all services know its permissions may fail, and nobody can tell whether it may be
-            // called again (requirement P25).
+            // A handler may fail if it is called before all services know its permissions, and cdkd cannot tell whether
+            // a second call is safe (requirement P25).
             self.wait_for_permissions().await;
         }
+
         let old = match before {
             Some(before) => Some(self.host.readable(custom::written(&before.last_sent())).await?),
             None => None,
         };
         let (body, placeholders) = with_placeholders(&custom::body(&target.node(), old.as_ref()))?;
+
         let then = [vec![put(target.address, after)], later].concat();
         let operation = if before.is_some() { Operation::Update } else { Operation::Create };
         let identifier = before.map(|before| before.id().to_owned());

@@ -1,6 +1,8 @@
-//! Records resources that cdkd has not created, and changes those that have stayed in their CloudFormation stack.
+//! Adoption: cdkd takes over resources that it has not created, usually from a CloudFormation stack. This module writes
+//! them to the state record, and handles the few resources that have to stay in their CloudFormation stack.
 //!
-//! The calls to CloudFormation are in the function `adopt`, and the plan is in `stack_plan::adoption`. Start with `record`.
+//! The Lambda function `adopt` makes the calls to CloudFormation, and `stack_plan::adoption` makes the plan. Start with
+//! `record`.
 
 pub(super) mod record;
 mod unadopted;

@@ -1,4 +1,9 @@
-//! Puts existing resources on record.
+//! Writes existing resources to the state record, without changing them in AWS. `apply` calls this for each `Adopt`
+//! step.
+//!
+//! There are two cases. In an *adoption*, cdkd takes over a whole CloudFormation stack, so the resources match the
+//! template. In an *import*, the user names a single resource, which may differ from the template. The next deploy
+//! corrects the differences.
 
 use serde_json::{Map, Value, json};
 
@@ -32,15 +37,17 @@ use crate::state::{Origin, ResourceState};
 use crate::template::Resource;
 use crate::value::MASK;
 
-/// What is known of a stack that a run takes over from CloudFormation.
+/// The CloudFormation stack that a run takes over.
 #[derive(Clone, Copy)]
 pub struct Adoption<'a> {
     pub stack: &'a AdoptedStack,
+    /// The attributes that only CloudFormation knows, such as those of custom resources. cdkd has asked ("probed") it
+    /// for them.
     pub probed: Option<&'a ProbedAttributes>,
 }
 
 impl<'a> Adoption<'a> {
-    /// Returns where CloudFormation has told attributes of a resource, if it was asked for any.
+    /// Returns what is needed to read the probed attributes of a resource, or `None` if no attribute was probed.
     fn probed(self, address: &ResourceAddress, state: &ResourceState) -> Option<ProbedResource<'a>> {
         let (path, logical_id) = address.parts();
         let stack_id = self.stack.stack_id_at(&path);
@@ -56,6 +63,8 @@ impl<'a> Adoption<'a> {
         Some(ProbedResource { secret: &probing.secret, attributes, stacks, visible })
     }
 
+    /// Returns the name of the CloudFormation stack and the logical id of a resource, in the form that the record
+    /// stores.
     fn address(self, resource: &ResourceAddress) -> String {
         let (path, logical_id) = resource.parts();
         let stack = self.stack.stack_id_at(&path).split('/').nth(1).unwrap_or_default();
@@ -64,8 +73,7 @@ impl<'a> Adoption<'a> {
 }
 
 impl Engine<'_> {
-    /// Puts a resource on record. Nothing is called that could change it. Without an `adoption`, CloudFormation has not deployed it from
-    /// the template. Then the next deploy changes what differs in AWS.
+    /// Writes a resource to the record. `adoption` is `None` for an import.
     pub(crate) async fn adopt(
         &self,
         step: &Step,
@@ -74,15 +82,17 @@ impl Engine<'_> {
         run: &str,
         adoption: Option<Adoption<'_>>,
     ) -> Result<StepEnd> {
-        // The physical id is that of CloudFormation, also where Cloud Control has another identifier.
+        // The record keeps CloudFormation's physical id, even if Cloud Control uses another identifier.
         let physical_id = step.existing_id()?;
         let mut state = target.after(&ResourceState::new(target.type_name(), physical_id));
-        if self
-            .resource(target.address)
-            .is_some_and(|known| known.has_same_id(&state) && known.properties() == state.properties())
-        {
+
+        let is_already_recorded = self.resource(target.address).is_some_and(|recorded| {
+            recorded.has_same_id(&state) && recorded.properties() == state.properties()
+        });
+        if is_already_recorded {
             return Ok(StepEnd::Unchanged);
         }
+
         state.set_origin(Some(Origin::Import { run: run.to_owned() }));
         if step.provisioner.can_import() {
             match self.adopted_model(target, &state).await? {
@@ -92,11 +102,13 @@ impl Engine<'_> {
                         self.note_differences(target, &mut state, &model)?;
                     }
                 }
-                // Other resources refer to it, so it is on record until the next deploy has looked for it again.
+                // The resource is gone, but others refer to it. It is recorded as doubtful, so the next deploy looks
+                // again.
                 None if adoption.is_some() => state.set_doubtful(true),
                 None => return Err(not_found(target, physical_id)),
             }
         }
+
         if let Some(adoption) = adoption {
             self.leave_out_missing_parts(step, &mut state).await?;
             self.complete_adopted(target.address, resource, &mut state, adoption).await?;
@@ -106,7 +118,8 @@ impl Engine<'_> {
         Ok(self.change(vec![put(target.address, state)]).await?.did(Work::Adopt))
     }
 
-    /// Leaves to the next deploy what an imported resource lacks of the template, and says so.
+    /// Records the properties in which an imported resource (`model`) differs from the template, and warns that the
+    /// next deploy sets them. Fails if that deploy would replace the resource.
     fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) -> Result<()> {
         let id = target.address;
         let wanted = deployed(state);
@@ -120,6 +133,7 @@ impl Engine<'_> {
         if names.is_empty() {
             return Ok(());
         }
+
         let fixed =
             facts(target.type_name()).update.replaced_because.and_then(|because| because(model, &wanted));
         if let Some(fixed) = fixed.filter(|fixed| names.iter().any(|name| name == fixed)) {
@@ -130,12 +144,13 @@ impl Engine<'_> {
             return Err(Error::new(Code::CannotAdopt, message)
                 .hint("change the app to match the existing resource, and import it again"));
         }
+
         // A required property that AWS does not return, such as code, cannot be set back.
-        let known: Vec<&String> = names
+        let recordable: Vec<&String> = names
             .iter()
             .filter(|name| model.get(name).is_some() || !target.schema.required.contains(name))
             .collect();
-        let mut properties = with_found_values(&target.body, model, &known);
+        let mut properties = with_found_values(&target.body, model, &recordable);
         if let Some(on_demand) = on_demand {
             on_demand.record_in(&mut properties);
         }
@@ -151,9 +166,11 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Claims the policies that exist in the places of an expanded resource, and lets the next deploy write them.
+    /// Imports a resource that consists of several *parts* in AWS, such as an `AWS::IAM::Policy` with one inline policy
+    /// per role. The parts that exist are marked as stale, so that the next deploy writes them.
     async fn import_parts(&self, step: &Step, target: &Target<'_>, state: &mut ResourceState) -> Result<()> {
         check_id_of_policy(target.address, &target.desired, state.id())?;
+
         if let Some(owner) = self.other_stack_with(target, state).await? {
             let message =
                 format!("`{}` cannot be imported, because {owner} already manages it", target.address);
@@ -161,10 +178,12 @@ impl Engine<'_> {
                 .hint("add the statements to the policy of that stack instead"));
         }
         self.leave_out_missing_parts(step, state).await?;
+
         let parts = physical_resources(&step.address, state);
         if parts.is_empty() {
             return Err(not_found(target, state.id()));
         }
+
         for part in parts {
             state.set_stale(&part.identifier);
         }
@@ -172,6 +191,7 @@ impl Engine<'_> {
         Ok(())
     }
 
+    /// Reads the resource from AWS. Returns `None` if it does not exist.
     async fn adopted_model(&self, target: &Target<'_>, state: &ResourceState) -> Result<Option<Value>> {
         let routing = &self.settings.routing;
         let physical_id = state.id();
@@ -187,7 +207,7 @@ impl Engine<'_> {
         }
     }
 
-    /// Lets the next deploy create the parts of an expanded resource that somebody has deleted, such as an inline policy.
+    /// Removes the parts from `state` that somebody has deleted in AWS, so that the next deploy creates them.
     async fn leave_out_missing_parts(&self, step: &Step, state: &mut ResourceState) -> Result<()> {
         if !step.provisioner.has_parts() {
             return Ok(());
@@ -201,7 +221,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Whether a custom resource remains, so that a release need not create it a second time.
+    /// Whether a custom resource stays in its CloudFormation stack. If it does, a release (the return of the stack to
+    /// CloudFormation) need not create it a second time.
     fn remains_for_its_handler(
         &self,
         address: &ResourceAddress,
@@ -213,7 +234,8 @@ impl Engine<'_> {
             return false;
         }
 
-        // The handler has got a reference in the template as it stands there, but the value of one in a parameter.
+        // CloudFormation passes a dynamic reference in the template to the handler unresolved, but resolves one in a
+        // parameter.
         let lifted = state.lifted();
         let has_same_references =
             resource.properties.as_object().into_iter().flatten().all(|(name, expression)| {
@@ -223,11 +245,12 @@ impl Engine<'_> {
                     <= expression.to_string().matches(HEAD).count()
             });
 
-        let place = adoption.address(address);
+        let stack_address = adoption.address(address);
         let record = self.record();
         let can_remain = has_same_references
-            && Address::parse(&place)
-                .is_some_and(|place| handler_properties(&lifted, place.stack, &record).is_some());
+            && Address::parse(&stack_address).is_some_and(|stack_address| {
+                handler_properties(&lifted, stack_address.stack, &record).is_some()
+            });
         if !can_remain {
             let warning = format!(
                 "the custom resource `{address}` has a secret in its properties, so the adoption takes it \
@@ -258,15 +281,15 @@ impl Engine<'_> {
             state.set_stack(&adoption.address(address));
         }
 
-        let mut told = match adoption.probed(address, state) {
+        let mut attributes = match adoption.probed(address, state) {
             Some(probed) => self.read_new_secret(|| self.host.read_probes(address, probed.clone())).await?,
             None => Map::new(),
         };
         if !schema::is_custom(state.type_name()) {
-            // An attribute that repeats a property is known from that.
-            told.retain(|name, value| *value != MASK || state.properties().get(name).is_none());
+            // A masked attribute is not needed if a property of the same name has its value.
+            attributes.retain(|name, value| *value != MASK || state.properties().get(name).is_none());
         }
-        for (name, _) in told.iter().filter(|(_, value)| **value == MASK) {
+        for (name, _) in attributes.iter().filter(|(_, value)| **value == MASK) {
             self.log.warn(
                 address,
                 format!(
@@ -276,8 +299,9 @@ impl Engine<'_> {
                 ),
             );
         }
-        told.extend(state.attributes());
-        state.set_response_data(told);
+
+        attributes.extend(state.attributes());
+        state.set_response_data(attributes);
 
         if state.type_name() == CFN_JSON {
             let parsed = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
@@ -290,7 +314,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Gives the keys in the attributes their real texts. AWS shows a key to everybody.
+    /// Replaces the JSON keys in the attributes that were hidden as possible secrets by their plain texts. AWS shows
+    /// keys to everybody.
     pub(in crate::lifecycle) async fn reveal_keys(&self, state: &mut ResourceState) -> Result<()> {
         for key in hidden_keys(state) {
             let text = pieces(&key);

@@ -1,6 +1,10 @@
-//! Changes and deletes a [remaining](crate::references::unadopted) resource that its stack of CloudFormation no longer has.
+//! Updates and deletes [unadopted](crate::references::unadopted) resources, which have stayed in their CloudFormation
+//! stack after cdkd adopted the rest. cdkd normally changes them through that stack. `update`, `delete` and `rollback`
+//! call this for two exceptions:
 //!
-//! Somebody may have deleted that stack, which retains its resources. CloudFormation also gives up a resource that it fails to delete.
+//! The stack no longer has the resource, because somebody has deleted the stack (which retains its resources), or
+//! because CloudFormation has failed to delete the resource. Or a custom resource needs a change that CloudFormation
+//! cannot make, and has to leave the stack.
 
 use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::target::Target;
@@ -22,10 +26,12 @@ use crate::template::cloudformation_only::WAIT_CONDITION;
 use crate::value::MASK;
 
 impl Engine<'_> {
-    /// Returns the state with which cdkd changes or deletes such a resource by itself, or `None` if its stack still has it.
+    /// If the CloudFormation stack no longer has an unadopted resource, returns the state with which cdkd manages the
+    /// resource directly. Returns `None` for any other resource.
     ///
     /// # Errors
-    /// Returns `ProvisioningFailed` if only CloudFormation could do that.
+    ///
+    /// Returns `ProvisioningFailed` if only CloudFormation can carry out the `operation`.
     pub(crate) async fn outside_of_stack(
         &self,
         state: &ResourceState,
@@ -35,9 +41,11 @@ impl Engine<'_> {
         if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
             return Ok(None);
         }
+
         if needs_cloudformation(state, operation) {
             return Err(out_of_reach(self.key(), address, state));
         }
+
         // The resource has left the stack already, so this only deletes a stack that is empty now.
         self.host.provider(choose(Subject::Existing(state))).retain(state).await;
         let mut state = state.clone();
@@ -70,24 +78,26 @@ impl Engine<'_> {
         self.take_out_of_stack(state).await
     }
 
-    /// Prepares the rollback of a replacement by a handler. CloudFormation has only the new resource, and an update could give a third one.
+    /// Prepares the rollback of a custom resource whose handler has returned a new physical id, by taking it out of its
+    /// stack. CloudFormation knows only the new resource, and an update through CloudFormation could create a third
+    /// one.
     pub(crate) async fn take_out_replacement(&self, step: &Step) -> Result<End> {
         let id = &step.address;
         let Some(before) = step.before.as_ref().filter(|before| schema::is_custom(before.type_name())) else {
             return Ok(End::Done);
         };
-        let is_replacement = |now: &ResourceState| {
-            now.stack().is_some()
-                && now.type_name() == before.type_name()
-                && now.id() != before.id()
-                && now.own().undone_by.is_absent()
+        let is_replacement = |current: &ResourceState| {
+            current.stack().is_some()
+                && current.type_name() == before.type_name()
+                && current.id() != before.id()
+                && current.own().undone_by.is_absent()
         };
-        let Some(mut now) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
+        let Some(mut current) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
 
-        finish!(self.take_out_of_stack(&now).await?);
+        finish!(self.take_out_of_stack(&current).await?);
         self.warn_of_leaving(id, "its replacement is undone");
-        now.leave_stack();
-        self.change(vec![put(id, now)]).await
+        current.leave_stack();
+        self.change(vec![put(id, current)]).await
     }
 
     fn warn_of_leaving(&self, id: &ResourceAddress, why: &str) {
@@ -127,6 +137,7 @@ impl Engine<'_> {
     }
 }
 
+/// Whether cdkd has no way to carry out the operation without CloudFormation.
 fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
     let type_name = state.type_name();
     if schema::is_custom(type_name) {
@@ -136,6 +147,7 @@ fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
         // Only CloudFormation can give a secret to a type for which cdkd calls the service.
         return is_needed(type_name, state.properties()) || !state.lifted().secrets().is_empty();
     }
+
     let has_own_delete = deletes::identifiers(type_name, state.id(), state.properties()).is_some();
     is_needed(type_name, state.properties()) && !has_own_delete && type_name != WAIT_CONDITION
 }

@@ -1,5 +1,9 @@
-//! Finds the attributes of a custom resource that templates use. CloudFormation has to be asked for each of them by name, and a hidden
-//! one has to be kept in the parts into which it is split.
+//! Finds the attributes of a custom resource that the templates read with `Fn::GetAtt`, by evaluating the resource's
+//! users.
+//!
+//! The call for the resource needs this list for two reasons. If the resource has stayed in a CloudFormation stack,
+//! cdkd has to ask for each attribute by name. And if a template applies `Fn::Split` to a secret attribute, cdkd has to
+//! store the pieces separately.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -16,7 +20,8 @@ use crate::template::analysis::attribute_uses::AttributeUses;
 use crate::template::{Resources, ValueSources};
 use crate::value::{Node, Reason};
 
-/// Notes what an evaluation asks of one resource.
+/// Stands in for all resources during an evaluation, and collects the names of the attributes that are read from
+/// `address`.
 struct Listener<'l> {
     address: &'l ResourceAddress,
     names: RefCell<BTreeSet<String>>,
@@ -36,6 +41,8 @@ impl Resources for Listener<'_> {
 }
 
 impl Deploy<'_> {
+    /// Returns the attributes that other resources and outputs read, if the step may call the handler of a custom
+    /// resource.
     pub(crate) fn used_attributes(&self, step: &Step) -> Vec<UsedAttribute> {
         let is_called = matches!(
             step.operation,
@@ -45,15 +52,17 @@ impl Deploy<'_> {
             return Vec::new();
         }
 
-        // The step of each user reports what is wrong with it.
+        // Errors of the evaluations are ignored here, because the step of each user reports them.
         let address = &step.address;
         let listener = Listener { address, names: RefCell::default() };
         let sources = || ValueSources { resources: &listener, imports: &self.plan.imports };
-        let mut in_names = Vec::new();
+
+        // The unknown values that become part of a resource's name.
+        let mut used_in_names = Vec::new();
         for (user, _) in self.needs.iter().filter(|(_, needs)| needs.contains(address)) {
             if let (Ok(properties), Ok(step)) = (self.tree.properties(user, sources()), self.plan.step(user))
             {
-                in_names.extend(unknowns(&names_in(&step.type_name, &properties.into_preview())));
+                used_in_names.extend(unknowns(&names_in(&step.type_name, &properties.into_preview())));
             }
         }
         let _outputs = self.tree.outputs(&address.parts().0, sources());
@@ -62,16 +71,17 @@ impl Deploy<'_> {
             self.engine.resource(address).unwrap_or_else(|| ResourceState::new(&step.type_name, ""));
         state.set_properties(step.desired.clone());
         let describe = |name: String| {
-            let found = AttributeUses::find(self.tree, address, &name);
+            let uses = AttributeUses::find(self.tree, address, &name);
             let mut used = UsedAttribute {
-                delimiters: found.delimiters,
+                delimiters: uses.delimiters,
                 ..state.used_attribute(address.logical_id(), &name)
             };
 
-            // AWS shows a name to everybody. A part of the attribute says nothing about its other parts.
+            // AWS shows names to everybody, so an attribute in a name is no secret. If the attribute is split, its
+            // other pieces may still be secret.
             let is_in_name =
-                in_names.contains(&Reason::Pending { address: address.clone(), attribute: Some(name) });
-            if found.names_secret || is_in_name && used.delimiters.is_empty() {
+                used_in_names.contains(&Reason::Pending { address: address.clone(), attribute: Some(name) });
+            if uses.names_secret || is_in_name && used.delimiters.is_empty() {
                 used.visibility = Visibility::Plain;
             }
             used
@@ -80,7 +90,7 @@ impl Deploy<'_> {
     }
 }
 
-/// Returns the attributes that a rollback has to get again. It has no template.
+/// Returns the used attributes for a rollback, which has no template and so takes them from the recorded state.
 pub(crate) fn on_record(address: &ResourceAddress, state: &ResourceState) -> Vec<UsedAttribute> {
     if !schema::is_custom(state.type_name()) {
         return Vec::new();

@@ -1,4 +1,8 @@
-//! Creates resources of a new stack [before its turn](crate::run::early).
+//! Creates resources of a new stack [early](crate::run::early), to save time. A stack's *turn* comes when the stacks
+//! that it depends on (its *producers*) are deployed. A resource that needs nothing more from them, such as a queue,
+//! can be created before that.
+//!
+//! If an early create fails, the stack tries it again in its turn.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -20,9 +24,9 @@ use crate::run::steps::apply::{OtherSteps, is_raised};
 use crate::stack_plan::{Plan, Step};
 use crate::template::StackTree;
 
-/// Ends the work of an invocation before its time is over.
+/// A signal that ends the work of an invocation before its time limit.
 pub(crate) struct Interrupt {
-    /// Dropping it wakes all who wait.
+    /// Dropping the sender gives the signal, and wakes all waiting steps.
     sender: RefCell<Option<oneshot::Sender<()>>>,
     receiver: Shared<oneshot::Receiver<()>>,
 }
@@ -49,7 +53,8 @@ impl Engine<'_> {
         self.interrupt.sender.take();
     }
 
-    /// Creates the resources that are `ready`. One that fails is left to the turn of the stack, and the others go on.
+    /// Creates the resources that are `ready`. A failed create is postponed to the stack's turn, and the other creates
+    /// continue.
     pub async fn create_early(
         &self,
         tree: &StackTree<'_>,
@@ -59,14 +64,17 @@ impl Engine<'_> {
     ) -> Result<End> {
         let steps = || plan.applies.iter().filter(|step| ready.contains(&step.id));
         self.log.plan(steps().map(|step| (step.id.clone(), step)));
+
         let deploy = Deploy::new(self, tree, plan, options)?;
         finish!(self.wait_for_imports(&plan.imports).await?);
         let offers = Offers::begin(&deploy).await?;
+
         let create = async |address: &ResourceAddress| {
             let step = plan.step(address)?;
             if !deploy.has_final_values(step).await {
                 return Ok(StepEnd::Postponed);
             }
+
             match deploy.apply(step).await {
                 Ok(end) => offers.after(step, end).await.map(|()| end),
                 Err(error) if is_raised(&error) => Err(error),
@@ -76,10 +84,11 @@ impl Engine<'_> {
                 }
             }
         };
+
         // Nothing builds on an unfinished resource here, because its create may fail and be repeated.
         let schedule = steps().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
         let end = self.run(OtherSteps::GoOn, schedule, create).await?;
-        Ok(if self.is_late() { end } else { End::Done })
+        Ok(if self.is_out_of_time() { end } else { End::Done })
     }
 
     pub(crate) fn note_early_failure(&self, address: &ResourceAddress, error: &Error) {
@@ -94,18 +103,22 @@ impl Engine<'_> {
 }
 
 impl Deploy<'_> {
-    /// Whether no producer can change what a resource is given. One could write any parameter, and any secret of another stack.
+    /// Whether the properties of a resource can no longer be changed by a producer. A producer could still write any
+    /// SSM parameter, and any secret that this stack has not created.
     async fn has_final_values(&self, step: &Step) -> bool {
-        let Ok(properties) = self.evaluate(|known| self.tree.properties(&step.address, known)).await else {
+        let Ok(properties) = self.evaluate(|sources| self.tree.properties(&step.address, sources)).await
+        else {
             return false;
         };
+
         let dependencies: Vec<_> = step.needs.iter().filter_map(|id| self.engine.resource(id)).collect();
-        let is_own = |token: &str| {
+        let is_secret_of_this_stack = |token: &str| {
             let id = token.trim_start_matches("{{resolve:secretsmanager:");
             id.starts_with("arn:") && dependencies.iter().any(|state| id.starts_with(state.id().as_str()))
         };
+
         properties.unknown().is_none()
-            && properties.secrets().iter().all(|secret| is_own(&secret.token))
+            && properties.secrets().iter().all(|secret| is_secret_of_this_stack(&secret.token))
             && !self.tree.lookups().reads_writable_parameters()
     }
 
@@ -116,7 +129,7 @@ impl Deploy<'_> {
         open.iter().any(|open| open.intent.address == address && open.intent.at < turn)
     }
 
-    /// Whether a create has certainly failed.
+    /// Whether a create has certainly failed, so that a second try cannot make a duplicate.
     pub(crate) fn can_try_again(&self, step: &Step, error: &Error) -> bool {
         error.code() == Code::ProvisioningFailed && !self.engine.has_open_call(&step.id)
     }

@@ -1,4 +1,8 @@
-//! Lets an importer wait for a resource of another stack on which AWS still works, such as a new distribution (requirement P31).
+//! Makes a stack wait until AWS has finished the resources whose exports it imports (requirement P31).
+//!
+//! The deploy of the exporting stack (the *producer*) may end while AWS still works on a slow resource, such as a new
+//! CloudFront distribution. An importer must not build on that resource yet: if the create fails, the producer's next
+//! deploy deletes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,16 +16,16 @@ use crate::references::imported::Imported;
 use crate::stack_plan::values::provenance::fingerprint;
 
 impl Engine<'_> {
-    /// Waits until AWS has finished the resources behind the imported values. A stack must not build on one whose create may still
-    /// fail, because the next deploy of the producer would delete it.
+    /// Waits until AWS has finished the resources behind the imported values, and fails if it could not finish one.
     pub(crate) async fn wait_for_imports(&self, imported: &Imported) -> Result<End> {
-        for (export, found) in &imported.exports {
-            if found.provenance.as_ref().is_some_and(|provenance| provenance.has_failed) {
+        for (export, import) in &imported.exports {
+            if import.provenance.as_ref().is_some_and(|provenance| provenance.has_failed) {
                 let problem =
                     format!("AWS could not finish provisioning the resource behind the export `{export}`");
-                return Err(self.unusable_import(&problem, &lock_of(&found.producer)));
+                return Err(self.unusable_import(&problem, &lock_of(&import.producer)));
             }
         }
+
         for (producer, fingerprints) in unsure_resources(imported) {
             let Some(record) = self.host.other_stack(&producer).await? else { continue };
             for (logical_id, state) in record.resource_states() {
@@ -29,6 +33,7 @@ impl Engine<'_> {
                 if !fingerprints.contains(&fingerprint(state)) {
                     continue;
                 }
+
                 let problem = match self.wait_for_stabilization(token).await? {
                     Stabilization::Yes => continue,
                     Stabilization::No => return Ok(End::Unfinished),
@@ -58,12 +63,13 @@ impl Engine<'_> {
     }
 }
 
-/// Returns the fingerprints of the imported resources that may not be finished, by their stacks.
+/// Returns the imported resources that may not be finished, by producer. A fingerprint is a hash that identifies a
+/// resource.
 fn unsure_resources(imported: &Imported) -> BTreeMap<RecordKey, BTreeSet<&String>> {
     let mut resources = BTreeMap::<_, BTreeSet<_>>::new();
-    for found in imported.exports.values().filter(|found| found.may_be_stabilizing) {
-        for fingerprint in found.provenance.iter().flat_map(|provenance| provenance.resources.keys()) {
-            resources.entry(lock_of(&found.producer)).or_default().insert(fingerprint);
+    for import in imported.exports.values().filter(|import| import.may_be_stabilizing) {
+        for fingerprint in import.provenance.iter().flat_map(|provenance| provenance.resources.keys()) {
+            resources.entry(lock_of(&import.producer)).or_default().insert(fingerprint);
         }
     }
     resources

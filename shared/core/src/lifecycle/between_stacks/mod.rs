@@ -1,6 +1,8 @@
-//! The work on resources that has to respect another stack: early creates, imported values that are not ready, and moves.
+//! The parts of a deploy that depend on other stacks: creating resources before the stack's dependencies are deployed
+//! (`early`, `offers`), waiting for imported resources (`imports`), and protecting resources that move between stacks
+//! (`moves`).
 //!
-//! The order of the stacks is decided in [`crate::run`]. Start with `early`.
+//! [`crate::run`] decides the order of the stacks. Start with `early`.
 
 pub(super) mod early;
 mod imports;

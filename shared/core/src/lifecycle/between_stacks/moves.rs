@@ -1,4 +1,8 @@
-//! Keeps a resource safe while two stacks know of it: the one that it has left, and the one that has it now (requirement P33).
+//! Protects a resource that is moving from one stack to another (requirement P33).
+//!
+//! During a move, both state records list the resource: the source as a *departure*, and the destination as an
+//! *arrival*. A deploy can be interrupted in between. So `create` and `delete` call these functions, which read the
+//! other stack's record first.
 
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
@@ -12,11 +16,17 @@ use crate::run::moves::old_id_in_use;
 use crate::state::{Record, ResourceLocation, ResourceState};
 
 impl Engine<'_> {
-    /// Takes a resource off the record that has left for another stack. What it was built on here is deleted only afterwards, so
-    /// this fails until that stack has recorded what the resource needs.
-    pub(crate) async fn let_go(&self, left: &RecordedResource, to: &ResourceLocation) -> Result<StepEnd> {
-        let RecordedResource { address: logical_id, state, .. } = left;
-        let Some(there) = self.partner(&to.stack).await?.filter(|there| there.owns(state)) else {
+    /// Removes a resource from the record after it has moved to another stack. This stack then deletes the resource's
+    /// former dependencies, so this fails until the destination has been deployed with the new ones.
+    pub(crate) async fn forget_moved_resource(
+        &self,
+        moved: &RecordedResource,
+        to: &ResourceLocation,
+    ) -> Result<StepEnd> {
+        let RecordedResource { address: logical_id, state, .. } = moved;
+        let Some(destination) =
+            self.record_of_stack(&to.stack).await?.filter(|destination| destination.owns(state))
+        else {
             let type_name = state.type_name();
             let id = state.id();
             let warning = format!(
@@ -24,12 +34,13 @@ impl Engine<'_> {
                  `{id}` now leaves this stack, but is not deleted. Delete it yourself if no stack needs it"
             );
             self.log.warn(logical_id, warning);
-            return Ok(self.change(left.leaves()).await?.did(Work::Retain));
+            return Ok(self.change(moved.leaves()).await?.did(Work::Retain));
         };
-        let is_waiting = |own: &ResourceState| {
-            own.has_same_id(state) && own.arrival().is_some_and(|arrival| !arrival.published)
+
+        let is_move_unfinished = |arrived: &ResourceState| {
+            arrived.has_same_id(state) && arrived.arrival().is_some_and(|arrival| !arrival.published)
         };
-        if there.resource_states().any(|(_, own)| is_waiting(own)) {
+        if destination.resource_states().any(|(_, arrived)| is_move_unfinished(arrived)) {
             let message = format!(
                 "an earlier deploy began to move `{logical_id}` to `{to}`, but did not finish deploying \
                  that stack"
@@ -44,10 +55,12 @@ impl Engine<'_> {
                 .hint(hint)
                 .detail("logicalId", logical_id.as_str()));
         }
-        Ok(self.change(left.leaves()).await?.did(Work::Note))
+
+        Ok(self.change(moved.leaves()).await?.did(Work::Note))
     }
 
-    /// Refuses to create a resource again that has left for another stack. Its data is there.
+    /// Refuses to create a resource under a logical id whose earlier resource has moved to another stack, together with
+    /// its data.
     pub(crate) async fn check_departures(
         &self,
         address: &ResourceAddress,
@@ -58,7 +71,7 @@ impl Engine<'_> {
             if is_exempt(&state) {
                 continue;
             }
-            if self.partner(&to.stack).await?.is_some_and(|there| there.owns(&state)) {
+            if self.record_of_stack(&to.stack).await?.is_some_and(|destination| destination.owns(&state)) {
                 let from = ResourceLocation::new(&self.key().stack, address);
                 return Err(old_id_in_use(&from, &to).detail("logicalId", address));
             }
@@ -66,7 +79,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Refuses to delete a resource while its former stack has not let go of it. Resources and exports there may still name it.
+    /// Refuses to delete a moved resource while its former stack still lists the departure. Resources and exports of
+    /// that stack may still refer to it.
     pub(crate) async fn check_former_stack(
         &self,
         RecordedResource { address: logical_id, state, .. }: &RecordedResource,
@@ -74,7 +88,12 @@ impl Engine<'_> {
         let former =
             if facts(state.type_name()).identity.is_attachment { None } else { state.former_stack() };
         let Some(former) = former else { return Ok(()) };
-        if self.partner(&former).await?.is_some_and(|there| there.has_departure_of(state)) {
+
+        if self
+            .record_of_stack(&former)
+            .await?
+            .is_some_and(|former_record| former_record.has_departure_of(state))
+        {
             let message = format!(
                 "`{logical_id}` cannot be deleted yet: it was moved from the stack `{former}`, which may \
                  still use it"
@@ -88,7 +107,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    async fn partner(&self, stack: &StackName) -> Result<Option<Record>> {
+    /// Reads the record of another stack in the same region.
+    async fn record_of_stack(&self, stack: &StackName) -> Result<Option<Record>> {
         self.host.other_stack(&RecordKey::new(stack.clone(), self.key().region.clone())).await
     }
 }

@@ -1,4 +1,8 @@
-//! Offers the outputs of a new stack to those that [start early](crate::run::early), as soon as their resources are finished.
+//! Passes outputs of a new stack to later stacks of the run before the whole stack is deployed. Such a value is an
+//! *offer*.
+//!
+//! For example, the id of a VPC is offered as soon as the VPC exists, so that another stack can [create its resources
+//! early](crate::run::early). The deploy calls [`Offers::begin`] once, and [`Offers::after`] after each step.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,32 +22,35 @@ use crate::stack_plan::Step;
 use crate::stack_plan::values::provenance::Tracer;
 use crate::template::OutputValue;
 
+/// Tracks which outputs can be offered during one invocation.
 pub(crate) struct Offers<'d> {
     deploy: &'d Deploy<'d>,
-    /// The wanted outputs that this invocation has not offered yet, by their names.
+    /// The outputs that later stacks want and that this invocation has not offered yet, by name.
     waiting: RefCell<BTreeMap<String, WantedOutput>>,
 }
 
 struct WantedOutput {
     export_name: Option<ExportName>,
-    /// The resources that it names, and whose steps have not ended.
+    /// The resources to which the output refers, and whose steps have not ended.
     needs: BTreeSet<ResourceAddress>,
 }
 
 impl<'d> Offers<'d> {
-    /// Finds the outputs that are wanted, and offers those that name no resource.
+    /// Finds the outputs that later stacks want, and offers the ones that refer to no resource.
     pub async fn begin(deploy: &'d Deploy<'d>) -> Result<Self> {
         let offers = Self { deploy, waiting: RefCell::default() };
         let Some(wanted) = deploy.plan.coordination.offers.as_ref().filter(|wanted| !wanted.is_empty())
         else {
             return Ok(offers);
         };
+
         let root = deploy.tree.stack(&StackPath::ROOT)?;
         let references = root.template.output_references(&root.conditions);
         for (key, entry) in outputs_without_values(deploy.tree, &StackPath::ROOT)?.entries {
             if !wanted.contains(&key) {
                 continue;
             }
+
             let named = references.get(entry.output.as_str()).into_iter().flatten();
             let needs = named.map(|logical_id| ResourceAddress::from(*logical_id)).collect();
             let mut waiting = offers.waiting.borrow_mut();
@@ -52,18 +59,20 @@ impl<'d> Offers<'d> {
                 output.export_name = Some(key.into());
             }
         }
+
         offers.offer().await?;
         Ok(offers)
     }
 
-    /// Offers the outputs that have only waited for this step.
+    /// Offers the outputs that were waiting only for this step.
     pub async fn after(&self, step: &Step, end: StepEnd) -> Result<()> {
         let has_ended = matches!(end, StepEnd::Did(_) | StepEnd::Unchanged);
-        // The step of a distribution ends although its create may still fail.
+        // The step of a slow resource, such as a CloudFront distribution, can end while its create may still fail.
         let may_fail = self.deploy.stabilize_later.iter().any(|id| *id == step.id || id.is_inside(&step.id));
         if !has_ended || may_fail {
             return Ok(());
         }
+
         for output in self.waiting.borrow_mut().values_mut() {
             if output.needs.remove(&step.id) {
                 output.needs.extend(self.unfinished_early_creates(step));
@@ -72,7 +81,8 @@ impl<'d> Offers<'d> {
         self.offer().await
     }
 
-    /// Returns the early creates that a step has built on before their end. If one is tried again, the step may get another resource.
+    /// Returns the unfinished early creates on which a step depends. If one of them fails and is repeated, the step's
+    /// resource may be replaced.
     fn unfinished_early_creates(&self, step: &Step) -> impl Iterator<Item = ResourceAddress> {
         let needs_of = |address: &ResourceAddress| {
             self.deploy.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
@@ -80,6 +90,7 @@ impl<'d> Offers<'d> {
         let is_unfinished = |address: &ResourceAddress| {
             self.deploy.engine.resource(address).is_some_and(|state| state.is_unfinished())
         };
+
         let needs = if self.deploy.plan.coordination.turn_started_at.is_some() {
             step.needs.clone()
         } else {
@@ -88,15 +99,17 @@ impl<'d> Offers<'d> {
         reachable(needs, needs_of).into_iter().filter(is_unfinished)
     }
 
+    /// Evaluates and offers the outputs that wait for no resource any more.
     async fn offer(&self) -> Result<()> {
         let Deploy { engine, tree, plan, .. } = self.deploy;
         let complete: Vec<_> =
             self.waiting.borrow_mut().extract_if(.., |_, output| output.needs.is_empty()).collect();
+
         let mut outputs = IndexMap::new();
         for (name, WantedOutput { export_name, .. }) in complete {
-            // An output may pass on an import that is not known yet. Any real error comes up at the end of the apply.
+            // An output may contain an import that is not known yet. A real error is reported at the end of the apply.
             if let Ok(value) =
-                self.deploy.evaluate(|known| tree.output_value(&StackPath::ROOT, &name, known)).await
+                self.deploy.evaluate(|sources| tree.output_value(&StackPath::ROOT, &name, sources)).await
                 && value.unknown().is_none()
                 && value.secrets().is_empty()
             {
@@ -106,12 +119,13 @@ impl<'d> Offers<'d> {
         if outputs.is_empty() {
             return Ok(());
         }
+
         let listing = exports::listing(&outputs);
         let origins = Tracer { tree, record: &engine.record(), imports: &plan.imports }
             .origins(&StackPath::ROOT, &listing);
         match engine.host.offer(Published { origins, ..exports::publish(&outputs)? }).await {
             Err(error) if !is_raised(&error) => {
-                // The consumers only lose time.
+                // Without the offer, the later stacks only start later.
                 engine.host.log_failure("offer", &error);
                 Ok(())
             }

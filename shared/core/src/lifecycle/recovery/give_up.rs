@@ -1,11 +1,13 @@
-//! Gives up calls after a cancellation, or for a rollback. Nobody waits for a handler or a direct create, and Cloud Control is asked to
-//! cancel a create.
+//! Stops waiting for running calls after a cancellation or for a rollback, which is called *giving up* a call.
 //!
-//! That stops only Cloud Control, and not the service (AWS Cloud Control API User Guide, "Canceling resource operation requests"). So
-//! an update is left to run: its request is the one thing that tells for every type when the service is through.
+//! cdkd stops waiting for custom resource handlers and direct creates, and asks Cloud Control to cancel its creates.
+//! Cancelling stops only Cloud Control, not the service (AWS Cloud Control API User Guide, "Canceling resource
+//! operation requests"). So most updates keep running: only their request tells, for every type, when the service has
+//! finished.
 //!
-//! A call that is given up ends as one that has failed, so the record says what it may have changed. The answer of a handler is never read
-//! afterwards, because it may come at any time or expire. The next deploy sends the update again, or names the create.
+//! A call that is given up is recorded as failed, so the record says what it may have changed. A handler's late
+//! response is never read, because it may come at any time or expire. The next deploy sends the update again, or
+//! reports the unanswered create.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use crate::resource_types::facts;
 use crate::services::Operation;
 use crate::timestamp::Timestamp;
 
-/// How long a handler has in any case. Most answer by then, and the rollback would otherwise overtake their work.
+/// The minimum time that a handler gets. Most respond within it, and the rollback would otherwise overtake their work.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Which calls an invocation gives up.
@@ -24,13 +26,13 @@ const GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct GivingUp {
     /// Whether a plan is being applied, so that a cancellation interrupts it.
     pub is_applying: Cell<bool>,
-    /// When that has happened.
+    /// When a cancellation has interrupted the apply.
     pub interrupted_at: Cell<Option<Timestamp>>,
     /// Whether the calls are those of an earlier run. Nothing is planned until they have outcomes.
     pub is_recovering: Cell<bool>,
     /// The calls that were made until this time are given up.
     calls_until: Cell<Option<Timestamp>>,
-    /// The same for the calls of handlers alone.
+    /// The calls of custom resource handlers that were made until this time are given up.
     handlers_until: Cell<Option<Timestamp>>,
 }
 
@@ -39,27 +41,29 @@ impl GivingUp {
         self.calls_until.get().is_some()
     }
 
+    /// Whether this call is to be given up.
     pub fn concerns(&self, intent: &Intent, provider: ProviderKind) -> bool {
-        let until = Some(intent.at);
-        until <= self.calls_until.get()
-            || provider.responds_by_callback() && until <= self.handlers_until.get()
+        let called_at = Some(intent.at);
+        called_at <= self.calls_until.get()
+            || provider.responds_by_callback() && called_at <= self.handlers_until.get()
     }
 }
 
 /// What becomes of a call that is given up while AWS works on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
-    /// Its provider is asked to cancel it.
+    /// The provider is asked to cancel the call.
     Cancel,
-    /// It is followed to its end, and the other resources are restored meanwhile.
+    /// The call is followed to its end, and the other resources are restored meanwhile.
     Await,
-    /// It counts as failed, and the [next call](super::ongoing) for its resource waits for it.
+    /// The call is recorded as failed, and the [next call](super::ongoing) for the resource waits until AWS has
+    /// finished.
     Leave,
 }
 
 impl GivingUp {
     fn ending(&self, intent: &Intent, provider: ProviderKind, progress: &Progress) -> Ending {
-        // Nobody would find what a create has made before it has an identifier.
+        // A create without an identifier has to be awaited, because its resource could not be found later.
         let can_be_found = intent.operation == Operation::Create && progress.identifier.is_some();
 
         match intent.operation {
@@ -75,8 +79,8 @@ impl GivingUp {
 }
 
 impl Engine<'_> {
-    /// Takes note that somebody has cancelled the run at this time. An apply is interrupted. A rollback goes on, and only stops to wait
-    /// for the handlers that were silent by then.
+    /// Handles a cancellation of the run. An apply is interrupted. A rollback continues, but no longer waits for the
+    /// handlers that had not responded by `requested_at`.
     pub fn cancel(&self, requested_at: Timestamp) {
         let giving_up = &self.giving_up;
         giving_up.handlers_until.set(Some(requested_at - GRACE));
@@ -87,13 +91,13 @@ impl Engine<'_> {
         }
     }
 
-    /// Gives up the calls that were made until this time, as soon as somebody follows them.
+    /// Marks the calls that were made until this time. Each is given up at its next poll.
     pub fn give_up_calls(&self, until: Timestamp) {
         self.giving_up.calls_until.set(Some(until));
     }
 
-    /// Takes the status of a call that is given up, and returns the one that counts. `is_cancelled` remembers whether its provider has been
-    /// asked to cancel it, or it has been left.
+    /// Gives up a call, and returns the status to use instead of the polled `status`. `is_cancelled` is set once the
+    /// call has been cancelled or left, so that it is cancelled only once.
     pub(crate) async fn give_up_call(
         &self,
         intent: &Intent,

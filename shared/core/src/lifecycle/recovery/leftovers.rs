@@ -1,9 +1,13 @@
-//! Keeps a delete that fails again and again from blocking its stack. Only its first failure fails a deploy.
+//! Keeps a delete that fails again and again from blocking its stack. The undeleted resource is a *leftover*.
+//!
+//! The first failure fails the deploy, and is recorded with the run's nonce (its unique id). If the delete fails in a
+//! later run too, a deploy only warns and keeps the leftover in the record. A destroy leaves it in AWS, and removes it
+//! from the record.
 
 use serde_json::Value;
 
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::engine::{Engine, concerned};
+use crate::lifecycle::engine::{Engine, affected_identities};
 use crate::lifecycle::steps::StepEnd;
 use crate::next_command::NextCommand;
 use crate::protocol::recorded::RecordedResource;
@@ -16,65 +20,79 @@ use crate::stack_plan::removal::leftovers::{needs_consent, release_command, ways
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::template::DeletionPolicy;
 
-/// Returns the end of a delete that waits for a later deploy. What a custom resource was built on does not wait with it.
-fn postponed(left: &RecordedResource) -> StepEnd {
-    if left.state.is_custom_leftover() { StepEnd::Unchanged } else { StepEnd::Postponed }
+/// Returns the result of a delete that is left to a later deploy. The deletes of its dependencies wait too, unless it
+/// is a custom resource.
+fn postponed(leftover: &RecordedResource) -> StepEnd {
+    if leftover.state.is_custom_leftover() { StepEnd::Unchanged } else { StepEnd::Postponed }
 }
 
 impl Engine<'_> {
     /// Carries out a step of the clean-up of a deploy.
     pub(crate) async fn delete_or_postpone(&self, step: &Step, plan: &Plan) -> Result<StepEnd> {
-        if let Some(left) = self.tainted_refused_in_this_run(step, plan) {
-            let name = format!("the {} `{}` of `{}`", left.state.type_name(), left.state.id(), left.address);
-            self.log.warn(
-                &left.address,
-                format!("{name} could not be deleted; {}", self.hint_of_leftover(&left)),
+        if let Some(leftover) = self.tainted_refused_in_this_run(step, plan) {
+            let name = format!(
+                "the {} `{}` of `{}`",
+                leftover.state.type_name(),
+                leftover.state.id(),
+                leftover.address
             );
-            return Ok(postponed(&left));
+            self.log.warn(
+                &leftover.address,
+                format!("{name} could not be deleted; {}", self.hint_of_leftover(&leftover)),
+            );
+            return Ok(postponed(&leftover));
         }
 
         let error = match self.delete(step).await {
             Err(error) => error,
             end => return end,
         };
-        let Some(left) = self.left_by(step, &error) else { return Err(error) };
+        let Some(leftover) = self.undeleted_resource(step, &error) else { return Err(error) };
 
-        if left.state.failed_delete().is_none_or(|nonce| nonce == self.settings.budget.nonce) {
-            self.note_failed_delete(&left).await?;
-            return Err(error.hint(self.hint_of_leftover(&left)));
+        // The delete has failed for the first time, or only within this run.
+        if leftover.state.failed_delete().is_none_or(|nonce| nonce == self.settings.budget.nonce) {
+            self.note_failed_delete(&leftover).await?;
+            return Err(error.hint(self.hint_of_leftover(&leftover)));
         }
+
         let loses_handler =
-            left.state.is_custom_leftover() && !plan.keeps_handler_of(&left.state, &self.record());
+            leftover.state.is_custom_leftover() && !plan.keeps_handler_of(&leftover.state, &self.record());
         if self.is_leaving() || loses_handler {
-            return self.abandon(&left, &error).await;
+            return self.abandon(&leftover, &error).await;
         }
-        self.log.warn(&left.address, format!("{}; {}", error.message(), self.hint_of_leftover(&left)));
-        Ok(postponed(&left))
+
+        self.log
+            .warn(&leftover.address, format!("{}; {}", error.message(), self.hint_of_leftover(&leftover)));
+        Ok(postponed(&leftover))
     }
 
-    /// Returns what a failed create has left, if its delete was refused only after the plan was made, and must not be repeated.
+    /// Returns the remains of a failed create if their delete was refused after the plan was made. The user has not
+    /// agreed to another try, so the delete must not be repeated.
     fn tainted_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
-        let left = self.current(&RecordedResource::to_delete(step)?)?;
-        let planned = plan.delete_of(&left.address, &left.state).and_then(|planned| planned.before.as_ref());
+        let leftover = self.current(&RecordedResource::to_delete(step)?)?;
+        let planned =
+            plan.delete_of(&leftover.address, &leftover.state).and_then(|planned| planned.before.as_ref());
         let is_allowed = planned.is_some_and(needs_consent) || self.is_leaving();
 
-        let is_refused =
-            step.operation == Operation::Delete && left.taint().is_some() && needs_consent(&left.state);
-        if is_refused && !is_allowed { Some(left) } else { None }
+        let is_refused = step.operation == Operation::Delete
+            && leftover.taint().is_some()
+            && needs_consent(&leftover.state);
+        if is_refused && !is_allowed { Some(leftover) } else { None }
     }
 
-    /// Carries out a step of a destroy. What a deploy could not delete either stays in AWS.
+    /// Carries out a step of a destroy. If the delete fails and has failed before, the resource stays in AWS.
     pub(crate) async fn delete_or_give_up(&self, step: &Step) -> Result<StepEnd> {
         let error = match self.delete(step).await {
             Err(error) => error,
             end => return end,
         };
-        let Some(left) = self.left_by(step, &error).filter(|left| left.state.failed_delete().is_some())
+        let Some(leftover) =
+            self.undeleted_resource(step, &error).filter(|leftover| leftover.state.failed_delete().is_some())
         else {
             return Err(error);
         };
 
-        self.abandon(&left, &error).await
+        self.abandon(&leftover, &error).await
     }
 
     /// Like [`Self::ownership`], but asks for a proof before the delete of a stateful leftover is sent again. In the meantime, somebody
@@ -119,39 +137,43 @@ impl Engine<'_> {
         self.record().deploy().is_some_and(|deploy| deploy.is_dissolving)
     }
 
-    /// Takes a resource off the record whose delete has failed, and names it.
-    async fn abandon(&self, left: &RecordedResource, error: &Error) -> Result<StepEnd> {
-        let Some(_locked) = self.take(&concerned(&left.address, &left.state)).await? else {
+    /// Removes a leftover from the record, and warns that it stays in AWS.
+    async fn abandon(&self, leftover: &RecordedResource, error: &Error) -> Result<StepEnd> {
+        let Some(_locked) =
+            self.lock_and_recover(&affected_identities(&leftover.address, &leftover.state)).await?
+        else {
             return Ok(StepEnd::Unfinished);
         };
 
-        for physical in self.physical_resources(&left.address, &left.state) {
+        for physical in self.physical_resources(&leftover.address, &leftover.state) {
             self.warn_that_it_stays(
-                left,
+                leftover,
                 &physical,
                 &format!("its delete keeps failing: {}", error.message()),
             );
         }
-        self.dispose(left, DeletionPolicy::Retain).await
+        self.dispose(leftover, DeletionPolicy::Retain).await
     }
 
     /// Returns the resource of a step if AWS or a handler has refused to delete it.
-    pub(crate) fn left_by(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
+    pub(crate) fn undeleted_resource(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
         let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.address);
         self.current(&RecordedResource::to_delete(step)?).filter(|_| is_refused)
     }
 
-    pub(crate) async fn note_failed_delete(&self, left: &RecordedResource) -> Result<()> {
-        if left.state.failed_delete().is_some() {
+    /// Records this run as the one in which the delete has first failed, unless an earlier run is recorded.
+    pub(crate) async fn note_failed_delete(&self, leftover: &RecordedResource) -> Result<()> {
+        if leftover.state.failed_delete().is_some() {
             return Ok(());
         }
 
-        let mut state = left.state.clone();
+        let mut state = leftover.state.clone();
         state.set_failed_delete(Some(&self.settings.budget.nonce));
-        self.change(left.becomes(state)).await.map(drop)
+        self.change(leftover.becomes(state)).await.map(drop)
     }
 
-    pub(crate) fn hint_of_leftover(&self, left: &RecordedResource) -> String {
+    /// Tells the user what later deploys do with a leftover, and how to get rid of it.
+    pub(crate) fn hint_of_leftover(&self, leftover: &RecordedResource) -> String {
         if self.is_leaving() {
             let destroy = NextCommand::destroy([self.key()]);
             return format!(
@@ -160,23 +182,23 @@ impl Engine<'_> {
             );
         }
 
-        // A release needs a revision.
+        // The command `release` needs the stored templates of a successful deploy (a revision).
         let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
         let key = self.key();
-        let left_alone = if is_custom(left.state.type_name()) {
+        let left_alone = if is_custom(leftover.state.type_name()) {
             "later deploys do not try again, and stop tracking it once the custom resource's provider is \
              removed from the stack"
         } else {
             "later deploys do not try again"
         };
-        let what_follows = match (is_stateless(left.state.type_name()), can_release) {
+        let what_follows = match (is_stateless(leftover.state.type_name()), can_release) {
             (true, true) => format!(
                 "later deploys try again, and only warn; to leave it in AWS, run {}",
-                release_command(key, &left.state)
+                release_command(key, &leftover.state)
             ),
             (true, false) => "later deploys try again, and only warn".to_owned(),
             (false, true) => {
-                format!("{left_alone}; {}", ways_on(key, &left.address, &left.state))
+                format!("{left_alone}; {}", ways_on(key, &leftover.address, &leftover.state))
             }
             (false, false) => left_alone.to_owned(),
         };

@@ -1,4 +1,7 @@
-//! Explains a failed deploy by a resource that somebody has deleted. AWS only complains about the property that names it.
+//! Improves the error of a failed deploy if the cause is a resource that somebody has deleted outside of cdkd.
+//!
+//! AWS complains only about a property, such as an invalid role ARN. So `phases` passes each failure here, where the
+//! resources that the failed step refers to are read. If one is gone, the hint says how to create it again.
 
 use crate::address::ResourceAddress;
 use crate::error::Error;
@@ -15,6 +18,7 @@ use crate::state::{Record, ResourceState};
 /// How many resources are read at most.
 const MOST_READS: usize = 10;
 
+/// A resource that may have been deleted.
 struct Suspect {
     stack: RecordKey,
     id: ResourceAddress,
@@ -22,10 +26,11 @@ struct Suspect {
 }
 
 impl Engine<'_> {
-    /// Gives the error of a step another hint if its resource, or one that it names, no longer exists.
+    /// Replaces the hint of an error if the failed step's resource, or a resource that it refers to, no longer exists.
     pub(crate) async fn with_missing_resource(&self, plan: &Plan, error: Error) -> Error {
         let detail = |name: &str| error.details().get(name).and_then(|value| value.as_str());
         let stack = detail("nestedStack").unwrap_or(self.key().stack.as_str());
+
         let failed = plan
             .applies
             .iter()
@@ -44,12 +49,13 @@ impl Engine<'_> {
         error
     }
 
-    /// Returns the resource of a step, and those of the run's stacks that its properties name.
+    /// Returns the step's own resource, and each resource of the run's stacks whose id or ARN occurs in the step's
+    /// properties.
     async fn suspects(&self, plan: &Plan, step: &Step) -> Vec<Suspect> {
         let is_named = |state: &ResourceState| {
             let mut names = [state.id().as_str()].into_iter().chain(state.arn());
             names.any(|name| !name.is_empty() && json::strings(&step.desired).any(|text| text.contains(name)))
-                || step.before.as_ref().is_some_and(|own| own.has_same_id(state))
+                || step.before.as_ref().is_some_and(|before| before.has_same_id(state))
         };
 
         let mut suspects = Vec::new();
@@ -63,6 +69,7 @@ impl Engine<'_> {
                 }
             }
         };
+
         visit(self.key(), &self.record());
         if !plan.imports.exports.is_empty()
             && let Err(error) = self.host.other_stacks(Reach::Run, &mut visit).await

@@ -1,6 +1,7 @@
-//! Handles what an interrupted, cancelled or failed run has left unfinished, so that the next call can go ahead.
+//! Deals with what an interrupted, cancelled or failed run has left unfinished: calls without an outcome, changes that
+//! AWS still works on, and deletes that keep failing. The next deploy could not go ahead otherwise.
 //!
-//! Giving resources their earlier properties belongs in `rollback`. Start with `open_calls`.
+//! Restoring earlier properties belongs in `rollback`. Start with `open_calls`.
 
 pub(super) mod give_up;
 mod leftovers;

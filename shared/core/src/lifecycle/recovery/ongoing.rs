@@ -1,5 +1,8 @@
-//! A service may still work on a change whose call has ended, or keep it for later. The next call would be refused then, or be
-//! accepted as no change. So it waits, and a rollback fails rather than leave a new value pending.
+//! Makes a call wait while AWS still works on an earlier change of the same resource. AWS would otherwise refuse the
+//! call, or accept it as no change.
+//!
+//! That happens after cdkd has [given up](super::give_up) a request. RDS may also keep a change pending until the
+//! maintenance window. A rollback fails in that case, because the pending change would overwrite the restored value.
 
 use std::time::Duration;
 
@@ -17,14 +20,15 @@ use crate::services::Operation;
 use crate::services::rds_changes::{self, Database};
 use crate::state::ResourceState;
 
-/// The time between two looks at a database.
+/// The time between two reads of a database's status.
 const DATABASE_POLL: Duration = Duration::from_secs(2);
 
 /// For how long after its request a change may be pending although the status of the database does not show it yet.
 const UNTIL_MODIFYING: Duration = Duration::from_mins(5);
 
 impl Engine<'_> {
-    /// Puts on record that a request has ended as cancelled, whoever has done that. This comes before its outcome is stored.
+    /// Records in the resource state that its request was cancelled, by cdkd or by anyone else. This runs before the
+    /// outcome is stored.
     pub(crate) async fn note_given_up_request(
         &self,
         intent: &Intent,
@@ -36,7 +40,8 @@ impl Engine<'_> {
             return Ok(());
         }
 
-        // During a replacement, the record has the old resource. What that create leaves is noted with its outcome.
+        // During a replacement, the record has the old resource. The remains of the new one are recorded with the
+        // outcome of its create.
         let Some(mut state) = self.resource(&intent.address) else { return Ok(()) };
         if intent.operation == Operation::Create && !state.is_unfinished() {
             return Ok(());
@@ -47,7 +52,7 @@ impl Engine<'_> {
         self.change(vec![put(&intent.address, state)]).await.map(drop)
     }
 
-    /// Tells people if a call was refused because the service still works on a request that was given up.
+    /// Shows in the progress that the step waits for AWS, if its call conflicts with a request that was given up.
     pub(crate) fn note_conflict(&self, intent: &Intent, state: Option<&ResourceState>, outcome: &Outcome) {
         let is_conflict = matches!(outcome, Outcome::Failed { code, .. } if code.contains("Conflict"));
         if is_conflict && state.and_then(ResourceState::given_up_at).is_some() {
@@ -71,7 +76,8 @@ impl Engine<'_> {
         Ok(End::Done)
     }
 
-    /// Waits until an update can take effect. Fails for a rollback that a pending change would overturn, and warns of that otherwise.
+    /// Waits until an update can take effect. If a pending change of RDS would overwrite the update, a rollback fails,
+    /// and a deploy warns.
     pub(crate) async fn wait_for_earlier_changes(
         &self,
         target: &Target<'_>,
@@ -94,14 +100,15 @@ impl Engine<'_> {
             let is_about_to_change = !pending.is_empty()
                 && applies_immediately(state)
                 && state.given_up_at().is_some_and(|at| self.host.now() < at + UNTIL_MODIFYING);
-            if !(follows_own_change && database.is_changing() || is_about_to_change) {
+            let has_to_wait = (follows_own_change && database.is_changing()) || is_about_to_change;
+            if !has_to_wait {
                 self.log.end_wait_for_service(address);
                 return self.report_pending(target, &pending).map(|()| End::Done);
             }
 
             self.log.begin_wait_for_service(address);
             self.interrupt.cut_short(self.pause(DATABASE_POLL, false)).await;
-            if self.is_late() {
+            if self.is_out_of_time() {
                 return Ok(End::Unfinished);
             }
         }

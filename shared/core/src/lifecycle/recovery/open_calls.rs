@@ -1,5 +1,8 @@
-//! Makes the record true again before a run is planned: it recovers open calls, and reads what failed deletes
-//! have left.
+//! Brings the state record in line with AWS before a run is planned, after an earlier run has died or failed.
+//!
+//! [`Engine::recover`] finds out the outcome of each *open call* (the journal has its intent, but no outcome). It also
+//! reads each *doubtful* resource, which may be gone, for example after a failed delete. A resource whose create has
+//! failed half way is deleted.
 
 use std::collections::BTreeSet;
 
@@ -30,12 +33,12 @@ use crate::state::tree::NESTED;
 use crate::state::{Change, Record, ResourceState};
 use crate::value::Node;
 
-/// Whether a record has resource states that may not be true, so that [`Engine::recover`] has to come before the plan.
+/// Whether a record may be wrong, so that [`Engine::recover`] has to run before the plan.
 pub fn needs_recovery(record: &Record) -> bool {
     !unconfirmed(record).is_empty() || !exposed_credentials::resources_to_repair(record).is_empty()
 }
 
-/// Returns the resources of which the record may not tell the truth, so that AWS has to be asked.
+/// Returns the resources whose recorded state has to be checked against AWS.
 fn unconfirmed(record: &Record) -> BTreeSet<ResourceAddress> {
     let mut addresses = left_by_failed_deploys(record);
     addresses.extend(record.unanswered_updates().into_iter().map(|(address, _)| address));
@@ -68,7 +71,7 @@ impl Engine<'_> {
             self.drop_if_taken(intent).await?;
         }
 
-        let left = left_by_failed_deploys(&self.record());
+        let from_failed_deploys = left_by_failed_deploys(&self.record());
         let mut ids = unconfirmed(&self.record());
         ids.extend(calls.iter().map(|intent| intent.address.clone()));
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
@@ -79,7 +82,7 @@ impl Engine<'_> {
                 finish!(self.change(vec![repeat]).await?);
             }
             finish!(self.recover_calls(id, false).await?);
-            let Some(_locked) = self.take(&self.identities_of(id)).await? else {
+            let Some(_locked) = self.lock_and_recover(&self.identities_of(id)).await? else {
                 return Ok(StepEnd::Unfinished);
             };
 
@@ -89,7 +92,7 @@ impl Engine<'_> {
             let has_work = calls.iter().any(|intent| intent.address == id)
                 || self.resource(id).is_some_and(|state| state.is_unfinished());
             if !has_work {
-                if left.contains(id) {
+                if from_failed_deploys.contains(id) {
                     self.forget_if_gone(id).await?;
                 }
                 return Ok(StepEnd::Unchanged);
@@ -102,7 +105,8 @@ impl Engine<'_> {
         Ok(Worked::from_end(end.await?, 0))
     }
 
-    /// Takes a resource off the record if AWS says that it does not exist. Otherwise the record stays as it is, and so does a saved plan.
+    /// Removes a resource from the record if AWS says that it does not exist. Otherwise the record is not written, so a
+    /// saved plan stays valid.
     async fn forget_if_gone(&self, address: &ResourceAddress) -> Result<()> {
         let Some(state) = self.resource(address) else { return Ok(()) };
         match self.read(&state, state.type_name(), &self.identifier(&state)).await {
@@ -112,7 +116,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Gives up a create that would overwrite what somebody else has made since the run of the create died.
+    /// Marks an open create as failed if somebody else has created the resource in the meantime. Sending it again would
+    /// overwrite theirs.
     async fn drop_if_taken(&self, intent: &Intent) -> Result<()> {
         if intent.operation != Operation::Create
             || intent.provider.is_some_and(ProviderKind::refuses_duplicates)
@@ -135,7 +140,8 @@ impl Engine<'_> {
             return Ok(());
         };
 
-        // One call writes an attachment, so this create has not made one with other properties.
+        // An attachment, such as a bucket policy, is written by a single call. If it has other properties, this create
+        // has not written it.
         let live = if wanted.identity.is_attachment() {
             self.read(&ResourceState::new(&wanted.type_name, &identifier), &wanted.type_name, &identifier)
                 .await?
@@ -155,13 +161,14 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Gives up a create in an API if another stack has put an equal resource in its place, which the create would take for its own.
+    /// Marks the open create of an API's child as failed if another stack has created an equal child. Sending it again
+    /// would take that child over.
     async fn drop_if_place_is_taken(&self, intent: &Intent) -> Result<()> {
         let properties = Node::from_document(&intent.body)?.stored().unwrap_or_default();
         let identifier = match self.find_existing(&intent.type_name, &properties).await {
             Ok(Some(identifier)) => identifier,
             Err(error) if is_raised(&error) => return Err(error),
-            // If the place cannot be read, the create cannot take anything over either.
+            // If the API cannot be read, the create cannot take anything over either.
             Ok(None) | Err(_) => return Ok(()),
         };
 
@@ -181,8 +188,8 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// [Confirms](Self::confirm) the resource states of a logical id as far as AWS answers. Whoever needs one of the
-    /// others asks again.
+    /// [Confirms](Self::confirm) all resources of a logical id. A failed read is only logged, because a step that needs
+    /// the resource reads it again.
     pub(crate) async fn confirm_all(&self, address: &ResourceAddress) -> Result<()> {
         // A protected resource that is gone stays on record until its successor has inherited the protection.
         let can_leave = |recorded: &RecordedResource| recorded.is_pending || !recorded.state.is_protected();
@@ -205,7 +212,8 @@ impl Engine<'_> {
         }
 
         for physical in self.physical_resources(&recorded.address, &recorded.state) {
-            // An unadopted resource may exist although its stack has given it up.
+            // A resource that has stayed in an adopted CloudFormation stack is read through that stack, and may exist
+            // although the stack no longer lists it.
             let is_readable = choose(Subject::Existing(&state)).can_read_type(&physical.type_name)
                 && Address::from_state(&state).is_none();
             // What cannot be read counts as existing, because a resource has to stay on record until it is
@@ -213,7 +221,8 @@ impl Engine<'_> {
             let exists =
                 !is_readable || self.read(&state, &physical.type_name, &physical.identifier).await?.is_some();
 
-            // The delete of a tainted resource without a proof looks for one, and names what it leaves.
+            // The ownership of an unproven remnant of a failed create is checked later by its delete, which also warns
+            // if it stays.
             let is_unproven = recorded.taint() == Some(Taint::Unproven);
             if exists && (is_unproven || self.ownership(recorded, &physical).await? == Ownership::Own) {
                 continue;
@@ -252,8 +261,8 @@ impl Engine<'_> {
         self.change(vec![put(address, state)]).await.map(drop)
     }
 
-    /// Takes a resource off the record whose create has failed after others could use it (requirement P30),
-    /// and deletes it. A later clean-up does that if others still use it, or if a rollback would have to wait for it.
+    /// Deletes a resource whose create has failed after other steps were allowed to use it (requirement P30). The
+    /// delete is left to a later clean-up if other resources still use it, or if a rollback would have to wait for it.
     pub(crate) async fn discard_unfinished(&self, address: &ResourceAddress) -> Result<End> {
         let Some(mut state) = self.resource(address) else { return Ok(End::Done) };
         if !state.is_unfinished() || state.type_name() == NESTED || self.has_open_call(address) {

@@ -1,6 +1,10 @@
-//! The second phase of a rollback gives all that the run has created to the ordinary clean-up.
+//! The second phase of a rollback: deletes the resources that the failed run has created, after `restore` has brought
+//! back the earlier ones.
+//!
+//! It plans ordinary delete steps for new resources, for undone replacements, and for *tainted* resources (the remains
+//! of failed creates). Resources that the run has only imported or reused are never deleted.
 
-use super::{Rollback, RollbackExtent, earlier_delete, has_returned};
+use super::{Rollback, RollbackExtent, earlier_delete, is_reused};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::graph::reachable;
@@ -21,7 +25,8 @@ use crate::state::{Record, ResourceState, Taint};
 use crate::template::DeletionPolicy;
 
 impl Rollback<'_> {
-    /// Deletes or retains what the run has created. If a resource could not be restored, all that it may use stays.
+    /// Deletes or retains the resources that the run has created. If a resource could not be restored, its dependencies
+    /// stay.
     pub(super) async fn delete_created(&self) -> Result<End> {
         let mut deletes = self.deletes()?;
         if self.scope == RollbackExtent::WithoutDeletes
@@ -53,7 +58,7 @@ impl Rollback<'_> {
         }
     }
 
-    /// Adds to an error of the clean-up that the earlier version is live all the same.
+    /// Adds to an error of the clean-up that the earlier resources were restored, if that is true.
     fn add_that_restore_succeeded(&self, error: Error) -> Error {
         if !self.unrestored.borrow().is_empty() || self.plan.applies.iter().all(|step| step.before.is_none())
         {
@@ -68,7 +73,8 @@ impl Rollback<'_> {
     fn deletes(&self) -> Result<Vec<Step>> {
         let mut created = Record::new(&self.plan.key);
         for step in &self.plan.applies {
-            // The step also knows what a handler needs only through others. That of a nested stack waits for its contents.
+            // The step's dependencies order the deletes, because they include what a handler needs indirectly. A nested
+            // stack is exempt, because its step depends on its own contents.
             let with_needs = |mut state: ResourceState| {
                 if state.type_name() != NESTED {
                     state.set_dependencies(&step.needs);
@@ -79,9 +85,9 @@ impl Rollback<'_> {
             if let Some(state) = self.engine.resource(&step.id).filter(|_| step.before.is_none()) {
                 created.put_resource(&step.id, with_needs(state));
             }
-            for left in self.added_deletes(&step.id) {
-                if left.taint().is_some() || left.state.own().undone_by.as_str() == Some(self.nonce()) {
-                    created.add_pending_delete(&pending(&step.id, &with_needs(left.state)));
+            for added in self.added_deletes(&step.id) {
+                if added.taint().is_some() || added.state.own().undone_by.as_str() == Some(self.nonce()) {
+                    created.add_pending_delete(&pending(&step.id, &with_needs(added.state)));
                 }
             }
         }
@@ -90,7 +96,7 @@ impl Rollback<'_> {
         for step in &mut deletes {
             let is_deleted = match &step.before {
                 Some(state) if step.id != step.address => stack_plan::is_deleted(state),
-                _ => self.doomed(self.plan.step(&step.id)?).is_some(),
+                _ => self.created_resource_to_delete(self.plan.step(&step.id)?).is_some(),
             };
             step.operation = if is_deleted { Operation::Delete } else { Operation::Retain };
         }
@@ -98,10 +104,10 @@ impl Rollback<'_> {
     }
 
     /// Returns the resource of a step if the run has created it, and no policy retains it.
-    pub(super) fn doomed(&self, step: &Step) -> Option<RecordedResource> {
+    pub(super) fn created_resource_to_delete(&self, step: &Step) -> Option<RecordedResource> {
         let state = self.engine.resource(&step.id)?;
         let has_existed = step.operation == Operation::Adopt
-            || has_returned(self.plan, &step.id, &state)
+            || is_reused(self.plan, &step.id, &state)
             || self.plan.steps().filter_map(|step| step.before.as_ref()).any(|old| old.has_same_id(&state));
         let is_retained = state.deletion_policy() == Some(DeletionPolicy::Retain)
             || self.is_in_retained_stack(&step.id)
@@ -110,19 +116,21 @@ impl Rollback<'_> {
         (!has_existed && !is_retained).then(|| RecordedResource::live(&step.id, &state))
     }
 
-    /// Carries out one step. A delete that fails for good is noted on record, so that the next deploy goes on without the resource.
+    /// Carries out one delete. A permanent failure is recorded, so that the next deploy can continue without the
+    /// resource.
     async fn delete(&self, step: &Step) -> Result<StepEnd> {
         let error = match self.try_delete(step).await {
             Err(error) => error,
             end => return end,
         };
-        let Some(left) = self.engine.left_by(step, &error).filter(|_| step.operation == Operation::Delete)
+        let Some(leftover) =
+            self.engine.undeleted_resource(step, &error).filter(|_| step.operation == Operation::Delete)
         else {
             return Err(error);
         };
 
-        self.engine.note_failed_delete(&left).await?;
-        Err(error.hint(self.engine.hint_of_leftover(&left)))
+        self.engine.note_failed_delete(&leftover).await?;
+        Err(error.hint(self.engine.hint_of_leftover(&leftover)))
     }
 
     async fn try_delete(&self, step: &Step) -> Result<StepEnd> {
@@ -130,64 +138,66 @@ impl Rollback<'_> {
         let id = &step.address;
         self.check_earlier_call(id)?;
 
-        let Some(_locked) = engine.take(&engine.identities_of(id)).await? else {
+        let Some(_locked) = engine.lock_and_recover(&engine.identities_of(id)).await? else {
             return Ok(StepEnd::Unfinished);
         };
-        let Some(mut own) = RecordedResource::to_delete(step).and_then(|planned| engine.current(&planned))
+        let Some(mut recorded) =
+            RecordedResource::to_delete(step).and_then(|planned| engine.current(&planned))
         else {
             return Ok(StepEnd::Unchanged);
         };
 
         // An earlier invocation of this run has given the delete up.
-        if own.state.failed_delete() == Some(self.nonce()) {
-            let message = format!("`{id}` ({}) left `{}` in AWS", step.type_name, own.state.id());
+        if recorded.state.failed_delete() == Some(self.nonce()) {
+            let message = format!("`{id}` ({}) left `{}` in AWS", step.type_name, recorded.state.id());
             return Err(Error::new(Code::ProvisioningFailed, message).detail("logicalId", id));
         }
 
         // The resource is the current one of its logical id, which had none before the run.
-        if !own.is_pending {
-            return self.roll_back_create(id, &own.state).await;
+        if !recorded.is_pending {
+            return self.roll_back_create(id, &recorded.state).await;
         }
 
         // A failed create has left the resource. It is deleted only if something proves that this stack has made it.
-        if own.taint().is_some() {
-            return Ok(engine.throw_away(&own).await?.into());
+        if recorded.taint().is_some() {
+            return Ok(engine.delete_if_owned(&recorded).await?.into());
         }
 
-        // What is left is a replacement whose place the old resource has got back. It is marked as tainted, as after a failed create, so
-        // that a later create of its name may remove it if this delete fails. A resource that holds data gets no such mark, because
-        // it may have got data by now. A later deploy uses that one again.
+        // The remaining case is a replacement that the rollback has undone. It is marked as tainted, so that a later
+        // create of the same name may delete it if this delete fails. A resource that can hold data gets no such mark,
+        // because it may have received data by now. A later deploy reuses it.
         if !holds_data(&step.type_name) {
-            own.state.change_own(|own| own.remnant.set(Some(Taint::Proven)));
-            engine.change(own.becomes(own.state.clone())).await?;
+            recorded.state.change_own(|fields| fields.remnant.set(Some(Taint::Proven)));
+            engine.change(recorded.becomes(recorded.state.clone())).await?;
         }
-        engine.dispose(&own, stack_plan::policy_of(&own.state)).await
+        engine.dispose(&recorded, stack_plan::policy_of(&recorded.state)).await
     }
 
-    /// Takes a resource away from a logical id that had none before the run. It is deleted only if the run has created it, and no
-    /// policy retains it.
+    /// Rolls back a step whose logical id had no resource before the run. The resource is deleted only if the run has
+    /// created it, and no policy retains it.
     pub(super) async fn roll_back_create(
         &self,
         address: &ResourceAddress,
         state: &ResourceState,
     ) -> Result<StepEnd> {
-        let own = RecordedResource::live(address, state);
+        let recorded = RecordedResource::live(address, state);
 
         if self.plan.step(address)?.operation == Operation::Adopt {
-            // The run has not created it, but only the store of its attributes.
+            // The run has only imported the resource. All that it has created is the store of the secret attributes.
             self.engine.delete_attribute_store(state).await?;
-            return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
+            return Ok(self.engine.change(recorded.leaves()).await?.did(Work::Retain));
         }
 
-        // The run has not created the resource, but has revived one that waited for its delete. That waits again.
+        // The run has reused a resource that was waiting for its delete. The resource becomes a pending delete again.
         if let Some(earlier) = earlier_delete(self.plan, address, state) {
-            return self.roll_back_revival(address, earlier, own.leaves()).await;
+            return self.roll_back_revival(address, earlier, recorded.leaves()).await;
         }
 
-        // The same for one that an earlier deploy had retained. It leaves the record again, and stays in AWS.
-        if has_returned(self.plan, address, state) {
+        // The run has reused a resource that an earlier deploy had retained. It leaves the record again, and stays in
+        // AWS.
+        if is_reused(self.plan, address, state) {
             finish!(self.restore_retained(address).await?);
-            return Ok(self.engine.change(own.leaves()).await?.did(Work::Retain));
+            return Ok(self.engine.change(recorded.leaves()).await?.did(Work::Retain));
         }
 
         if self.engine.has_resources_inside(address) {
@@ -202,25 +212,29 @@ impl Rollback<'_> {
         // Some custom resources only delete another resource, such as a log group, when they are deleted themselves. Their handler
         // is not called, because it does not tell whether that other resource has existed before the run.
         if deleted_target(state).is_some() {
-            return self.engine.dispose(&own, DeletionPolicy::Retain).await;
+            return self.engine.dispose(&recorded, DeletionPolicy::Retain).await;
         }
 
         // The create of an API deployment has pointed a stage at it. The stage goes back to a deployment that stays, and this one
         // leaves the record, because no update could give it the stage again.
         if is_retained && served_stage(state).is_some() {
             finish!(Box::pin(self.engine.hand_stage_over(address, state, None)).await?);
-            return self.engine.dispose(&own, DeletionPolicy::Retain).await;
+            return self.engine.dispose(&recorded, DeletionPolicy::Retain).await;
         }
 
-        if is_retained && !state.is_unfinished() && !self.is_shared(&own) {
+        if is_retained && !state.is_unfinished() && !self.is_shared(&recorded) {
             // The resource state stays too, so that the next deploy continues with it.
-            return Ok(self.engine.change(own.becomes(orphaned(address, state))).await?.did(Work::Retain));
+            return Ok(self
+                .engine
+                .change(recorded.becomes(orphaned(address, state)))
+                .await?
+                .did(Work::Retain));
         }
 
-        self.engine.dispose(&own, DeletionPolicy::Delete).await
+        self.engine.dispose(&recorded, DeletionPolicy::Delete).await
     }
 
-    /// Whether a resource is in a nested stack with the policy `Retain` that this run has created to its end.
+    /// Whether a resource is in a nested stack that has the policy `Retain`, and that this run has created completely.
     fn is_in_retained_stack(&self, address: &ResourceAddress) -> bool {
         for stack in address.ancestors() {
             let is_new = self.plan.step(&stack).is_ok_and(|step| step.operation == Operation::Create);
@@ -234,8 +248,8 @@ impl Rollback<'_> {
     }
 }
 
-/// Returns the state of a resource that is retained, and stays on record. AWS may delete the resource together with what it is built on, so the
-/// state is marked as doubtful, and the next run reads the resource before it plans.
+/// Returns the state to record for a retained resource. AWS may delete the resource together with its dependencies, so
+/// the state is marked as doubtful, and the next run reads the resource before it plans.
 pub(in crate::lifecycle) fn orphaned(address: &ResourceAddress, state: &ResourceState) -> ResourceState {
     // The parameters of a nested stack may name anything.
     let is_built_on_others = state.depends_on().next().is_some() || address.ancestors().next().is_some();

@@ -1,4 +1,8 @@
-//! Says what is not as before, although all calls of a rollback have been made.
+//! The final check of a rollback: compares each resource with its state before the run, using only the state record.
+//!
+//! All calls of a rollback can succeed and still leave a difference. For example, a resource was created again with a
+//! new id, or AWS cannot remove a property. Each difference becomes an error, so that cdkd never reports an incomplete
+//! rollback as complete.
 
 use super::{Rollback, changed_generator};
 use crate::address::ResourceAddress;
@@ -39,9 +43,9 @@ impl Rollback<'_> {
     fn difference(&self, step: &Step) -> Option<String> {
         let address = &step.id;
 
-        for left in self.added_deletes(address) {
-            if left.taint().is_some() && stack_plan::is_deleted(&left.state) {
-                return Some(format!("left `{}` in AWS", left.state.id()));
+        for added in self.added_deletes(address) {
+            if added.taint().is_some() && stack_plan::is_deleted(&added.state) {
+                return Some(format!("left `{}` in AWS", added.state.id()));
             }
         }
         if self.engine.has_open_call(address) {
@@ -52,12 +56,12 @@ impl Rollback<'_> {
         }
 
         let before = step.before.as_ref()?;
-        let Some(now) = self.engine.resource(address) else {
+        let Some(current) = self.engine.resource(address) else {
             return Some(format!("was `{}`, which is gone", before.id()));
         };
 
-        // These values cannot be put back.
-        if let Some(kept) = now.own().residue.get()
+        // The residue is the properties that the run has set, and that AWS cannot remove again.
+        if let Some(kept) = current.own().residue.get()
             && before.own().residue.get() != Some(kept)
         {
             return Some(format!(
@@ -65,13 +69,13 @@ impl Rollback<'_> {
                 serde_json::json!(kept)
             ));
         }
-        if let Some(name) = overwritten_since_import(before, &now) {
+        if let Some(name) = overwritten_since_import(before, &current) {
             return Some(format!(
                 "keeps its new {name}, because cdkd does not know the value that it had when it was \
                  imported"
             ));
         }
-        if changed_generator(before, &now).is_some() {
+        if changed_generator(before, &current).is_some() {
             return Some(
                 "keeps its newly generated value. Secrets Manager has the earlier value as the version \
                  `AWSPREVIOUS`"
@@ -80,18 +84,18 @@ impl Rollback<'_> {
         }
 
         // The rollback has created the resource again, and AWS has given it another id.
-        let is_recreated = before.generation() == now.generation()
+        let is_recreated = before.generation() == current.generation()
             && self.engine.physical_resources(address, before)
-                != self.engine.physical_resources(address, &now);
+                != self.engine.physical_resources(address, &current);
         if is_recreated
-            && !choose(Subject::Existing(&now)).is_opaque()
-            && !schema::is_expanded(now.type_name())
+            && !choose(Subject::Existing(&current)).is_opaque()
+            && !schema::is_expanded(current.type_name())
         {
             return Some(format!(
                 "has a new physical id. `{}` had to be deleted, and was created again as `{}`. Update \
                  anything outside of the app that uses the old id",
                 before.id(),
-                now.id()
+                current.id()
             ));
         }
         None

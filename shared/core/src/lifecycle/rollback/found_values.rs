@@ -1,4 +1,5 @@
-//! Lets a rollback put back what AWS had, where the earlier template says nothing.
+//! Lets a rollback restore a property that the earlier template did not set. `update` reads and records the value that
+//! AWS had (the *found value*), and a rollback puts it into its patch.
 //!
 //! A property that leaves a template is [reset](crate::schema::reset) to its default. But before a template set it, somebody may have
 //! given it another value, such as the key of a secret or the authorization of a route. And a security group without outbound rules in
@@ -17,7 +18,7 @@ use crate::state::ResourceState;
 use crate::value::MASK;
 
 impl Engine<'_> {
-    /// Puts on record what AWS has for the properties that an update sets for the first time. Returns the state as it is on record then.
+    /// Records what AWS has for the properties that an update sets for the first time. Returns the updated state.
     pub(crate) async fn note_found_values(
         &self,
         target: &Target<'_>,
@@ -83,7 +84,8 @@ fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live
     if schema::loosely_equal(value, &default) { None } else { Some(value.clone()) }
 }
 
-/// Lets a patch that returns to an earlier deploy set the values that were found, where it would remove or reset their properties.
+/// In a patch that returns to an earlier deploy, sets the found values instead of removing or resetting their
+/// properties.
 pub(crate) fn restore_found_values(target: &Target<'_>, state: &ResourceState, patch: &mut [Value]) {
     if !target.goes_back {
         return;
@@ -100,7 +102,7 @@ pub(crate) fn restore_found_values(target: &Target<'_>, state: &ResourceState, p
     }
 }
 
-/// Takes the values off the record that were found for properties which the resource does not have any more.
+/// Removes the found values of the properties that the template no longer sets.
 pub(crate) fn forget_found_values(state: &mut ResourceState, desired: &Value) {
     let mut found = state.found_values();
     if !found.is_empty() {

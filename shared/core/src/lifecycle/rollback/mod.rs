@@ -1,5 +1,9 @@
-//! Rolls a failed deploy back, in the two phases of CloudFormation: [`restore`] makes the earlier version live, and [`clean_up`]
-//! deletes what the run has created. It fails unless the stack is [as before](comparison).
+//! Rolls a failed deploy back, in the same two phases as CloudFormation. [`restore`] gives the earlier resources their
+//! earlier properties, and [`clean_up`] deletes the resources that the run has created. Last, [`comparison`] reports
+//! any remaining difference.
+//!
+//! `phases` calls [`Rollback::run`]. A rollback needs no template: each step of the plan has the state of its resource
+//! before the run.
 
 mod clean_up;
 mod comparison;
@@ -23,7 +27,7 @@ use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Operation, Plan, Step};
 use crate::state::{Change, ResourceState};
 
-/// The seconds from which a create is not awaited before the earlier version is restored.
+/// If a create typically takes this many seconds or more, the restore does not wait for it.
 const SLOW_CREATE: u64 = 30;
 
 /// How long the restores of a cancelled deploy wait for the calls of other resources.
@@ -32,6 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// How far a rollback goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RollbackExtent {
+    /// Both phases.
     Whole,
     /// Only the first phase, because other stacks have yet to restore too.
     Restore,
@@ -46,7 +51,7 @@ pub(super) struct Rollback<'r> {
     /// What the run was to go back to, if it is a rollback itself.
     rollback_resources: Option<&'r RollbackResources>,
     scope: RollbackExtent,
-    /// The calls of the rollback that an earlier invocation has begun, and that have failed since. They are not repeated.
+    /// The errors of rollback calls that an earlier invocation has begun. These calls are not repeated.
     failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// Why resources could not be restored, by their ids.
     unrestored: RefCell<BTreeMap<ResourceAddress, Error>>,
@@ -85,17 +90,17 @@ impl<'r> Rollback<'r> {
         }
     }
 
-    /// Brings the stack back to the resource states that it had before this run. `is_resumed` says whether an
-    /// earlier invocation has begun with it.
+    /// Brings the stack back to its state before this run. `is_resumed` says whether an earlier invocation has begun
+    /// the rollback.
     pub async fn run(&self, is_resumed: bool) -> Result<End> {
         let engine = self.engine;
         engine.stop_waiting().await;
         engine.retry_deletes_while_in_use(&self.plan.applies).await?;
 
-        let mut found = all_recorded(&engine.record());
+        let mut seen_resources = all_recorded(&engine.record());
         let mut errors = Vec::new();
         finish!(Box::pin(self.recover_before_restore(is_resumed)).await?);
-        found.extend(all_recorded(&engine.record()));
+        seen_resources.extend(all_recorded(&engine.record()));
         finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
         if self.scope == RollbackExtent::Restore {
             return Error::all(errors).map(|()| End::Done);
@@ -103,14 +108,17 @@ impl<'r> Rollback<'r> {
 
         finish!(self.recover(is_resumed, is_slow_create).await?);
         finish!(collect(Box::pin(self.delete_created()).await, &mut errors)?);
-        if self.may_have_made_room(&found) {
+
+        // The deletes may have freed a name that a restore needs, so both phases get a second try.
+        if self.may_have_made_room(&seen_resources) {
             errors.clear();
             finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
             finish!(collect(Box::pin(self.delete_created()).await, &mut errors)?);
         }
+
         finish!(Box::pin(engine.write_shared_settings()).await?);
 
-        // What the rollback has retained may have gone with its parent.
+        // AWS may have deleted a retained resource together with its parent.
         if errors.is_empty() {
             for step in &self.plan.applies {
                 engine.confirm_all(&step.id).await?;
@@ -120,39 +128,40 @@ impl<'r> Rollback<'r> {
         Error::collect(errors.into_iter().map(Err::<(), _>)).map(|_| End::Done)
     }
 
-    /// Recovers the open calls that decide what there is to restore. After a cancellation, some may go on for long. The resources
-    /// without such a call are restored in the meantime.
+    /// Finds out the outcome of the open calls (calls without a recorded outcome), which decides what there is to
+    /// restore. After a cancellation, some calls may run for a long time. The resources without such a call are
+    /// restored in the meantime.
     async fn recover_before_restore(&self, is_resumed: bool) -> Result<End> {
         let engine = self.engine;
-        let is_meant = |step: &Step| !is_slow_create(step);
+        let is_awaited = |step: &Step| !is_slow_create(step);
         if !engine.giving_up.is_on() {
-            return self.recover(is_resumed, is_meant).await;
+            return self.recover(is_resumed, is_awaited).await;
         }
 
         let end_of_budget = engine.waits_until.get();
-        let mut busy_before = None;
+        let mut previous_open_calls = None;
         loop {
             engine.waits_until.set(end_of_budget.min(engine.host.now() + PATIENCE));
-            let end = self.recover(is_resumed, is_meant).await;
+            let end = self.recover(is_resumed, is_awaited).await;
             engine.waits_until.set(end_of_budget);
 
             let end = end?;
-            if end == End::Done || engine.is_late() {
+            if end == End::Done || engine.is_out_of_time() {
                 return Ok(end);
             }
 
-            let busy =
+            let open_calls =
                 Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
-            if busy != busy_before {
+            if open_calls != previous_open_calls {
                 // The restore after the last call tries again what fails here, and reports it.
                 finish!(collect(Box::pin(self.restore_idle()).await, &mut Vec::new())?);
-                busy_before = busy;
+                previous_open_calls = open_calls;
             }
         }
     }
 
-    /// Whether a restore has found its name taken, and one of the resources that were `found` is gone by now.
-    fn may_have_made_room(&self, found: &[RecordedResource]) -> bool {
+    /// Whether a restore has found its name taken, and one of the resources that the rollback has seen is gone by now.
+    fn may_have_made_room(&self, seen_resources: &[RecordedResource]) -> bool {
         let has_collided = |(id, error): (&ResourceAddress, &Error)| {
             let message = error.message().to_lowercase();
             self.engine.resource(id).is_none()
@@ -162,20 +171,20 @@ impl<'r> Rollback<'r> {
             self.engine
                 .resources_of(&earlier.address)
                 .iter()
-                .all(|now| !now.state.is_same_resource(&earlier.state))
+                .all(|current| !current.state.is_same_resource(&earlier.state))
         };
 
-        self.unrestored.borrow().iter().any(has_collided) && found.iter().any(is_gone)
+        self.unrestored.borrow().iter().any(has_collided) && seen_resources.iter().any(is_gone)
     }
 
     /// Recovers the open calls of some steps, because these decide what there is to roll back.
-    async fn recover(&self, is_resumed: bool, is_meant: fn(&Step) -> bool) -> Result<End> {
+    async fn recover(&self, is_resumed: bool, is_selected: fn(&Step) -> bool) -> Result<End> {
         let engine = self.engine;
         let steps = self
             .plan
             .applies
             .iter()
-            .filter(|step| is_meant(step))
+            .filter(|step| is_selected(step))
             .map(|step| (step.id.clone(), Vec::new(), 1));
 
         let recovered = engine.run(OtherSteps::Stop, steps, async |id| {
@@ -194,14 +203,18 @@ impl<'r> Rollback<'r> {
         recovered.await
     }
 
-    /// Fails if a call for a resource has failed that an earlier invocation has begun.
+    /// Fails if an earlier invocation has begun a rollback call for this resource, and that call has failed.
     fn check_earlier_call(&self, address: &ResourceAddress) -> Result<()> {
         self.failed_calls.borrow_mut().remove(address).map_or(Ok(()), Err)
     }
 
     /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
     fn is_rolling_back(&self, step: &Step) -> bool {
-        let is_before = |change: &Change| matches!(change, Change::Put { state, .. } if step.before.as_ref().is_some_and(|before| before.properties() == state.properties()));
+        let is_before = |change: &Change| match (change, &step.before) {
+            (Change::Put { state, .. }, Some(before)) => before.properties() == state.properties(),
+            _ => false,
+        };
+
         let open = self.engine.open.borrow();
         let mut intents =
             open.iter().map(|open| &open.intent).filter(|intent| intent.address == step.address);
@@ -220,58 +233,62 @@ impl<'r> Rollback<'r> {
         self.engine.resources_of(address).into_iter().filter(is_added).collect()
     }
 
-    /// Finds out what failed deletes of this run have left.
+    /// Checks whether the resources still exist whose deletes have failed in this run, and warns of retained
+    /// replacements.
     async fn confirm(&self, address: &ResourceAddress) -> Result<End> {
         let engine = self.engine;
-        let Some(_locked) = engine.take(&engine.identities_of(address)).await? else {
+        let Some(_locked) = engine.lock_and_recover(&engine.identities_of(address)).await? else {
             return Ok(End::Unfinished);
         };
         engine.confirm_all(address).await?;
 
         // An earlier invocation may have retained a replacement, and died before it said so.
         let before = self.plan.step(address)?.before.as_ref();
-        let is_retained = |left: &&RecordedResource| {
-            left.taint().is_none()
-                && !stack_plan::is_deleted(&left.state)
-                && before.is_some_and(|old| !old.is_same_resource(&left.state))
+        let is_retained = |added: &&RecordedResource| {
+            added.taint().is_none()
+                && !stack_plan::is_deleted(&added.state)
+                && before.is_some_and(|old| !old.is_same_resource(&added.state))
         };
-        for left in self.added_deletes(address).iter().filter(is_retained) {
-            for physical in engine.physical_resources(address, &left.state) {
-                engine.warn_that_it_stays(left, &physical, "its removal policy retains it");
+        for added in self.added_deletes(address).iter().filter(is_retained) {
+            for physical in engine.physical_resources(address, &added.state) {
+                engine.warn_that_it_stays(added, &physical, "its removal policy retains it");
             }
         }
         Ok(End::Done)
     }
 
-    /// Whether another resource state stands for a physical resource of this one.
-    fn is_shared(&self, own: &RecordedResource) -> bool {
-        let physical_resources = self.engine.physical_resources(&own.address, &own.state);
-        physical_resources.iter().any(|physical| !self.engine.other_users(&physical.identity, own).is_empty())
+    /// Whether another entry of the record stands for one of the same physical resources.
+    fn is_shared(&self, recorded: &RecordedResource) -> bool {
+        let physical_resources = self.engine.physical_resources(&recorded.address, &recorded.state);
+        physical_resources
+            .iter()
+            .any(|physical| !self.engine.other_users(&physical.identity, recorded).is_empty())
     }
 
+    /// Returns the unique id of this run.
     fn nonce(&self) -> &str {
         &self.engine.settings.budget.nonce
     }
 }
 
+/// Returns the property that generates a secret's value, if the run has changed it.
 fn changed_generator(before: &ResourceState, now: &ResourceState) -> Option<&'static str> {
     stack_plan::changed_generator(now.type_name(), now.properties(), before.properties())
 }
 
-/// Returns the resource state with which a resource waited for its delete before the run.
+/// If a resource was a pending delete before the run, returns the state that it had then.
 fn earlier_delete<'p>(
     plan: &'p Plan,
     address: &ResourceAddress,
     state: &ResourceState,
 ) -> Option<&'p ResourceState> {
-    // A rollback may take a resource that has waited under another id.
-    let steps =
-        plan.deletes.iter().filter(|step| step.address == address || has_returned(plan, address, state));
+    // A run that is itself a rollback may reuse a pending delete of another logical id.
+    let steps = plan.deletes.iter().filter(|step| step.address == address || is_reused(plan, address, state));
     steps.filter_map(|step| step.before.as_ref()).find(|earlier| earlier.is_same_resource(state))
 }
 
-/// Whether the run has taken a resource of an earlier deploy into use again, and so has not created it.
-fn has_returned(plan: &Plan, address: &ResourceAddress, state: &ResourceState) -> bool {
+/// Whether the run has reused a resource of an earlier deploy, and so has not created it.
+fn is_reused(plan: &Plan, address: &ResourceAddress, state: &ResourceState) -> bool {
     plan.step(address).is_ok_and(|step| step.restores.as_ref() == Some(state.id()))
         || plan
             .reused

@@ -1,12 +1,16 @@
-//! The first phase of a rollback gives the earlier resources their recorded values, in the order of their earlier dependencies.
-//! It deletes only what stands in their way.
+//! The first phase of a rollback: gives the earlier resources the properties that they had before the run, in the order
+//! of their earlier dependencies. A replaced resource becomes the current one again, and is created again if it was
+//! already deleted.
+//!
+//! This phase deletes only resources that stand in the way, and leaves the rest to `clean_up`. Throughout this file,
+//! `before` is a state from before the run.
 
 use super::clean_up::orphaned;
-use super::{Rollback, changed_generator, earlier_delete, has_returned};
+use super::{Rollback, changed_generator, earlier_delete, is_reused};
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::lifecycle::create::Name;
-use crate::lifecycle::engine::{concerned, finish};
+use crate::lifecycle::engine::{affected_identities, finish};
 use crate::lifecycle::special_types::stages::served_stage;
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
@@ -34,20 +38,22 @@ impl Rollback<'_> {
         self.restore_where(|address| self.engine.is_idle(address)).await
     }
 
-    async fn restore_where(&self, is_meant: impl Fn(&ResourceAddress) -> bool) -> Result<End> {
+    async fn restore_where(&self, is_selected: impl Fn(&ResourceAddress) -> bool) -> Result<End> {
         let engine = self.engine;
-        for step in self.plan.applies.iter().filter(|step| is_meant(&step.id)) {
+        for step in self.plan.applies.iter().filter(|step| is_selected(&step.id)) {
             finish!(Box::pin(engine.take_out_replacement(step)).await?);
         }
 
         self.unrestored.take();
-        engine.to_delete.replace(self.plan.applies.iter().filter_map(|step| self.doomed(step)).collect());
+        engine.to_delete.replace(
+            self.plan.applies.iter().filter_map(|step| self.created_resource_to_delete(step)).collect(),
+        );
 
         let before = self.earlier_states();
         let ids: Vec<ResourceAddress> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
         let mut steps = steps::rollback_steps(&before, &engine.record(), &ids);
         steps.retain(|step| match step {
-            _ if !is_meant(step.logical_id()) => false,
+            _ if !is_selected(step.logical_id()) => false,
             RollbackStep::Delete { address, state } => self.overrides_earlier(address, state),
             _ => true,
         });
@@ -73,27 +79,26 @@ impl Rollback<'_> {
         for step in &self.plan.applies {
             let Some(mut state) = step.before.clone() else { continue };
             // CloudFormation may have replaced the resource in a stack into which only this run has imported it.
-            if let Some(now) = self
-                .engine
-                .resource(&step.id)
-                .filter(|now| (now.type_name(), now.generation()) == (state.type_name(), state.generation()))
-            {
-                keep_stack(&mut state, &now);
+            if let Some(current) = self.engine.resource(&step.id).filter(|current| {
+                (current.type_name(), current.generation()) == (state.type_name(), state.generation())
+            }) {
+                keep_stack(&mut state, &current);
 
                 // An earlier invocation of the rollback may have created it again, or got another id from its handler.
                 let is_created_again =
-                    now.token() != state.token() && !schema::is_expanded(state.type_name());
-                if is_created_again || now.own().undone_by.as_str() == Some(self.nonce()) {
-                    state = now;
+                    current.token() != state.token() && !schema::is_expanded(state.type_name());
+                if is_created_again || current.own().undone_by.as_str() == Some(self.nonce()) {
+                    state = current;
                 }
             }
-            self.engine.expect(&step.id, &state);
+            self.engine.index_state(&step.id, &state);
             before.put_resource(&step.id, state);
         }
         before
     }
 
-    /// Whether a new resource has taken a stage or an attachment from an earlier one.
+    /// Whether a new resource has taken an API stage from an earlier resource, or overwritten an attachment such as a
+    /// bucket policy.
     fn overrides_earlier(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let is_imported = self.plan.step(address).is_ok_and(|step| step.operation == Operation::Adopt);
         !is_imported
@@ -103,16 +108,19 @@ impl Rollback<'_> {
     async fn carry_out(&self, step: &RollbackStep, before: &Record) -> Result<StepEnd> {
         let engine = self.engine;
         let id = step.logical_id();
-        // A failed call does not count if its resource is as it was before this run. It was only to roll back the change of an earlier run.
+        // A failed call is ignored if the resource is as it was before this run. That call was only to undo a change of
+        // an earlier run.
         if !matches!(step, RollbackStep::Note { .. }) {
             self.check_earlier_call(id)?;
         }
 
         let mut identities = engine.identities_of(id);
-        identities.extend(before.view(id).into_iter().flat_map(|state| concerned(id, state)));
-        let Some(_locked) = engine.take(&identities).await? else { return Ok(StepEnd::Unfinished) };
+        identities.extend(before.view(id).into_iter().flat_map(|state| affected_identities(id, state)));
+        let Some(_locked) = engine.lock_and_recover(&identities).await? else {
+            return Ok(StepEnd::Unfinished);
+        };
 
-        let did = match step {
+        let end = match step {
             RollbackStep::Delete { state, .. } if served_stage(state).is_some() => {
                 Box::pin(engine.hand_stage_over(id, state, None)).await?.into()
             }
@@ -128,11 +136,12 @@ impl Rollback<'_> {
             RollbackStep::Note { before, .. } => self.restore_state(id, before).await?.into(),
             RollbackStep::Delete { .. } | RollbackStep::Recreate { .. } => StepEnd::Unchanged,
         };
-        finish!(did.end());
+        finish!(end.end());
 
+        // The resource existed before the run, but was deleted to make room for its replacement.
         match before.view(id).filter(|state| !state.is_doubtful() && engine.resource(id).is_none()) {
             Some(lost) => Box::pin(self.recreate(id, lost)).await,
-            None => Ok(did),
+            None => Ok(end),
         }
     }
 
@@ -142,20 +151,23 @@ impl Rollback<'_> {
         for step in &self.plan.applies {
             if let Some(source) = &step.before
                 && let Some(earlier) = source.response()
-                && let Some(now) =
-                    self.engine.resource(&step.id).filter(|now| now.properties() == source.properties())
-                && let Some(present) = now.response()
+                && let Some(current) = self
+                    .engine
+                    .resource(&step.id)
+                    .filter(|current| current.properties() == source.properties())
+                && let Some(present) = current.response()
             {
                 state.use_response(earlier, present);
             }
 
-            // CloudFormation gives an unadopted resource the present attributes of another one.
+            // If a custom resource has stayed in its CloudFormation stack, CloudFormation passes it the current
+            // attributes of the others.
             if before.stack().is_some()
                 && schema::is_custom(before.type_name())
                 && let Some(source) = &step.before
-                && let Some(now) = self.engine.resource(&step.id)
+                && let Some(current) = self.engine.resource(&step.id)
             {
-                state.follow_hidden_attributes(source, &now);
+                state.follow_hidden_attributes(source, &current);
             }
         }
         state
@@ -191,6 +203,8 @@ impl Rollback<'_> {
         }
     }
 
+    /// Makes the old resource the current one of its logical id again, and retains the replacement or leaves it to the
+    /// clean-up.
     async fn roll_back_replacement(
         &self,
         address: &ResourceAddress,
@@ -200,54 +214,60 @@ impl Rollback<'_> {
         finish!(self.restore_retained(address).await?);
         let replacement = &self.engine.resource(address).unwrap_or_else(|| replacement.clone());
 
-        let new = RecordedResource::live(address, replacement);
-        let waiting = self.engine.current(&RecordedResource::pending(address, before));
+        let new_resource = RecordedResource::live(address, replacement);
+        let old_pending = self.engine.current(&RecordedResource::pending(address, before));
         let replace_policy = replacement.update_replace_policy();
-        let is_gone = waiting.is_none()
+        let is_gone = old_pending.is_none()
             && (before.is_doubtful()
                 || stack_plan::is_deleted_first(replace_policy, before, replacement.type_name()));
-        if waiting.is_none() && !is_gone && state::is_same(before, replacement) {
+        if old_pending.is_none() && !is_gone && state::is_same(before, replacement) {
             // The create has changed the resource that was there (requirement P8).
             return self.restore(address, before).await;
         }
-        let mut changes = match &waiting {
+
+        let mut changes = match &old_pending {
             // An update may have failed half way before the resource was replaced.
             Some(old) => {
                 [old.leaves(), vec![put(address, Target::from_state(address, before)?.noted(&old.state))]]
                     .concat()
             }
             // `recreate` creates the old resource again if it was deleted to make room.
-            None if is_gone => new.leaves(),
+            None if is_gone => new_resource.leaves(),
             None => vec![put(address, before.clone())],
         };
+
         finish!(Box::pin(self.engine.hand_stage_over(address, replacement, Some(before))).await?);
+
         let policies = [replace_policy, replacement.deletion_policy()];
-        let did = if let Some(earlier) = earlier_delete(self.plan, address, replacement) {
-            self.roll_back_revival(address, earlier, changes).await?
-        } else if has_returned(self.plan, address, replacement)
-            || policies.contains(&Some(DeletionPolicy::Retain))
-                && !self.is_shared(&new)
+        let is_retained = || {
+            policies.contains(&Some(DeletionPolicy::Retain))
+                && !self.is_shared(&new_resource)
                 && Safeguard::RetainOnRollback.is_on()
-        {
-            // The next deploy takes it into use, or names it and forgets it.
+        };
+        let end = if let Some(earlier) = earlier_delete(self.plan, address, replacement) {
+            self.roll_back_revival(address, earlier, changes).await?
+        } else if is_reused(self.plan, address, replacement) || is_retained() {
+            // The next deploy reuses the replacement, or reports it and removes it from the record.
             let mut state = orphaned(address, replacement);
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
             changes.push(Change::Later(pending(address, &state)));
             for physical in self.engine.physical_resources(address, &state).iter().filter(|_| is_gone) {
-                self.engine.warn_that_it_stays(&new, physical, "its removal policy retains it");
+                self.engine.warn_that_it_stays(&new_resource, physical, "its removal policy retains it");
             }
             self.engine.change(changes).await?.did(Work::Retain)
         } else {
-            self.give_up_replacement(new, is_gone, changes).await?
+            self.give_up_replacement(new_resource, is_gone, changes).await?
         };
-        finish!(did.end());
+        finish!(end.end());
+
         if self.engine.resource(address).is_some_and(|now| steps::has_changed(before, &now)) {
             finish!(self.restore(address, before).await?.end());
         }
-        Ok(did)
+        Ok(end)
     }
 
-    /// Leaves a replacement to the clean-up, together with `changes`. An attachment is handed back at once.
+    /// Makes a replacement a pending delete, and stores that together with `changes`. A shared attachment gets its
+    /// earlier content back at once.
     async fn give_up_replacement(
         &self,
         new: RecordedResource,
@@ -275,68 +295,73 @@ impl Rollback<'_> {
 
     /// Updates a resource to what its state said before the run.
     async fn restore(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
-        let Some(now) = self.engine.resource(address) else { return Ok(StepEnd::Unchanged) };
-        let before = &with_present_generator(before, &now);
+        let Some(current) = self.engine.resource(address) else { return Ok(StepEnd::Unchanged) };
+        let before = &with_present_generator(before, &current);
         // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
         if before.type_name() != NESTED {
-            let Some(now) = self.engine.confirm(&RecordedResource::live(address, &now)).await? else {
+            let Some(current) = self.engine.confirm(&RecordedResource::live(address, &current)).await? else {
                 return Ok(StepEnd::Unchanged);
             };
-            finish!(self.engine.update(&Target::from_state(address, before)?, &now).await?);
+            finish!(self.engine.update(&Target::from_state(address, before)?, &current).await?);
         }
         self.restore_state(address, before).await?;
 
-        if let Some(now) = self.engine.resource(address).filter(|now| schema::is_custom(now.type_name())) {
-            self.warn_of_other_response(address, before, &now);
+        if let Some(current) =
+            self.engine.resource(address).filter(|current| schema::is_custom(current.type_name()))
+        {
+            self.warn_of_other_response(address, before, &current);
         }
         Ok(StepEnd::Did(Work::Restore))
     }
 
-    /// Puts the resource state from before the run on record. What AWS decides, such as the attributes, keeps
-    /// its present value.
+    /// Writes the state from before the run to the record. Values that AWS decides, such as the attributes, stay as
+    /// they are now.
     async fn restore_state(&self, address: &ResourceAddress, before: &ResourceState) -> Result<End> {
         let mut state = before.clone();
-        if let Some(now) = self.engine.resource(address).filter(|now| now.type_name() != NESTED) {
-            if !now.may_deviate() {
+        if let Some(current) = self.engine.resource(address).filter(|current| current.type_name() != NESTED) {
+            if !current.may_deviate() {
                 state.clear_deviations();
             }
-            let mut attributes = now.attributes();
-            if schema::is_custom(now.type_name()) {
+
+            let mut attributes = current.attributes();
+            if schema::is_custom(current.type_name()) {
                 // Many handlers return their data only for a create, and the earlier template still needs it.
                 for (name, value) in before.attributes() {
                     attributes.entry(name).or_insert(value);
                 }
             }
             state.set_attributes(attributes);
-            if !now.attributes().is_empty() {
-                state.set_answered_as(&now);
+            if !current.attributes().is_empty() {
+                state.set_answered_as(&current);
             }
+
             state.change_own(|own| {
-                own.parts.clone_from(&now.own().parts);
-                own.residue.clone_from(&now.own().residue);
-                own.attribute_store.clone_from(&now.own().attribute_store);
-                own.stack.clone_from(&now.own().stack);
-                if now.failed_call().is_none() {
-                    own.attempted.clone_from(&now.own().attempted);
+                own.parts.clone_from(&current.own().parts);
+                own.residue.clone_from(&current.own().residue);
+                own.attribute_store.clone_from(&current.own().attribute_store);
+                own.stack.clone_from(&current.own().stack);
+                if current.failed_call().is_none() {
+                    own.attempted.clone_from(&current.own().attempted);
                 }
             });
-            if choose(Subject::Existing(&now)).is_opaque() {
+
+            if choose(Subject::Existing(&current)).is_opaque() {
                 // The handler or CloudFormation may have returned another physical id during the rollback.
-                state.set_physical_id(now.id());
+                state.set_physical_id(current.id());
             }
-            if schema::is_custom(now.type_name()) && before.id() != now.id() {
+            if schema::is_custom(current.type_name()) && before.id() != current.id() {
                 state.change_own(|own| own.undone_by.set(Some(self.nonce().to_owned())));
             }
         }
         self.engine.change(vec![put(address, state)]).await
     }
 
-    /// Creates again what was deleted to make room for a replacement. Now the replacement has to make room.
+    /// Creates a resource again that was deleted to make room for its replacement. The replacement is deleted first.
     async fn recreate(&self, address: &ResourceAddress, before: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
-        for left in self.added_deletes(address) {
-            if left.taint().is_some() && left.state.failed_delete().is_none() {
-                finish!(engine.discard(&left).await?.unwrap_or(End::Done));
+        for added in self.added_deletes(address) {
+            if added.taint().is_some() && added.state.failed_delete().is_none() {
+                finish!(engine.discard(&added).await?.unwrap_or(End::Done));
             }
         }
 
@@ -354,13 +379,19 @@ impl Rollback<'_> {
         Ok(engine.create(&target, state, name, Vec::new()).await?.did(Work::Restore))
     }
 
-    /// Names the users of a custom resource whose handler has answered the rollback with other values than they have.
-    fn warn_of_other_response(&self, address: &ResourceAddress, before: &ResourceState, now: &ResourceState) {
-        let attributes = now.attributes();
+    /// Warns if the handler of a custom resource has answered the rollback with new values, and names the resources
+    /// that still use the old ones.
+    fn warn_of_other_response(
+        &self,
+        address: &ResourceAddress,
+        before: &ResourceState,
+        current: &ResourceState,
+    ) {
+        let attributes = current.attributes();
         let changed =
             before.attributes().into_iter().filter(|(name, value)| attributes.get(name) != Some(value));
         let mut names: Vec<String> = changed.map(|(name, _)| name).collect();
-        names.extend((!before.has_same_id(now)).then(|| "the physical id".to_owned()));
+        names.extend((!before.has_same_id(current)).then(|| "the physical id".to_owned()));
         if names.is_empty() {
             return;
         }
@@ -384,25 +415,25 @@ impl Rollback<'_> {
     }
 }
 
-/// Returns the state to which a rollback can take a secret. The earlier generator would make a third value, and so push the first
-/// one out of the versions that AWS keeps.
-fn with_present_generator(before: &ResourceState, now: &ResourceState) -> ResourceState {
+/// Returns the earlier state of a secret, but with its current settings for generating the value. Restoring the earlier
+/// settings would generate a third value, and push the first one out of the versions that AWS keeps.
+fn with_present_generator(before: &ResourceState, current: &ResourceState) -> ResourceState {
     let mut state = before.clone();
-    if let Some(name) = changed_generator(before, now) {
+    if let Some(name) = changed_generator(before, current) {
         let mut properties = before.properties().as_object().cloned().unwrap_or_default();
         properties.shift_remove(name);
-        properties.extend(now.properties().get(name).map(|present| (name.to_owned(), present.clone())));
+        properties.extend(current.properties().get(name).map(|present| (name.to_owned(), present.clone())));
         state.set_properties(properties.into());
     }
     state
 }
 
-/// Notes the single-resource stack in a resource state that a rollback restores. CloudFormation may have
-/// imported the resource only in the failed run, and keeps it there. It may also have replaced it.
-fn keep_stack(state: &mut ResourceState, now: &ResourceState) {
-    if let Some(stack) = now.stack().filter(|_| !schema::is_custom(now.type_name())) {
+/// Copies the CloudFormation stack through which cdkd manages a resource into the state that a rollback restores.
+/// CloudFormation may have imported the resource only in the failed run, and keeps it. It may also have replaced it.
+fn keep_stack(state: &mut ResourceState, current: &ResourceState) {
+    if let Some(stack) = current.stack().filter(|_| !schema::is_custom(current.type_name())) {
         state.set_stack(stack);
-        state.set_physical_id(now.id());
-        state.set_attributes(now.attributes());
+        state.set_physical_id(current.id());
+        state.set_attributes(current.attributes());
     }
 }

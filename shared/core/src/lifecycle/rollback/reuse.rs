@@ -1,5 +1,10 @@
-//! Takes an earlier resource into use again instead of creating one. It may wait for its delete, be
-//! [retained](crate::stack_plan::rollback::retained), or be the one that a [rollback](crate::stack_plan::rollback::resources) names.
+//! Reuses an earlier resource, with its data, instead of creating a new one. `apply` and `create` look here before each
+//! create.
+//!
+//! The earlier resource is a pending delete (a replaced resource that is still in the record), or was
+//! [retained](crate::stack_plan::rollback::retained), or is named by a
+//! [rollback](crate::stack_plan::rollback::resources). It is reused only if it still exists, belongs to this stack, and
+//! can be updated to fit the template.
 
 use serde_json::Value;
 
@@ -27,15 +32,20 @@ use crate::state::{DeletionPolicy, ResourceState};
 use crate::text::quoted;
 
 /// An earlier resource that exists, and that is still the stack's own.
-pub(crate) struct Returning {
+pub(crate) struct ReusableResource {
     state: ResourceState,
-    /// Its pending delete, unless it has left the record.
+    /// The record's entry for the resource, if it is a pending delete.
     pending: Option<RecordedResource>,
 }
 
 impl Deploy<'_> {
-    /// Returns the earlier resource that the plan has for a step, unless it is back already, is gone or does not fit.
-    pub(crate) async fn planned_return(&self, step: &Step, target: &Target<'_>) -> Result<Option<Returning>> {
+    /// Returns the earlier resource that the plan reuses for a step, unless it is in use already, is gone, or does not
+    /// fit.
+    pub(crate) async fn planned_reuse(
+        &self,
+        step: &Step,
+        target: &Target<'_>,
+    ) -> Result<Option<ReusableResource>> {
         let engine = self.engine;
         let id = target.address;
         let retained = self.plan.reused.get(id);
@@ -45,10 +55,10 @@ impl Deploy<'_> {
 
         let record = engine.record().clone();
         let earlier = match retained {
-            Some(left) if record.view(id).is_some_and(|state| state.has_same_id(left)) => None,
-            Some(left) if matches!(target.required_change(left), RequiredChange::Replace { .. }) => None,
-            Some(left) if !engine.are_attachments_untouched(target, left).await? => None,
-            Some(left) => Some(Earlier::Retained(left)),
+            Some(kept) if record.view(id).is_some_and(|state| state.has_same_id(kept)) => None,
+            Some(kept) if matches!(target.required_change(kept), RequiredChange::Replace { .. }) => None,
+            Some(kept) if !engine.are_attachments_untouched(target, kept).await? => None,
+            Some(kept) => Some(Earlier::Retained(kept)),
             None => {
                 self.rollback_resources.and_then(|rollback_resources| rollback_resources.earlier(id, &record))
             }
@@ -57,14 +67,16 @@ impl Deploy<'_> {
 
         let physical_id = earlier.state().id();
         let found = match earlier {
-            Earlier::Retained(left) => {
-                engine.find_retained(target, left).await?.map(|state| Returning { state, pending: None })
-            }
-            Earlier::Pending(place, state) => {
-                engine.check_departures(place, &|other| !other.has_same_id(state)).await?;
-                engine.find_pending(target, &RecordedResource::pending(place, state)).await?
+            Earlier::Retained(kept) => engine
+                .find_retained(target, kept)
+                .await?
+                .map(|state| ReusableResource { state, pending: None }),
+            Earlier::Pending(pending_address, state) => {
+                engine.check_departures(pending_address, &|other| !other.has_same_id(state)).await?;
+                engine.find_pending(target, &RecordedResource::pending(pending_address, state)).await?
             }
         };
+
         let Some(returning) = found else {
             engine.log.warn(
                 id,
@@ -75,6 +87,7 @@ impl Deploy<'_> {
             );
             return Ok(None);
         };
+
         // If the earlier resource no longer fits the template, the step goes on without it. But a rollback
         // must not put an empty resource in the place of one with data.
         match target.required_change(&returning.state) {
@@ -100,13 +113,13 @@ impl Deploy<'_> {
         }
     }
 
-    /// Returns the version because of which Lambda refuses to publish another one, if the stack has itself retained it. No plan can
-    /// know that, because only Lambda can tell whether a function equals its last version.
+    /// Lambda refuses to publish a version that equals the last one. Returns that last version if this stack has
+    /// retained it. The plan cannot know this, because only Lambda can compare a function with a version.
     pub(crate) async fn retained_version(
         &self,
         target: &Target<'_>,
         refusal: &Error,
-    ) -> Result<Option<Returning>> {
+    ) -> Result<Option<ReusableResource>> {
         let Some(number) = equal_version(refusal.message()) else { return Ok(None) };
         // Otherwise the rollback of this run would delete a version that it has not created.
         if target.deletion_policy != Some(DeletionPolicy::Retain) {
@@ -126,19 +139,20 @@ impl Deploy<'_> {
 
         let mut state = target.noted(&version);
         self.note_sources(target, &mut state);
-        Ok(Some(Returning { state, pending: None }))
+        Ok(Some(ReusableResource { state, pending: None }))
     }
 }
 
 impl Engine<'_> {
-    /// Gives a logical id an earlier resource with the desired properties, in the place of `current`. Every return passes this function.
+    /// Makes an earlier resource the current one of a logical id, in place of `current`, and updates it to the desired
+    /// properties. Every reuse goes through this function.
     pub(crate) async fn reuse(
         &self,
         target: &Target<'_>,
-        returning: Returning,
+        returning: ReusableResource,
         current: Option<&ResourceState>,
     ) -> Result<End> {
-        let Returning { state, pending } = returning;
+        let ReusableResource { state, pending } = returning;
 
         let mut changes = pending.map(|pending| pending.leaves()).unwrap_or_default();
         changes.push(put(target.address, state.clone()));
@@ -148,16 +162,18 @@ impl Engine<'_> {
         self.update(target, &state).await
     }
 
-    /// Returns a resource that a failed deploy has replaced, if it can be what the template asks for again. It still has its data,
-    /// and may have the only name that the template allows. No update can help a snapshot that `is_outdated`.
+    /// Returns a pending delete that a failed deploy has replaced, if an update can make it fit the template. It still
+    /// has its data, and may have the only name that the template allows. `is_outdated` excludes resources that no
+    /// update can help, such as old Lambda versions.
     pub(crate) async fn revivable(
         &self,
         target: &Target<'_>,
         is_outdated: &dyn Fn(&ResourceState) -> bool,
-    ) -> Result<Option<Returning>> {
+    ) -> Result<Option<ReusableResource>> {
         if !target.by_type.can_import() || !Safeguard::Revive.is_on() {
             return Ok(None);
         }
+
         for earlier in self.resources_of(target.address) {
             let state = &earlier.state;
             let fits = earlier.is_pending
@@ -165,7 +181,7 @@ impl Engine<'_> {
                 && state.type_name() == target.type_name()
                 && !state.is_unfinished()
                 && !is_outdated(state)
-                // Only a create takes the stage.
+                // An API deployment gets its stage only when it is created.
                 && served_stage(state).is_none()
                 && !choose(Subject::Existing(state)).is_opaque()
                 && !matches!(target.required_change(state), RequiredChange::Replace { .. })
@@ -177,11 +193,12 @@ impl Engine<'_> {
         Ok(None)
     }
 
-    /// Whether the attachments of a retained resource are wanted, and are still as the stack has left them. They have no tags, so
-    /// only their content tells that nobody else has written them since.
+    /// Whether the template still wants the attachments of a retained resource (such as inline policies), and they are
+    /// as the stack has left them. Attachments have no tags, so only their content shows that nobody else has written
+    /// them since.
     async fn are_attachments_untouched(&self, target: &Target<'_>, retained: &ResourceState) -> Result<bool> {
         let wanted = attachments(target.type_name(), &target.desired);
-        let left = identity::described(retained.type_name(), retained.properties());
+        let as_retained = identity::described(retained.type_name(), retained.properties());
 
         for part in self.physical_resources(target.address, retained) {
             if !part.identity.is_attachment() {
@@ -193,7 +210,7 @@ impl Engine<'_> {
                 return Ok(false);
             }
 
-            let Some(content) = left.iter().find(|content| content.identity == part.identity) else {
+            let Some(content) = as_retained.iter().find(|content| content.identity == part.identity) else {
                 return Ok(false);
             };
             self.host.recognize_secrets(retained).await;
@@ -211,13 +228,14 @@ impl Engine<'_> {
         &self,
         target: &Target<'_>,
         pending: &RecordedResource,
-    ) -> Result<Option<Returning>> {
+    ) -> Result<Option<ReusableResource>> {
         let Some(state) = self.confirm(pending).await? else { return Ok(None) };
         let live = self.read(&state, state.type_name(), &self.identifier(&state)).await?;
-        Ok(live.map(|_| Returning { state: target.noted(&state), pending: Some(pending.clone()) }))
+        Ok(live.map(|_| ReusableResource { state: target.noted(&state), pending: Some(pending.clone()) }))
     }
 
-    /// Returns the state of a resource that has left the record, unless it is gone. It says which properties have changed since.
+    /// Reads a retained resource, and returns its state, in which the properties that have changed since are marked.
+    /// Returns `None` if it is gone.
     async fn find_retained(
         &self,
         target: &Target<'_>,
@@ -226,14 +244,17 @@ impl Engine<'_> {
         let earlier = Earlier::Retained(retained);
         let mut state =
             if earlier.has_properties() { target.noted(retained) } else { target.after(retained) };
+
         if !earlier.can_be_read() {
-            // Its parts are written again, whatever has become of them. If another stack has one, the create refuses that.
+            // The resource cannot be read, so all its parts are written again. If another stack has one of them, the
+            // create refuses that.
             for part in self.physical_resources(target.address, retained) {
                 state.set_stale(&part.identifier);
             }
             state.set_incomplete(true);
             return Ok(self.other_stack_with(target, &state).await?.is_none().then_some(state));
         }
+
         let Some(live) = self.live_model(&state, &self.identifier(&state)).await? else { return Ok(None) };
         if let Some(why) = self.why_it_is_foreign(target, &state, &live).await? {
             let id = target.address;
@@ -249,6 +270,7 @@ impl Engine<'_> {
                 ))
                 .detail("logicalId", id));
         }
+
         state.set_attributes(attributes(&target.schema, &live));
         let differences = compare(&target.schema, &deployed(&state), None, &live);
         // The update that follows has to reset what has changed while no stack managed the resource.
@@ -267,9 +289,11 @@ impl Engine<'_> {
         if let Some(owner) = self.other_stack_with(target, state).await? {
             return Ok(Some(format!("{owner} manages it")));
         }
+
         let needs_mark = can_be_marked(&target.schema, state.properties())
             && state.token().is_some()
             && !has_generated_id(state);
+
         Ok(match by_marks(&target.schema, state, None, live, &self.key().stack) {
             Some(Ownership::Foreign(why)) => Some(why),
             None if needs_mark => {
@@ -279,6 +303,7 @@ impl Engine<'_> {
         })
     }
 
+    /// Returns another stack whose record lists one of the physical resources of `state`.
     pub(crate) async fn other_stack_with(
         &self,
         target: &Target<'_>,

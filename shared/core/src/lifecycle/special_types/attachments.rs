@@ -1,8 +1,10 @@
-//! Writes [attachments](crate::resource_types::IdentityFacts::is_attachment), for which several resource states of a stack
-//! may stand at once.
+//! Writes [attachments](crate::resource_types::IdentityFacts::is_attachment): settings that a create simply overwrites,
+//! such as a bucket policy or an inline policy of a role. `create`, `update` and `delete` call this because several
+//! logical ids can *share* one attachment.
 //!
-//! AWS has the properties of the resource state that wrote last, as with CloudFormation. That resource state has the
-//! highest [rank](ResourceState::rank). When it goes or is rolled back, the next one writes its properties again.
+//! As with CloudFormation, AWS has the properties of the logical id that wrote last. The record gives that one the
+//! highest [rank](ResourceState::rank). When it is deleted or rolled back, the one with the next rank writes its
+//! properties again.
 
 use serde_json::{Value, json};
 
@@ -25,16 +27,23 @@ use crate::value::Node;
 /// Returns the properties that a resource state gives an attachment.
 fn content(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
     let (body, placeholders) = with_placeholders(&state.lifted()).ok()?;
-    let own = identity::described(state.type_name(), state.properties())
+
+    // The identity comes from the recorded properties, and the content from the body, which has placeholders for secrets.
+    let as_stored = identity::described(state.type_name(), state.properties());
+    let as_sent = identity::described(state.type_name(), &body);
+    let attachments = as_stored
         .into_iter()
-        .zip(identity::described(state.type_name(), &body));
-    let own = own.map(|(stored, sent)| Described { identity: stored.identity, ..sent });
-    let found =
-        own.chain(identity::embedded(state, &body)).find(|physical| physical.identity == *identity)?;
-    Some(placeholders.node(&found.properties))
+        .zip(as_sent)
+        .map(|(stored, sent)| Described { identity: stored.identity, ..sent });
+
+    let attachment = attachments
+        .chain(identity::embedded(state, &body))
+        .find(|physical| physical.identity == *identity)?;
+    Some(placeholders.node(&attachment.properties))
 }
 
-/// Returns the properties of the resource state with the highest rank. Of several, the last one counts.
+/// Returns the properties that the state with the highest rank gives an attachment. Among equal ranks, the last state
+/// wins.
 fn last_written<'r>(
     states: impl IntoIterator<Item = &'r ResourceState>,
     identity: &ResourceIdentity,
@@ -43,7 +52,7 @@ fn last_written<'r>(
     contents.max_by_key(|(rank, _)| *rank).map(|(_, content)| content)
 }
 
-/// Whether the resource states that stand for an attachment prove that it has these properties.
+/// Whether the record proves that an attachment has the `wanted` properties already, so that no call is needed.
 fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted: &Node) -> bool {
     let highest = sharers.iter().map(|sharer| sharer.state.rank()).max();
     let agrees = |recorded: &RecordedResource| {
@@ -59,25 +68,25 @@ fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted:
 impl Engine<'_> {
     /// Returns the attachment that a resource stands for, if other resource states share it or this one is
     /// incomplete. Otherwise it is written like any other resource.
-    pub(crate) fn shared(&self, target: &Target<'_>, state: &ResourceState) -> Option<Described> {
+    pub(crate) fn shared_attachment(&self, target: &Target<'_>, state: &ResourceState) -> Option<Described> {
         if !facts(target.type_name()).identity.is_attachment {
             return None;
         }
-        let own = RecordedResource::live(target.address, state);
+        let recorded = RecordedResource::live(target.address, state);
         let wanted = Described::from_properties(target.type_name(), target.desired.clone())?;
-        (state.is_incomplete() || !self.other_users(&wanted.identity, &own).is_empty()).then_some(wanted)
+        (state.is_incomplete() || !self.other_users(&wanted.identity, &recorded).is_empty()).then_some(wanted)
     }
 
-    /// Gives a resource state a higher rank than all others that share these attachments, so that its
-    /// properties count. A rollback keeps the rank that it had.
+    /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A rollback
+    /// keeps the earlier rank.
     fn outrank<'t>(
         &self,
         target: &Target<'_>,
         state: &mut ResourceState,
         identities: impl IntoIterator<Item = &'t ResourceIdentity>,
     ) {
-        let own = RecordedResource::live(target.address, state);
-        let others = identities.into_iter().flat_map(|identity| self.other_users(identity, &own));
+        let recorded = RecordedResource::live(target.address, state);
+        let others = identities.into_iter().flat_map(|identity| self.other_users(identity, &recorded));
         if let Some(highest) = others.map(|other| other.state.rank()).max()
             && target.restores.is_none()
         {
@@ -85,7 +94,8 @@ impl Engine<'_> {
         }
     }
 
-    /// Creates or updates a resource that is a [shared](Self::shared) attachment.
+    /// Creates or updates a resource that is a [shared](Self::shared_attachment) attachment. The changes `later` are recorded
+    /// together with its state.
     pub(crate) async fn write_whole(
         &self,
         target: &Target<'_>,
@@ -95,11 +105,14 @@ impl Engine<'_> {
     ) -> Result<End> {
         let mut after = target.after(state);
         self.outrank(target, &mut after, [&wanted.identity]);
-        let then = |state: &ResourceState| [vec![put(target.address, state.clone())], later.clone()].concat();
+        let changes_for =
+            |state: &ResourceState| [vec![put(target.address, state.clone())], later.clone()].concat();
+
         let identifier = match &wanted.identifier {
             Some(identifier) => Some(identifier.clone()),
             None => self.find_existing(&wanted.type_name, &wanted.properties).await?,
         };
+        // The attachment is updated if it exists, and created otherwise.
         if let Some(identifier) = identifier {
             let mut after = after.clone();
             if state.id().is_empty() {
@@ -108,30 +121,38 @@ impl Engine<'_> {
                     attributes_of_identifier(&target.schema, &identifier).unwrap_or_default(),
                 );
             }
+
             // A write that fails may have taken effect, so the state goes on record then too, marked as
             // incomplete.
             let mut unsure = after.clone();
             unsure.set_incomplete(true);
             let request = Request {
-                otherwise: then(&unsure),
-                ..target.request(Operation::Update, Value::Null, then(&after))
+                otherwise: changes_for(&unsure),
+                ..target.request(Operation::Update, Value::Null, changes_for(&after))
             };
+
             let physical = PhysicalResource {
                 identity: wanted.identity.clone(),
                 type_name: wanted.type_name.clone(),
                 identifier,
             };
-            let own = RecordedResource::live(target.address, state);
-            if let Some(end) = self.write(&own, Some(&after), &physical, request).await? {
+            let recorded = RecordedResource::live(target.address, state);
+            if let Some(end) = self.write(&recorded, Some(&after), &physical, request).await? {
                 return Ok(end);
             }
         }
-        self.send_create(target.request(Operation::Create, target.body.clone(), then(&after)), &[], &after)
-            .await
+
+        self.send_create(
+            target.request(Operation::Create, target.body.clone(), changes_for(&after)),
+            &[],
+            &after,
+        )
+        .await
     }
 
-    /// Brings the parts of an expanded resource to their desired state. Deletes come last. With the first call, the
-    /// resource state gets the desired properties, and says from then on which parts do not have them yet.
+    /// Creates or updates a resource that consists of several *parts*, such as an `AWS::IAM::Policy` with one inline
+    /// policy per role. Unwanted parts are deleted last. The first call records the desired properties, and marks the
+    /// parts that do not have them yet as stale.
     pub(crate) async fn write_parts(
         &self,
         target: &Target<'_>,
@@ -139,6 +160,7 @@ impl Engine<'_> {
         mut later: Vec<Change>,
     ) -> Result<End> {
         let id = target.address;
+
         let parts = schema::expand(target.type_name(), &target.desired).unwrap_or_default();
         let mut wanted: Vec<(String, PhysicalResource)> = parts
             .into_iter()
@@ -158,12 +180,13 @@ impl Engine<'_> {
             .collect();
 
         // A rollback returns to the parts that existed, even if those were not all.
-        let all = wanted.len();
+        let part_count = wanted.len();
         if let Some(existed) = target.restores.map(|before| identity::identities(id, before)) {
             wanted.retain(|(_, part)| existed.contains(&part.identity));
         }
-        let lacks_parts = wanted.len() < all;
+        let lacks_parts = wanted.len() < part_count;
 
+        // The state to record, which is updated after each part.
         let mut working = target.after(state);
         working.set_incomplete(lacks_parts);
         working.copy_parts(state);
@@ -174,14 +197,16 @@ impl Engine<'_> {
             working.set_physical_id(&name.into());
         }
 
-        let there = self.physical_resources(id, state);
+        let existing = self.physical_resources(id, state);
         let is_current = |physical: &PhysicalResource| {
             !state.is_stale(&physical.identifier)
                 && state.rank() == working.rank()
                 && content(state, &physical.identity) == content(&working, &physical.identity)
         };
-        let (current, outdated): (Vec<_>, Vec<_>) = there.iter().partition(|physical| is_current(physical));
+        let (current, outdated): (Vec<_>, Vec<_>) =
+            existing.iter().partition(|physical| is_current(physical));
 
+        // The parts to write come with their key. The parts to delete have none.
         let mut work: Vec<(Option<&str>, &PhysicalResource)> = Vec::new();
         for (key, part) in wanted
             .iter()
@@ -189,11 +214,12 @@ impl Engine<'_> {
         {
             work.push((
                 Some(key),
-                there.iter().find(|physical| physical.identity == part.identity).unwrap_or(part),
+                existing.iter().find(|physical| physical.identity == part.identity).unwrap_or(part),
             ));
         }
-        let unwanted =
-            there.iter().filter(|physical| wanted.iter().all(|(_, part)| part.identity != physical.identity));
+        let unwanted = existing
+            .iter()
+            .filter(|physical| wanted.iter().all(|(_, part)| part.identity != physical.identity));
         work.extend(unwanted.map(|physical| (None, physical)));
         for part in outdated {
             working.set_stale(&part.identifier);
@@ -203,9 +229,9 @@ impl Engine<'_> {
             return self.change([vec![put(id, working)], later].concat()).await;
         }
 
-        let mut own = RecordedResource::live(id, state);
+        let mut recorded = RecordedResource::live(id, state);
         for (position, (key, part)) in work.iter().enumerate() {
-            let then = |state: &ResourceState| [vec![put(id, state.clone())], later.clone()].concat();
+            let changes_for = |state: &ResourceState| [vec![put(id, state.clone())], later.clone()].concat();
             working.set_incomplete(lacks_parts || position + 1 < work.len());
             if let Some(key) = key {
                 working.set_part(key, &part.type_name, &part.identifier);
@@ -214,18 +240,20 @@ impl Engine<'_> {
                 unsure.set_incomplete(true);
                 let request = Request {
                     part: (*key).to_owned(),
-                    otherwise: then(&unsure),
-                    ..target.request(Operation::Update, Value::Null, then(&working))
+                    otherwise: changes_for(&unsure),
+                    ..target.request(Operation::Update, Value::Null, changes_for(&working))
                 };
-                finish!(self.write_part(target, &own, &working, part, request).await?);
+                finish!(self.write_part(target, &recorded, &working, part, request).await?);
             } else {
                 working.remove_part(&part.identifier, &part.type_name);
-                finish!(self.give_up(&own, part, DeletionPolicy::Delete, then(&working)).await?.end());
+                finish!(
+                    self.give_up(&recorded, part, DeletionPolicy::Delete, changes_for(&working)).await?.end()
+                );
             }
 
             // These changes have gone on record with the first call, and must not be made again.
             later.clear();
-            own.state = working.clone();
+            recorded.state = working.clone();
         }
         Ok(End::Done)
     }
@@ -234,12 +262,12 @@ impl Engine<'_> {
     async fn write_part(
         &self,
         target: &Target<'_>,
-        own: &RecordedResource,
+        recorded: &RecordedResource,
         after: &ResourceState,
         part: &PhysicalResource,
         request: Request,
     ) -> Result<End> {
-        if let Some(end) = self.write(own, Some(after), part, request.clone()).await? {
+        if let Some(end) = self.write(recorded, Some(after), part, request.clone()).await? {
             return Ok(end);
         }
         let (body, placeholders) =
@@ -250,18 +278,19 @@ impl Engine<'_> {
         self.send_create(request, &target.new_ids, after).await
     }
 
-    /// Leaves a physical resource to the other resource states that stand for it.
+    /// Gives up a shared physical resource without deleting it. An attachment gets the properties of the remaining
+    /// state with the highest rank.
     pub(crate) async fn hand_over(
         &self,
-        own: &RecordedResource,
+        recorded: &RecordedResource,
         physical: &PhysicalResource,
         request: Request,
     ) -> Result<End> {
         let then = request.then.clone();
         if physical.identity.is_attachment()
             && Safeguard::HandOver.is_on()
-            && !self.has_gone_with_parent(own, physical).await?
-            && let Some(end) = self.write(own, None, physical, request).await?
+            && !self.has_gone_with_parent(recorded, physical).await?
+            && let Some(end) = self.write(recorded, None, physical, request).await?
         {
             return Ok(end);
         }
@@ -271,34 +300,34 @@ impl Engine<'_> {
     /// Whether AWS has deleted a shared attachment together with its parent, as in a destroy that retains the attachment.
     async fn has_gone_with_parent(
         &self,
-        own: &RecordedResource,
+        recorded: &RecordedResource,
         physical: &PhysicalResource,
     ) -> Result<bool> {
-        let others = self.other_users(&physical.identity, own);
-        if !own.state.is_doubtful() || !others.iter().all(|other| other.state.is_doubtful()) {
+        let others = self.other_users(&physical.identity, recorded);
+        if !recorded.state.is_doubtful() || !others.iter().all(|other| other.state.is_doubtful()) {
             return Ok(false);
         }
-        Ok(self.read(&own.state, &physical.type_name, &physical.identifier).await?.is_none())
+        Ok(self.read(&recorded.state, &physical.type_name, &physical.identifier).await?.is_none())
     }
 
-    /// Gives an attachment the properties that count once the resource state of `own` has become `after`, or is gone.
-    /// `request` has the changes of the record. Returns `None` if there is no such attachment to write to.
+    /// Updates an attachment to the properties that win once `writer` has the state `after`, or is gone if that is
+    /// `None`. `request` has the changes of the record. Returns `None` if the attachment does not exist.
     async fn write(
         &self,
-        own: &RecordedResource,
+        writer: &RecordedResource,
         after: Option<&ResourceState>,
         physical: &PhysicalResource,
         request: Request,
     ) -> Result<Option<End>> {
         let PhysicalResource { identity, type_name, identifier } = physical;
-        let mut sharers = self.other_users(identity, own);
+        let mut sharers = self.other_users(identity, writer);
         let Some(wanted) = last_written(sharers.iter().map(|sharer| &sharer.state).chain(after), identity)
         else {
             return Ok(None);
         };
 
         sharers.extend(
-            self.current(own).filter(|recorded| {
+            self.current(writer).filter(|recorded| {
                 identity::identities(&recorded.address, &recorded.state).contains(identity)
             }),
         );
@@ -324,7 +353,7 @@ impl Engine<'_> {
         let is_unset = |name: &str| is_setting(name) && properties.get(name).is_none();
         if schema.attribute_names().into_iter().any(is_unset) {
             // Another resource state may have set what this one leaves out.
-            let Some(live) = self.read(&own.state, type_name, identifier).await? else { return Ok(None) };
+            let Some(live) = self.read(&writer.state, type_name, identifier).await? else { return Ok(None) };
             let unset = live.as_object().into_iter().flatten().filter(|(name, _)| is_unset(name));
             patch.extend(unset.map(|(name, _)| json!({ "op": "remove", "path": format!("/{name}") })));
         }
@@ -347,9 +376,9 @@ impl Engine<'_> {
         }
     }
 
-    /// Prepares the update of a resource that has attachments in a list, such as a role. A new item must not overwrite what the
-    /// stack does not own, and an item for which other resource states stand gets the properties that count, even if
-    /// this resource state drops it.
+    /// Prepares the update of a resource that has attachments in a list property, such as the `Policies` of a role. A
+    /// new item must not overwrite an attachment that the stack does not own. A shared item gets the properties with
+    /// the highest rank, and stays in the list even if this resource drops it.
     pub(crate) async fn share_embedded(
         &self,
         sent: &mut Target<'_>,
@@ -357,25 +386,27 @@ impl Engine<'_> {
         after: &mut ResourceState,
     ) -> Result<()> {
         let Some(embedded) = &facts(sent.type_name()).identity.embedded else { return Ok(()) };
-        let own = RecordedResource::live(sent.address, state);
+        let recorded = RecordedResource::live(sent.address, state);
 
         let mut identities = identity::identities(sent.address, state);
         let wanted = identity::embedded(state, &sent.desired);
         for item in &wanted {
-            if identities.insert(item.identity.clone()) && self.other_users(&item.identity, &own).is_empty() {
+            if identities.insert(item.identity.clone())
+                && self.other_users(&item.identity, &recorded).is_empty()
+            {
                 // Only the error matters here. It keeps the update from overwriting an item of somebody else.
                 self.is_vacant(sent.address, item, ProviderKind::Service, state).await?;
             }
         }
 
         identities
-            .retain(|identity| identity.is_attachment() && !self.other_users(identity, &own).is_empty());
+            .retain(|identity| identity.is_attachment() && !self.other_users(identity, &recorded).is_empty());
         if identities.is_empty() {
             return Ok(());
         }
 
         self.outrank(sent, after, &identities);
-        let all: Vec<&ResourceIdentity> = identities
+        let listed: Vec<&ResourceIdentity> = identities
             .iter()
             .chain(
                 wanted
@@ -385,7 +416,7 @@ impl Engine<'_> {
             )
             .collect();
         let item = |identity: &ResourceIdentity| {
-            let others = self.other_users(identity, &own);
+            let others = self.other_users(identity, &recorded);
             let Node::Map(mut item) =
                 last_written(others.iter().map(|other| &other.state).chain([&*after]), identity)?
             else {
@@ -396,7 +427,8 @@ impl Engine<'_> {
         };
 
         let Node::Map(mut properties) = sent.node() else { return Ok(()) };
-        properties.insert(embedded.list.to_owned(), Node::List(all.into_iter().filter_map(item).collect()));
+        properties
+            .insert(embedded.list.to_owned(), Node::List(listed.into_iter().filter_map(item).collect()));
         (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
         sent.desired = sent.placeholders.stored(&sent.body);
 

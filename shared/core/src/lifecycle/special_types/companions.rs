@@ -1,5 +1,8 @@
-//! Keeps handlers from emptying a resource that stays (requirement P35). The plan knows most such cases, but
-//! not those of a rollback or a failed create, and not that a resource has become somebody else's.
+//! Keeps a *companion* from emptying a resource that stays (requirement P35). A companion is a custom resource whose
+//! delete empties or deletes another resource, such as the CDK's `Custom::S3AutoDeleteObjects`.
+//!
+//! The plan handles most cases. `delete` checks again here, because the plan cannot foresee a rollback, a failed
+//! create, or that the resource now belongs to somebody else.
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
@@ -17,19 +20,23 @@ impl Engine<'_> {
         self.expect_removals(deletes.iter().filter(|step| step.operation == Operation::Delete));
     }
 
+    /// Notes the resources of these steps as about to leave the record.
     pub(super) fn expect_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
         self.to_delete.replace(steps.filter_map(RecordedResource::to_delete).collect());
     }
 
     /// Whether this invocation is going to delete a resource.
-    pub(super) fn is_doomed(&self, resource: &RecordedResource) -> bool {
+    pub(super) fn is_about_to_be_deleted(&self, resource: &RecordedResource) -> bool {
         self.to_delete.borrow().iter().any(|doomed| doomed.is(resource))
     }
 
     /// Whether this stack or another one has a resource on record, and is not about to delete it.
     async fn is_kept_by_a_stack(&self, resource: &RecordedResource) -> Result<bool> {
         for physical in self.physical_resources(&resource.address, &resource.state) {
-            if self.other_users(&physical.identity, resource).iter().any(|user| !self.is_doomed(user))
+            if self
+                .other_users(&physical.identity, resource)
+                .iter()
+                .any(|user| !self.is_about_to_be_deleted(user))
                 || self.other_owner(&physical.identity, Reach::StackCatalog).await?.is_some()
             {
                 return Ok(true);
@@ -38,14 +45,18 @@ impl Engine<'_> {
         Ok(false)
     }
 
-    /// Whether the handler of a resource state would empty a resource that is not about to be deleted.
+    /// Whether the delete of a companion would empty or delete a resource that has to stay.
     pub(crate) async fn would_empty_what_stays(&self, companion: &RecordedResource) -> Result<bool> {
         let state = &companion.state;
+        // The companion deletes its target, such as a log group.
         if let Some(target) = deleted_target(state) {
             let has_successor = self.record().resource_states().any(|(id, other)| {
                 let other = RecordedResource::live(id, other);
-                works_on(&other.state, &target) && !other.is(companion) && !self.is_doomed(&other)
+                works_on(&other.state, &target)
+                    && !other.is(companion)
+                    && !self.is_about_to_be_deleted(&other)
             });
+
             // After a failed create, nobody knows whether the resource has existed before.
             return Ok(companion.taint().is_some()
                 || has_successor
@@ -53,12 +64,15 @@ impl Engine<'_> {
                     .is_kept_by_a_stack(&RecordedResource::live(ResourceAddress::detached(), &target))
                     .await?);
         }
+
+        // The companion empties its target, which is right only if this stack is about to delete the target.
         if on_delete(state) != OnDelete::EmptiesForDelete {
             return Ok(false);
         }
         let target =
             self.to_delete.borrow().iter().find(|recorded| works_on(state, &recorded.state)).cloned();
         let Some(target) = target else { return Ok(true) };
+
         for physical in self.physical_resources(&target.address, &target.state) {
             let is_shared = !self.other_users(&physical.identity, &target).is_empty();
             if is_shared || matches!(self.ownership(&target, &physical).await?, Ownership::Foreign(_)) {

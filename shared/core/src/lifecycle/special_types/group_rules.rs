@@ -1,4 +1,6 @@
-//! A security group and a resource of its own may describe the same rule, which EC2 has only once.
+//! Protects a security group rule that a template has twice: inline in the group, and as a separate resource such as
+//! `AWS::EC2::SecurityGroupIngress`. EC2 has the rule only once, so deleting the separate resource would take it from
+//! the group. `delete` asks here, and skips the call in that case.
 
 use serde_json::Value;
 
@@ -9,7 +11,7 @@ use crate::services::{EGRESS, is_same_rule};
 use crate::state::ResourceState;
 
 impl Engine<'_> {
-    /// Whether a resource is a rule that a group which stays has among its own properties too.
+    /// Whether a resource is a rule that its security group also has inline, and that group is not about to be deleted.
     pub(crate) fn is_inline_rule_too(&self, state: &ResourceState) -> bool {
         let direction = match facts(state.type_name()).plan.grant {
             Some(Grant::Ingress) => "SecurityGroupIngress",
@@ -26,7 +28,7 @@ impl Engine<'_> {
         self.record().resource_states().any(|(address, group)| {
             group_id == group.id().as_str()
                 && has_rule(&group.properties()[direction])
-                && !self.is_doomed(&RecordedResource::live(address, group))
+                && !self.is_about_to_be_deleted(&RecordedResource::live(address, group))
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The extra work that some resource types need around a create, an update or a delete.
 //!
-//! Which types those are stands in [`crate::resource_types`], and their requests are in [`crate::services`]. Start with `group_rules`, the
-//! shortest example.
+//! [`crate::resource_types`] says which types these are, and [`crate::services`] builds their requests. Start with
+//! `group_rules`, the shortest example.
 
 mod attachments;
 mod companions;

@@ -1,4 +1,9 @@
-//! The delete of some resources takes something along that another one of the stack still needs.
+//! Restores a setting that the delete of one custom resource takes from its *neighbours*: the other custom resources of
+//! the same type that work on the same target. The `shared_setting` of a type in [`crate::resource_types`] names such a
+//! setting.
+//!
+//! Before the delete, the setting is marked as changed in each neighbour. After all deletes, the neighbours are updated
+//! to write it again.
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
@@ -10,7 +15,7 @@ use crate::resource_types::{companion, facts};
 use crate::state::ResourceState;
 
 impl Engine<'_> {
-    /// Notes in the other companions of the same resource that the handler of this one is about to remove their settings too.
+    /// Marks the shared setting as changed in the neighbours of a custom resource that is about to be deleted.
     pub(crate) async fn note_shared_setting(
         &self,
         address: &ResourceAddress,
@@ -21,28 +26,31 @@ impl Engine<'_> {
         else {
             return Ok(());
         };
-        let is_doomed = |address: &ResourceAddress| {
+
+        let is_about_to_be_deleted = |address: &ResourceAddress| {
             self.to_delete.borrow().iter().any(|doomed| doomed.address == address && !doomed.is_pending)
         };
+
         let mut changes = Vec::new();
         for (other, state) in self.record().resource_states() {
             let is_neighbour = other != address
                 && state.type_name() == type_name
                 && companion.has_same_target(state.properties(), deleted.properties());
-            // The note would put one back on record that is being deleted at the same time.
-            if is_neighbour && !is_doomed(other) {
+            // Writing the mark would bring a neighbour back into the record that is being deleted at the same time.
+            if is_neighbour && !is_about_to_be_deleted(other) {
                 let mut state = state.clone();
                 state.add_changed_by_hand([setting]);
                 changes.push(put(other, state));
             }
         }
+
         if !changes.is_empty() {
             self.change(changes).await?;
         }
         Ok(())
     }
 
-    /// Writes those settings again, after all deletes.
+    /// Updates the marked neighbours, so that they write their settings again.
     pub(crate) async fn write_shared_settings(&self) -> Result<End> {
         let has_lost_setting = |state: &ResourceState| {
             state.changed_by_hand().any(|name| facts(state.type_name()).delete.shared_setting == Some(name))
@@ -53,6 +61,7 @@ impl Engine<'_> {
             .filter(|(_, state)| has_lost_setting(state))
             .map(|(id, _)| id.to_owned())
             .collect();
+
         for id in ids {
             finish!(self.recover_calls(&id, true).await?);
             if let Some(state) = self.resource(&id).filter(has_lost_setting) {

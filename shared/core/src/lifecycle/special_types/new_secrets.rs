@@ -1,5 +1,7 @@
-//! Secrets Manager is eventually consistent (AWS Secrets Manager API Reference, `ListSecrets`). So a secret that the run may just have
-//! written is missing only once it has been so for some seconds.
+//! Retries the read of a secret that this run may just have written.
+//!
+//! Secrets Manager is eventually consistent (AWS Secrets Manager API Reference, `ListSecrets`), so a new secret may not
+//! be found for some seconds. `calls` reads the secrets of each call through this module.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +17,8 @@ use crate::value::Secret;
 /// How often such a secret is read again. The pauses add up to 7.5 s.
 const RETRIES: u32 = 4;
 
-/// Whether a secret is in an attribute store, which each call of a handler writes.
+/// Whether a secret is an attribute of a custom resource. Each call of its handler writes these attributes to Secrets
+/// Manager.
 fn is_of_handler(secret: &Secret) -> bool {
     is_kept(secret) || secret.minted.as_ref().is_some_and(|minted| schema::is_custom(&minted.type_name))
 }

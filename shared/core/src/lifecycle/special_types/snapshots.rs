@@ -1,5 +1,9 @@
-//! Keeps snapshots up to date (requirement P36). A snapshot is a resource that captures the state of others, its sources: a version
-//! captures its Lambda function, and a deployment captures the methods of its API.
+//! Keeps snapshots up to date (requirement P36). A *snapshot* is a resource that captures the state of others, its
+//! *sources*: a Lambda version captures its function, and an API deployment captures the methods of its API. The record
+//! has a digest of the captured state, and cdkd replaces the snapshot when the digest is outdated.
+//!
+//! This file also has [`Engine::clean_up`], the delete phase of a deploy, because deleting a method makes an API
+//! deployment outdated.
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
@@ -24,7 +28,7 @@ use crate::state::ResourceState;
 use crate::template::{StackTree, exported_resources};
 
 impl Deploy<'_> {
-    /// Notes in the resource state of a snapshot what it captures now. Other resource states stay as they are.
+    /// If `state` is a snapshot, stores the digest of its current sources in it.
     pub(crate) fn note_sources(&self, target: &Target<'_>, state: &mut ResourceState) {
         if let Some(capture) = Capture::for_snapshot(state, &target.dependencies) {
             capture.note(state, &self.engine.record(), &|id| stack_plan::is_wanted_in(self.tree, id));
@@ -75,7 +79,7 @@ impl Deploy<'_> {
         })
     }
 
-    /// Whether a snapshot has to stay although it is outdated, because something else depends on this very one.
+    /// Whether a snapshot has to stay although it is outdated, because something depends on exactly this snapshot.
     fn is_pinned(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let pins = Pins { tree: self.tree, needs: &self.needs, record: &self.engine.record() };
         pins.pin_for(address, state, &[]).is_some()
@@ -104,7 +108,8 @@ impl Deploy<'_> {
         }
 
         match self.replace(step, target, state).await {
-            // Lambda sees no difference from the last version. If that is another one, this one is still outdated.
+            // Lambda refuses a version that equals the last one. If the last one is the recorded version, it is up to
+            // date after all, and only its digest is renewed.
             Err(error)
                 if Fault::from_error(&error) == Fault::AlreadyExists
                     && !names_other_version(error.message(), state.id())
@@ -120,8 +125,8 @@ impl Deploy<'_> {
 }
 
 impl Engine<'_> {
-    /// Carries out the clean-up of a deploy. A deployment of an API that was made before still has the methods which this deletes,
-    /// so it is made once more.
+    /// Deletes the resources that the template no longer has. An API deployment that still serves a deleted method is
+    /// then replaced.
     pub async fn clean_up(
         &self,
         tree: &StackTree<'_>,
@@ -131,7 +136,7 @@ impl Engine<'_> {
         // An earlier invocation may have made the deployment, and not yet given it to the stage.
         let is_of_api =
             |state: &ResourceState| snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
-        if self.waiting().iter().any(|recorded| is_of_api(&recorded.state))
+        if self.pending_deletes().iter().any(|recorded| is_of_api(&recorded.state))
             && self.renew_snapshots(tree, plan, options).await? == End::Unfinished
         {
             return Ok(Worked::Unfinished { deletes: 0 });
@@ -199,20 +204,20 @@ impl Engine<'_> {
             })
         };
 
-        let mut again = stack_plan::build(tree, &self.record(), &plan.imports, &[])?;
-        again.imports = plan.imports.clone();
-        again.applies.retain(|step| {
+        let mut new_plan = stack_plan::build(tree, &self.record(), &plan.imports, &[])?;
+        new_plan.imports = plan.imports.clone();
+        new_plan.applies.retain(|step| {
             let is_safe_update = step.operation == Operation::Update && !step.may_replace;
             let mut dependencies = needs.get(&step.id).into_iter().flatten();
             is_renewed(&step.id) || is_safe_update && dependencies.any(is_renewed)
         });
 
         // A step cannot wait for one that was left out.
-        let remaining: Vec<ResourceAddress> = again.applies.iter().map(|step| step.id.clone()).collect();
-        for step in &mut again.applies {
+        let remaining: Vec<ResourceAddress> = new_plan.applies.iter().map(|step| step.id.clone()).collect();
+        for step in &mut new_plan.applies {
             step.needs.retain(|need| remaining.contains(need));
         }
 
-        Box::pin(self.apply_steps(tree, &again, options)).await
+        Box::pin(self.apply_steps(tree, &new_plan, options)).await
     }
 }

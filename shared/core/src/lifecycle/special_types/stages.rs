@@ -1,7 +1,9 @@
-//! A deployment of a REST API with a `StageName` takes that stage, which may be somebody else's. Before the deployment is deleted, the
-//! stage gets another one: AWS would otherwise delete it too, or let it go on serving routes that are gone.
+//! Points the stage of a REST API at another deployment before the one that it serves is deleted. AWS would otherwise
+//! delete the stage too, or let it serve routes that are gone.
 //!
-//! Of the deployments that a stack keeps, the stage has to serve the one with the highest [rank](ResourceState::rank).
+//! This concerns an `AWS::ApiGateway::Deployment` with a `StageName`. Its create *takes* that stage, even if the stage
+//! is somebody else's. Among the stack's deployments for one stage, the latest has the highest
+//! [rank](ResourceState::rank), and the stage has to serve it.
 
 use serde_json::{Map, Value, json};
 
@@ -22,10 +24,11 @@ use crate::state::{Record, ResourceState};
 const DEPLOYMENT_ID: &str = "DeploymentId";
 /// The property with which a deployment names its stage.
 const STAGE_NAME: &str = "StageName";
-/// The key under which a deployment passes on to its successors from which deployment the stack has taken the stage.
+/// Marks a recorded deployment id that was copied from a predecessor. It is the id that the stage served before this
+/// stack first took it.
 const INHERITED: &str = "inherited";
 
-/// Returns the type and the identifier of the stage that the create of a resource takes.
+/// Returns the resource type and the identifier of the stage that a deployment takes, or `None` for any other resource.
 pub(crate) fn served_stage(state: &ResourceState) -> Option<(&'static str, String)> {
     let served = facts(state.type_name()).update.served_stage?;
     Some((served.type_name, (served.identifier)(state.properties())?))
@@ -40,7 +43,7 @@ fn rivals(record: &Record, deployment: &ResourceState) -> Vec<RecordedResource> 
     record.resource_states().filter(is_rival).map(|(id, state)| RecordedResource::live(id, state)).collect()
 }
 
-/// Returns the id of the deployment that a record gives to a stage, if it has that stage as a resource.
+/// If one of the `states` is the stage of `deployment`, returns the `DeploymentId` that this stage declares.
 fn declared_deployment<'r>(
     mut states: impl Iterator<Item = &'r ResourceState>,
     deployment: &ResourceState,
@@ -55,20 +58,20 @@ fn declared_deployment<'r>(
     states.find(is_stage)?.properties().get(DEPLOYMENT_ID).cloned()
 }
 
-/// Returns the id of the deployment from which a deployment or one of its predecessors has taken its stage.
+/// Returns the id of the deployment that the stage served before this deployment, or its first predecessor, took it.
 fn first_served(deployment: &ResourceState) -> Option<Value> {
     let found = deployment.found_values().shift_remove(STAGE_NAME)?;
     Some(found.get(INHERITED).unwrap_or(&found).clone())
 }
 
 impl Engine<'_> {
-    /// Notes which deployment the stage of a new one has served before this stack took it.
+    /// Stores in the state of a new deployment which deployment its stage served before this stack took it.
     pub(crate) async fn note_served_deployment(&self, new: &mut ResourceState) -> Result<()> {
         let Some(served) = self.served_deployment(new).await? else { return Ok(()) };
 
-        let mut own = all_recorded(&self.record()).into_iter().map(|recorded| recorded.state);
-        let predecessor =
-            own.find(|state| served_stage(state) == served_stage(new) && self.deployment_id(state) == served);
+        let mut states = all_recorded(&self.record()).into_iter().map(|recorded| recorded.state);
+        let predecessor = states
+            .find(|state| served_stage(state) == served_stage(new) && self.deployment_id(state) == served);
         let found = match predecessor {
             Some(predecessor) => first_served(&predecessor).map(|id| json!({ INHERITED: id })),
             None => Some(served),
@@ -80,7 +83,7 @@ impl Engine<'_> {
         Ok(())
     }
 
-    /// Reads the id of the deployment that is served by the stage which a deployment names.
+    /// Reads the stage that `deployment` names, and returns the id of the deployment that it serves now.
     async fn served_deployment(&self, deployment: &ResourceState) -> Result<Option<Value>> {
         let Some((type_name, identifier)) = served_stage(deployment) else { return Ok(None) };
         let stage = self.read(deployment, &type_name.into(), PhysicalId::borrowed(&identifier)).await?;
@@ -98,10 +101,10 @@ impl Engine<'_> {
         }
     }
 
-    /// Takes the stages from the deployments that leave with a clean-up, and that their policy retains. A release or a destroy
-    /// leaves such stages alone.
+    /// Points the stages away from the deployments that a clean-up retains. A release or a destroy leaves such stages
+    /// alone.
     pub(super) async fn take_stages_from_retained(&self, deletes: &[Step]) -> Result<End> {
-        // None of these may get a stage.
+        // No deployment that leaves the stack may get a stage.
         self.expect_removals(deletes.iter());
         for step in deletes.iter().filter(|step| step.operation == stack_plan::Operation::Retain) {
             if let Some(state) = step
@@ -133,26 +136,28 @@ impl Engine<'_> {
         Ok(None)
     }
 
-    /// Returns the ids of the deployments that other stacks want the stage to serve, the best first. A stack that is renamed has
-    /// one, for example, and so does the stack that has the stage.
+    /// Returns the ids of the deployments that other stacks want the stage to serve, the best first. They come from a
+    /// stack that is being renamed, for example, or from the stack that declares the stage.
     async fn deployments_elsewhere(&self, leaving: &ResourceState) -> Result<Vec<Value>> {
-        let mut found = Vec::new();
+        let mut competing = Vec::new();
         let mut declared = Vec::new();
         let mut visit = |key: &RecordKey, record: &Record| {
             if key.region == self.key().region {
-                found.extend(rivals(record, leaving).into_iter().map(|rival| rival.state));
+                competing.extend(rivals(record, leaving).into_iter().map(|rival| rival.state));
                 declared
                     .extend(declared_deployment(record.resource_states().map(|(_, state)| state), leaving));
             }
         };
         self.host.other_stacks(Reach::StackCatalog, &mut visit).await?;
 
-        found.sort_by_key(ResourceState::rank);
-        Ok(found.iter().rev().map(|rival| self.deployment_id(rival)).chain(declared).collect())
+        competing.sort_by_key(ResourceState::rank);
+        Ok(competing.iter().rev().map(|rival| self.deployment_id(rival)).chain(declared).collect())
     }
 
-    /// Returns the id of the deployment that gets the stage of one that leaves. `returning` is about to be on record again.
-    async fn heir(
+    /// Chooses the deployment that gets the stage of `leaving`. The first choice is the one from which `leaving` has
+    /// taken the stage directly, then this stack's latest, and then any that a stack declares or that the stage served
+    /// originally. `returning` is an earlier deployment that a rollback is about to restore.
+    async fn next_deployment(
         &self,
         leaving: &ResourceState,
         returning: Option<&ResourceState>,
@@ -163,21 +168,22 @@ impl Engine<'_> {
         }
 
         let mut staying = rivals(&self.record(), leaving);
-        staying.retain(|rival| !self.is_doomed(rival));
+        staying.retain(|rival| !self.is_about_to_be_deleted(rival));
         let returning = returning.filter(|state| served_stage(state) == served_stage(leaving));
         let candidates = staying.iter().map(|rival| &rival.state).chain(returning);
-        if let Some(own) = candidates.max_by_key(|state| state.rank()) {
-            return Ok(Some(self.deployment_id(own)));
+        if let Some(latest) = candidates.max_by_key(|state| state.rank()) {
+            return Ok(Some(self.deployment_id(latest)));
         }
 
-        let mut own = all_recorded(&self.record());
-        own.retain(|recorded| !recorded.is_pending && !self.is_doomed(recorded));
-        let declared = declared_deployment(own.iter().map(|recorded| &recorded.state), leaving);
+        let mut remaining = all_recorded(&self.record());
+        remaining.retain(|recorded| !recorded.is_pending && !self.is_about_to_be_deleted(recorded));
+        let declared = declared_deployment(remaining.iter().map(|recorded| &recorded.state), leaving);
         let elsewhere = self.deployments_elsewhere(leaving).await?;
         self.first_existing(leaving, declared.into_iter().chain(elsewhere).chain(first_served(leaving))).await
     }
 
-    /// Points the stage of a deployment that leaves the stack at one that stays. `returning` is about to be on record again.
+    /// If the stage still serves `leaving`, points it at a deployment that stays. `returning` is an earlier deployment
+    /// that a rollback is about to restore.
     pub(crate) async fn hand_stage_over(
         &self,
         address: &ResourceAddress,
@@ -188,7 +194,7 @@ impl Engine<'_> {
         if self.served_deployment(leaving).await? != Some(self.deployment_id(leaving)) {
             return Ok(End::Done);
         }
-        let Some(heir) = self.heir(leaving, returning).await? else { return Ok(End::Done) };
+        let Some(heir) = self.next_deployment(leaving, returning).await? else { return Ok(End::Done) };
 
         let request = Request {
             identifier: Some(identifier.into()),
