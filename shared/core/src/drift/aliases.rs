@@ -1,4 +1,8 @@
-//! Tells an alias of a Lambda function that somebody has moved from one whose traffic `CodeDeploy` shifts.
+//! Decides whether a Lambda alias that points to another version has drifted.
+//!
+//! `CodeDeploy` shifts the traffic of aliases, so the general comparison lists such a change under `others`, which is
+//! not drift. If the stack shows that `CodeDeploy` does not manage the alias, somebody has moved it by hand, and the
+//! drift check moves the change to `deployed`.
 
 use std::mem;
 
@@ -33,17 +37,18 @@ fn count_as_drift(alias: &ResourceState, differences: &mut Differences) {
     }
 }
 
-/// `all` are the resources of the alias's stack.
-fn may_be_shifted(alias: &ResourceState, all: &[&ResourceState]) -> bool {
+/// Whether `CodeDeploy` may shift the traffic of an alias. `stack_resources` are the resources of its stack.
+fn may_be_shifted(alias: &ResourceState, stack_resources: &[&ResourceState]) -> bool {
     if has_update_policy(alias) || alias.stack().is_some() {
         return true;
     }
 
-    // A record that was taken over has no update policies before its first deploy, so any alias may belong to a deployment group.
+    // A record that comes from another tool has no update policies before its first deploy, so any alias may belong to
+    // a deployment group.
     let is_group_for_lambda = |state: &&ResourceState| {
         state.type_name() == DEPLOYMENT_GROUP && state.properties()["ECSServices"].is_null()
     };
-    all.iter().any(is_group_for_lambda) && !all.iter().copied().any(has_update_policy)
+    stack_resources.iter().any(is_group_for_lambda) && !stack_resources.iter().copied().any(has_update_policy)
 }
 
 fn has_update_policy(state: &ResourceState) -> bool {

@@ -1,7 +1,8 @@
-//! Compares the code of a Lambda function with what was deployed.
+//! Compares the code of a Lambda function with the code that was deployed, for the drift check.
 //!
-//! Cloud Control does not return code, and a deploy should not spend a request on it. So the check itself finds out what the hash
-//! has to be, from the source that the record names. It never reports a hash, because code may contain a secret.
+//! Cloud Control does not return code, and recording its hash would cost each deploy a request. So the check derives
+//! the expected code from the source in the state record: an asset, an image or inline code. It never reports a hash,
+//! because code may contain a secret.
 
 use base64::Engine as _;
 use cdkd_archive::Archive;
@@ -85,8 +86,8 @@ impl LiveCode {
         }
     }
 
-    /// Compares the `archive` of the function with inline code in stored form. Its hash says nothing, because CloudFormation makes
-    /// another archive of the same code each time.
+    /// Compares the function's `archive` with the recorded inline code, in which a secret matches any text. Hashes
+    /// cannot be compared, because CloudFormation builds a different archive from the same code each time.
     pub fn compare_inline(&self, deployed: &str, archive: &[u8]) -> CodeComparison {
         let Ok(archive) = Archive::from_zip(archive) else {
             return CodeComparison::Unknown("the zip of its code cannot be read");
@@ -110,10 +111,10 @@ impl LiveCode {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CodeComparison {
-    /// It has the hash, if that may be remembered, so that the next check downloads nothing.
+    /// The code is unchanged. The hash is included if it may be stored, so that the next check downloads nothing.
     Same(Option<CodeHash>),
     Differs,
-    /// It has the reason.
+    /// The code cannot be compared, for this reason.
     Unknown(&'static str),
 }
 

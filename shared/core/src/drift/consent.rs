@@ -1,4 +1,8 @@
-//! Decides whether somebody who has agreed to undo the changes in a report has thereby agreed to a plan.
+//! Decides whether a revert of drift needs a second confirmation.
+//!
+//! The user sees a drift report, and agrees to undo its changes. The revert is an ordinary deploy, whose plan could do
+//! more than that. The agreement covers the plan only if it loses no data, and changes only the reported resources and
+//! what follows from them.
 
 use super::report::CheckedStack;
 use crate::preview::has_unknown;
@@ -6,7 +10,7 @@ use crate::stack_plan::Operation;
 use crate::stack_plan::view::differences::Difference;
 use crate::stack_plan::view::stack_view::{ResourceView, StackView};
 
-/// Whether the plans only put back the resources that the report names, and pass their new values on to others.
+/// Whether the plans only restore the resources that the report names, and pass their new values on to other resources.
 pub fn covers(report: &[CheckedStack], plans: &[StackView]) -> bool {
     for plan in plans {
         let checked = report

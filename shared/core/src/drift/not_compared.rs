@@ -1,4 +1,5 @@
-//! Says what a check has not seen, so that "no drift" claims no more than it knows.
+//! Lists the resources and properties that a drift check could not compare, such as custom resources or resources whose
+//! read was denied. The report names them, so that "no drift" claims no more than the check has seen.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,12 +14,12 @@ pub struct NotCompared {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     pub r#type: ResourceType,
-    /// The place in the properties, if the rest of the resource was compared.
+    /// The path of the property, if the rest of the resource was compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub property: Option<String>,
-    /// It continues a sentence after "because".
+    /// Why it was not compared, worded to follow "because".
     pub reason: String,
-    /// Whether it could be compared, but a read has failed.
+    /// Whether the reason is a failed read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unreadable: bool,
 }
@@ -28,7 +29,7 @@ impl NotCompared {
         Self { resource, path: None, r#type, property: None, reason: reason.to_owned(), unreadable: false }
     }
 
-    /// Names it with the reason.
+    /// Returns the report's line for this entry.
     pub(super) fn describe(&self, key: &RecordKey) -> String {
         let resource = self.path.clone().unwrap_or_else(|| format!("{}.{}", key.stack, self.resource));
         match &self.property {

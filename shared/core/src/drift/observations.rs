@@ -1,4 +1,7 @@
-//! Remembers what AWS had when a resource was first checked after a deploy.
+//! Stores the baseline of the drift check: what AWS had for each resource at the first check after a deploy.
+//!
+//! AWS returns many properties that no template sets, so the template cannot tell whether they have changed. Later
+//! checks compare them with this baseline. Each stack has one such document in the state bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +21,8 @@ pub fn object_key(prefix: &str, key: &RecordKey) -> String {
     format!("{}{}/{}/observed.json", folder(prefix), key.stack, key.region)
 }
 
-/// Whether a key is such a document of this prefix. The folder also has those of longer prefixes, such as `cdkd/team`.
+/// Whether an S3 key is a baseline of this prefix. The folder also contains the baselines of longer prefixes, such as
+/// `cdkd/team`.
 pub fn is_place(prefix: &str, key: &str) -> bool {
     key.strip_prefix(&folder(prefix)).is_some_and(|rest| rest.split('/').count() == 3)
 }
@@ -38,7 +42,8 @@ pub struct Observations {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Observed {
     identifier: PhysicalId,
-    /// The digest of the properties that were deployed, and of what was accepted since. A deploy of the resource begins anew.
+    /// The digest of the deployed properties, and of the drift that was marked for undoing since. If it changes, the
+    /// baseline no longer applies.
     deployed: Digest,
     model: Value,
     /// The hash that a function had when its code was last found to be as deployed.
@@ -73,7 +78,7 @@ impl Observations {
         is_same.then_some(&observed.model)
     }
 
-    /// Returns a hash that stands for the deployed code of a function, if one is known.
+    /// Returns the hash of a function's deployed code, if an earlier check has stored it.
     pub fn code_hash(&self, resource: &Resource) -> Option<&CodeHash> {
         self.observed(resource)?;
         self.resources.get(&resource.name())?.code_hash.as_ref()

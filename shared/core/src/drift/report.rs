@@ -1,4 +1,7 @@
-//! Says what has changed in AWS since it was deployed.
+//! The result of a drift check: which resources differ from what was deployed, and what could not be compared.
+//!
+//! The check produces one [`CheckedStack`] per stack. [`Report`] presents them in three forms: a JSON document, a text
+//! for people, and the short response of the Step Functions execution, which also decides whether the execution fails.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -21,7 +24,7 @@ use crate::value::MASK;
 
 /// How many stacks the response of an execution lists. The report has all.
 const LISTED: usize = 20;
-/// How many things that were not compared the text names.
+/// How many resources and properties the text lists as not compared.
 const NAMED: usize = 50;
 
 /// A resource that is not as it was deployed.
@@ -40,7 +43,8 @@ pub struct ChangedResource {
     pub deleted: bool,
     #[serde(flatten)]
     pub differences: Differences,
-    /// Create-only properties that lack the current values of their secrets. No revert could end that, so it is no drift.
+    /// Create-only properties that lack the current values of their secrets. A revert could not update them, so they
+    /// are not counted as drift.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undeliverable: Vec<Difference>,
 }
@@ -67,7 +71,7 @@ pub struct CheckedStack {
     pub compared: usize,
     pub changed: Vec<ChangedResource>,
     pub not_compared: Vec<NotCompared>,
-    /// Whether the next deploy reverts the changes.
+    /// Whether this check has marked the changes in the record, so that the next deploy reverts them.
     pub accepted: bool,
     /// Whether the next deploy reverts changes that an earlier check has found.
     pub accepted_earlier: bool,
@@ -81,21 +85,15 @@ pub struct CheckedStack {
 
 impl CheckedStack {
     pub fn new(key: RecordKey) -> Self {
-        let changed = Vec::new();
-        let not_compared = Vec::new();
-        let consumers = Vec::new();
-        let accepted = false;
-        let accepted_earlier = false;
-        let busy = false;
         Self {
             key,
             compared: 0,
-            changed,
-            not_compared,
-            accepted,
-            accepted_earlier,
-            consumers,
-            busy,
+            changed: Vec::new(),
+            not_compared: Vec::new(),
+            accepted: false,
+            accepted_earlier: false,
+            consumers: Vec::new(),
+            busy: false,
             error: None,
         }
     }
@@ -150,7 +148,7 @@ impl Report {
         self.stacks.iter().flat_map(|stack| stack.not_compared.iter().map(|entry| (&stack.key, entry)))
     }
 
-    /// Returns of how many resources nothing was compared.
+    /// Returns how many resources were not compared at all.
     fn resources_not_compared(&self) -> usize {
         self.not_compared().filter(|(_, entry)| entry.property.is_none()).count()
     }
@@ -192,11 +190,13 @@ impl Report {
             let count = stack.changed.iter().filter(|change| change.has_drifted()).count();
             json!({ "stack": stack.key.stack, "region": stack.key.region, "resources": count, "accepted": stack.accepted })
         });
+
         let outcome = if drifted.is_empty() { "same" } else { "changed" };
         let response = json!({
             "outcome": outcome, "counts": self.counts(), "stacks": stacks.collect::<Vec<_>>(), "report": report, "text": text,
         });
         let response = with_warnings(response, &first_items(&self.warnings));
+
         let failed = self.stacks.iter().filter_map(|stack| Some((&stack.key, stack.error.as_ref()?)));
         let failed: Vec<String> = failed.map(|(key, error)| format!("{key}: {}", error.message)).collect();
         if !failed.is_empty() {
@@ -206,6 +206,7 @@ impl Report {
                 .hint("all other stacks were checked; resolve the cause, and run the check again")
                 .detail("answer", response));
         }
+
         if fail && !drifted.is_empty() {
             let names: Vec<String> = drifted.iter().map(|stack| stack.key.to_string()).collect();
             let resources = several(self.drifted(), "resource");
@@ -214,6 +215,7 @@ impl Report {
             let hint = format!("{show} shows the changes; add `--revert` to undo them");
             return Err(Error::new(Code::DriftFound, message).hint(hint).detail("answer", response));
         }
+
         let unreadable: Vec<String> = self
             .not_compared()
             .filter(|(_, entry)| entry.unreadable)
@@ -231,6 +233,7 @@ impl Report {
                      check again")
                 .detail("answer", response));
         }
+
         let busy: Vec<String> =
             self.stacks.iter().filter(|stack| stack.busy).map(|stack| stack.key.to_string()).collect();
         if fail && !busy.is_empty() {
@@ -242,6 +245,7 @@ impl Report {
                 .hint("run the check again when that has finished")
                 .detail("answer", response));
         }
+
         Ok(response)
     }
 
@@ -257,12 +261,14 @@ impl Report {
         if self.drifted() == 0 || self.not_compared().next().is_some() {
             self.write_not_compared(&mut out);
         }
+
         for stack in &self.stacks {
             stack.write_text(&mut out);
         }
         for warning in &self.warnings {
             line(&mut out, 0, &format!("Warning: {warning}"));
         }
+
         if out.contains(HIDDEN) {
             paragraph(&mut out, &format!("{HIDDEN} stands for values that may be secrets."));
         }
@@ -302,11 +308,13 @@ impl CheckedStack {
             let note = "the next deploy undoes changes that an earlier drift check found";
             paragraph(out, &format!("{}: {note}", self.key));
         }
+
         if !self.changed.is_empty() {
             let is_rolled_back = self.accepted && self.has_drifted();
             let note = if is_rolled_back { ": the next deploy undoes these changes" } else { "" };
             paragraph(out, &format!("{}{note}", self.key));
         }
+
         for resource in &self.changed {
             let deleted = if resource.deleted { " does not exist any more" } else { "" };
             line(
@@ -321,12 +329,14 @@ impl CheckedStack {
             for difference in &resource.differences.deployed {
                 line(out, 4, &describe(difference));
             }
+
             if !resource.undeliverable.is_empty() {
                 line(out, 4, "Undoing this would replace the resource, so `--revert` leaves it:");
             }
             for difference in &resource.undeliverable {
                 line(out, 6, &describe(difference));
             }
+
             if !resource.differences.others.is_empty() {
                 line(out, 4, "AWS or other resources may have changed this, so `--revert` leaves it:");
             }
@@ -334,6 +344,7 @@ impl CheckedStack {
                 line(out, 6, &describe(difference));
             }
         }
+
         if !self.consumers.is_empty() {
             let names: Vec<String> = self.consumers.iter().map(ToString::to_string).collect();
             line(out, 2, &format!("Stacks that import from this one: {}", abridged(&names, LISTED, ", ")));

@@ -1,10 +1,10 @@
-//! Finds the properties that do not have the current values of their dynamic references, as after a rotation.
+//! Finds the properties in which AWS still has an old value of a secret, as after a rotation. The drift check reads the
+//! current secrets, and passes them in. The results contain only paths and references, and nothing derived from a
+//! secret's value.
 //!
-//! The plaintexts are only lent to this module. What it returns has the places and the references, and nothing that is derived from
-//! a value.
-//!
-//! AWS reorders lists and respells values, which [`compare`] knows. So a text is compared by putting its value into the deployed
-//! properties, where there is otherwise a mask, and by counting whether that makes more differences.
+//! A direct comparison would fail, because AWS reorders lists and reformats values. Only [`compare`] knows these forms.
+//! So this module puts the current value into the deployed properties, in place of its mask, and checks whether
+//! [`compare`] then finds more differences.
 
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ use crate::stack_plan::{comparable, fixed_identity};
 use crate::state::ResourceState;
 use crate::value::{MASK, Node, Secret, Text};
 
-/// A text that AWS does not have for any property. If it makes no difference, AWS does not return that place.
+/// A text that no resource has. If filling it in causes no difference, AWS does not return that property.
 const PROBE: &str = "a value that no resource has";
 
 /// What services write in the place of a value that they do not return, in lower case.
@@ -34,7 +34,7 @@ pub struct SecretText {
 }
 
 impl SecretText {
-    /// Returns its place as people read it.
+    /// Returns the path of the text for people, such as `Environment.Variables.PASSWORD`.
     pub fn location(&self) -> String {
         json::segments(&self.pointer).collect::<Vec<_>>().join(".")
     }
@@ -151,7 +151,8 @@ impl<'c> SecretComparison<'c> {
         Self { state, resource, schema, masked: deployed(state), model }
     }
 
-    /// Whether AWS returns one of the `texts`. This needs no plaintext, so the password of a database is not read for it.
+    /// Whether AWS returns `text`, which is one of `texts`. This needs no plaintext, so a secret that AWS never
+    /// returns, such as a database's password, is not read.
     pub fn is_returned(&self, text: &SecretText, texts: &[SecretText]) -> bool {
         let probes: Vec<Filling<'_>> =
             texts.iter().map(|other| Filling { pointer: &other.pointer, value: PROBE }).collect();
@@ -176,8 +177,9 @@ impl<'c> SecretComparison<'c> {
         outdated
     }
 
-    /// Whether a value makes a difference alone, or beside `all` others. One mask hides a whole definition with substitutions, and
-    /// one difference a whole item of a list.
+    /// Whether a value causes a difference, either alone or together with `all` others. Both tests are needed: one
+    /// remaining mask can hide a whole definition with substitutions, and one difference can cover a whole item of a
+    /// list.
     fn makes_difference(&self, filling: Filling<'_>, all: &[Filling<'_>]) -> bool {
         if self.count_differences(&[filling]) > self.count_differences(&[]) {
             return true;
@@ -188,6 +190,7 @@ impl<'c> SecretComparison<'c> {
         self.count_differences(all) > self.count_differences(&others)
     }
 
+    /// Counts the differences from AWS after these values are filled into the masked properties.
     fn count_differences(&self, fillings: &[Filling<'_>]) -> usize {
         let mut properties = self.masked.clone();
         for filling in fillings {
@@ -196,7 +199,7 @@ impl<'c> SecretComparison<'c> {
             }
         }
 
-        // AWS has a policy as one resource for each of its holders.
+        // AWS stores an inline policy once for each of its roles, users and groups.
         let mut parts = schema::expand(self.state.type_name(), &properties).into_iter().flatten();
         if let Some(part) = parts.find(|part| part.key == self.resource.part) {
             properties = part.desired;
@@ -204,7 +207,8 @@ impl<'c> SecretComparison<'c> {
         compare(&self.schema, &properties, None, &self.model).deployed.len()
     }
 
-    /// Returns those references of an outdated text whose values AWS does not have, such as the password of a URL and not its host.
+    /// Returns the references in an outdated text whose values AWS lacks. In a URL, that may be the password but not
+    /// the host.
     fn changed_references(&self, text: &CurrentText<'_>) -> Vec<String> {
         let property = &self.model[text.source.property()];
         let mut changed = Vec::new();

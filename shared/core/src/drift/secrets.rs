@@ -1,5 +1,8 @@
-//! Hides the secrets of a stack in all that is read for it. A resource may repeat what another one has got, as a topic repeats the
-//! endpoints of its subscriptions.
+//! Hides the secrets of a stack in the values that a drift check or a plan has read from AWS, before these are shown or
+//! stored.
+//!
+//! Each resource is searched for all secrets of the stack, because a resource may repeat the properties of another. For
+//! example, a topic lists the endpoints of its subscriptions.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +16,7 @@ use crate::stack_plan::live::shown::HIDDEN;
 use crate::state::Record;
 use crate::value::Secret;
 
+/// Returns the secrets to which the recorded properties refer.
 pub fn secrets_of(record: &Record) -> BTreeSet<Secret> {
     let mut secrets = BTreeSet::new();
     for (_, state) in record.resource_states() {
@@ -21,9 +25,12 @@ pub fn secrets_of(record: &Record) -> BTreeSet<Secret> {
     secrets
 }
 
+/// Recognizes and hides the texts that may contain a secret of one stack.
 pub struct StackSecrets {
-    /// There is none if a secret cannot be read. Then any text that the record lacks may have it.
+    /// Finds the plaintexts of the secrets. It is `None` if a secret cannot be read. Then any text that is not in the
+    /// record may contain one.
     redactor: Option<Redactor>,
+    /// The texts of the state record, which are no secrets.
     on_record: KnownTexts,
 }
 
@@ -36,6 +43,7 @@ impl StackSecrets {
         Self { redactor, on_record }
     }
 
+    /// Whether a text may contain a secret.
     fn may_be_in(&self, text: &str) -> bool {
         let is_new = |part: &str| !is_arn(text) && !self.on_record.contains(part);
         match &self.redactor {
@@ -59,7 +67,7 @@ impl StackSecrets {
         for difference in differences.deployed.iter_mut().chain(&mut differences.others) {
             difference.before.iter_mut().chain(&mut difference.now).for_each(|value| self.hide(value));
 
-            // The place has the keys of items.
+            // The path of a difference can contain the key of a list item, which may be a secret too.
             if let Some((list, key)) = difference.property.split_once('[')
                 && self.may_be_in(key.split(']').next().unwrap_or(key))
             {

@@ -1,4 +1,7 @@
-//! The documents that the steps of a check hand to each other, below `runs/{name}/drift/`.
+//! The documents that the steps of the state machine `cdkd-drift` pass to each other, below `runs/{name}/drift/` in S3.
+//!
+//! The first step divides the stacks into [`batches`], and writes a [`CheckPlan`] and one [`Batch`] each. The batches
+//! are checked in parallel, and each writes a [`BatchResult`]. The last step joins the results into the report.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +14,8 @@ use crate::run::document;
 /// How many batches of one region are checked at the same time.
 const AT_ONCE: usize = 4;
 
-/// How many resources one of several batches reads in a second. All batches of a region read 20, which leaves most of what AWS
-/// allows to deploys and people.
+/// How many resources a batch reads per second if its region has many stacks. The four batches of a region then read
+/// 20, which leaves most of the rate limit of AWS to deploys and people.
 const READS_PER_SECOND: f64 = 5.0;
 
 /// What the check is to do.
@@ -31,7 +34,7 @@ pub struct CheckPlan {
 #[serde(rename_all = "camelCase")]
 pub struct Batch {
     pub execution: String,
-    /// Whether the records take what AWS has.
+    /// Whether to mark the drift in the state records, so that the next deploy reverts it.
     pub accept: bool,
     /// The most resources that this batch reads in a second. `None` means no limit.
     pub reads_per_second: Option<f64>,

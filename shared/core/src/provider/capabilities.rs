@@ -1,4 +1,7 @@
-//! The kinds of providers, and what each of them can do. Other modules ask for a capability, and not for the kind.
+//! Lists the *providers* (the ways in which cdkd can manage a resource in AWS), and what each of them can do.
+//!
+//! The planner and the lifecycle ask for a capability, such as `provider.has_client_tokens()`, and do not match on the
+//! kind. That keeps the differences between providers in this one file.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +24,8 @@ pub enum ProviderKind {
     TemporaryStack,
     /// The Lambda function or SNS topic that a custom resource names.
     Custom,
-    /// cdkd divides the resource into parts, and chooses a provider for each call about a part.
+    /// cdkd splits the resource into parts, such as an `AWS::IAM::Policy` into one inline policy per role. Each call
+    /// for a part gets its own provider.
     Expansion,
     /// A nested stack gets no calls, because its resources have steps of their own.
     Nested,
@@ -32,8 +36,9 @@ impl ProviderKind {
     pub const ALL: [Self; 5] =
         [Self::Service, Self::CloudControl, Self::SingleResourceStack, Self::TemporaryStack, Self::Custom];
 
-    /// Whether the provider stands between cdkd and the resource. It then names the resource, returns its attributes, may replace it
-    /// in an update, and returns only identifiers of what it has created for this stack.
+    /// Whether a third party (CloudFormation or a handler) manages the resource for cdkd. That party names the
+    /// resource, returns its attributes, and may replace it in an update. It returns only identifiers of resources that
+    /// it has created for this stack.
     pub const fn is_opaque(self) -> bool {
         matches!(self, Self::SingleResourceStack | Self::Custom)
     }
@@ -68,7 +73,7 @@ impl ProviderKind {
         matches!(self, Self::Custom)
     }
 
-    /// Whether the outcome of a call arrives at an address that the request has named.
+    /// Whether the outcome of a call is sent to a response URL that the request names.
     pub const fn responds_by_callback(self) -> bool {
         matches!(self, Self::Custom)
     }
@@ -83,17 +88,18 @@ impl ProviderKind {
         matches!(self, Self::CloudControl)
     }
 
-    /// Whether a call goes on although nobody follows it, and its token alone tells later whether it has ended.
+    /// Whether a call continues without being polled, and its request token is enough to look up the outcome later.
     pub const fn works_unattended(self) -> bool {
         matches!(self, Self::CloudControl)
     }
 
-    /// Whether the service may go on with a create after cdkd has given it up.
+    /// Whether the service may continue a create after cdkd has stopped waiting for it.
     pub const fn goes_on_with_creates(self) -> bool {
         matches!(self, Self::Service | Self::CloudControl)
     }
 
-    /// Whether the model in the response to a create is that of a resource which it has made. Cloud Control may only repeat the request.
+    /// Whether a model in the response to a create proves that the resource was created. Cloud Control may only echo
+    /// the request.
     pub const fn returns_only_own_models(self) -> bool {
         matches!(self, Self::Service)
     }
@@ -123,7 +129,7 @@ impl ProviderKind {
         matches!(self, Self::Custom | Self::TemporaryStack)
     }
 
-    /// Whether the resource is as before after a call has failed with this code.
+    /// Whether the resource is certainly unchanged after a call has failed with this code.
     pub fn has_rolled_back(self, operation: Operation, code: &str) -> bool {
         let is_as_before =
             if operation == Operation::Delete { code == CANNOT_IMPORT } else { code != NOT_ROLLED_BACK };

@@ -1,4 +1,8 @@
-//! The one place where a provider is chosen.
+//! Chooses the provider for a resource or a call. Plans and deploys both use [`choose`], so that they agree.
+//!
+//! A custom resource goes to its handler. A resource that only CloudFormation can manage gets a CloudFormation stack of
+//! its own (a *single-resource stack*). A call goes directly to the service if [`crate::services`] supports it.
+//! Everything else goes to Cloud Control.
 
 use std::borrow::Cow;
 
@@ -22,13 +26,10 @@ pub enum Subject<'a> {
     /// Resources of a type in general.
     Type(&'a ResourceType),
     /// A resource in a plan, with its properties and its state if it has one of this type.
-    Planned {
-        type_name: &'a ResourceType,
-        properties: &'a Value,
-        state: Option<&'a ResourceState>,
-    },
+    Planned { type_name: &'a ResourceType, properties: &'a Value, state: Option<&'a ResourceState> },
     /// A resource on record that is to be read or retained.
     Existing(&'a ResourceState),
+    /// A single call.
     Call(&'a Routing, ProviderCall<'a>),
 }
 
@@ -49,7 +50,7 @@ pub struct ProviderCall<'a> {
     pub identifier: &'a PhysicalId,
     /// The desired state, the patch, or the options of a delete.
     pub body: &'a Node,
-    /// The resource state of what is updated or deleted. A part has none.
+    /// The recorded state of the resource to update or delete. It is `None` for a call about one part of a resource.
     pub state: Option<&'a ResourceState>,
 }
 
@@ -62,11 +63,13 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
         Subject::Call(_, call) if call.operation == Operation::Create => (call.type_name, None),
         Subject::Call(_, call) => (call.type_name, call.state),
     };
+
     let is_in_stack = state.is_some_and(|state| state.stack().is_some());
     if schema::is_custom(type_name) && !is_in_stack {
         return ProviderKind::Custom;
     }
-    let (needs_stack, otherwise) = match subject {
+
+    let (needs_stack, usual_provider) = match subject {
         // Another tool may have created the resource without a stack, although its type would get one.
         Subject::Existing(_) => (false, ProviderKind::CloudControl),
         Subject::Type(_) => (is_needed(type_name, &Value::Null), for_whole_resource(type_name)),
@@ -79,24 +82,28 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
             if call.is_delete_with_options(&body) || call.is_hidden_from_cloud_control() {
                 return ProviderKind::Service;
             }
+
             let allows_service = routing.service_calls && !call.needs_live_model(&body);
             let States { before, desired } = States::new(call.operation, body, state);
-            let read = reading(&routing.account, &routing.region, type_name, call.identifier, &desired);
-            let task = Task { operation: call.operation, before: &before, ..read };
+            let read_task = reading(&routing.account, &routing.region, type_name, call.identifier, &desired);
+            let task = Task { operation: call.operation, before: &before, ..read_task };
+
             let is_direct = allows_service && services::next(&task, &[]) != Next::ByCloudControl;
             let provider = if is_direct { ProviderKind::Service } else { ProviderKind::CloudControl };
             (is_needed(type_name, &desired), provider)
         }
     };
+
     if needs_stack || is_in_stack {
         ProviderKind::SingleResourceStack
     } else if services::is_only_way(type_name) {
         ProviderKind::Service
     } else {
-        otherwise
+        usual_provider
     }
 }
 
+/// Returns the provider that a plan names for a type. Its single calls may still go directly to the service.
 fn for_whole_resource(type_name: &ResourceType) -> ProviderKind {
     match type_name.as_str() {
         NESTED => ProviderKind::Nested,
@@ -115,11 +122,13 @@ impl ProviderCall<'_> {
         self.state.is_some_and(|state| facts(self.type_name).hidden_scope(state.properties()).is_some())
     }
 
-    /// Whether the call has secrets, which the code of the services never gets, or changes something that is not on record.
+    /// Whether the call has to go through Cloud Control, because it sends secrets or changes values that the record
+    /// lacks. Direct calls never get secrets, and work only from the record.
     fn needs_live_model(&self, body: &Value) -> bool {
         let is_unrecorded = || match self.state {
             Some(state) => {
-                // An everyday update sends only the properties of its patch, and so none of the secrets on record.
+                // For types with only a few common ("everyday") direct updates, such an update sends only its patch,
+                // and so none of the recorded secrets.
                 let may_send_secrets = !services::has_everyday_updates(self.type_name);
                 may_send_secrets && !state.lifted().secrets().is_empty() || state.may_deviate()
             }
@@ -127,6 +136,7 @@ impl ProviderCall<'_> {
                 body.as_array().is_some_and(|patch| patch.iter().any(|operation| operation["op"] == "remove"))
             }
         };
+
         !self.body.secrets().is_empty() || self.operation == Operation::Update && is_unrecorded()
     }
 }

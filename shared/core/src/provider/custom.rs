@@ -1,4 +1,6 @@
-//! This module decides what the handler of a custom resource is asked, and who that handler is.
+//! Builds and validates the request to the handler of a custom resource, and decides when a handler has timed out. The
+//! handler is the Lambda function or SNS topic that `ServiceToken` names. It writes its response to S3, where cdkd
+//! polls for it.
 //!
 //! Source: AWS CloudFormation User Guide, "Custom resource request objects" and
 //! `AWS::CloudFormation::CustomResource`.
@@ -69,9 +71,9 @@ pub fn written(node: &Node) -> Node {
     }
 }
 
-/// Returns a text with its dynamic references instead of the secrets to which they point. Secrets that AWS or another
-/// handler has generated have no such reference, and stay secrets. So do those of other regions and accounts, which the handler
-/// would look for in its own.
+/// Returns a text in which each secret is replaced by its dynamic reference, which the handler resolves itself. A
+/// secret that AWS or another handler has generated has no such reference, and stays a secret. So does a secret of
+/// another region or account, which the handler would look for in the wrong place.
 fn with_references(text: &Text) -> Text {
     let mut out = Text::default();
     for piece in text.pieces() {
@@ -120,12 +122,12 @@ pub fn service_token(properties: &Value) -> Result<&str> {
 }
 
 impl ResourceState {
-    /// Returns the call from whose response a custom resource has its attributes.
+    /// Identifies the handler's response from which the attributes of a custom resource come.
     pub fn response(&self) -> Option<&str> {
         self.own().answered.as_str()
     }
 
-    /// Copies from another resource state which call the attributes come from.
+    /// Copies the [response](Self::response) of another resource state.
     pub fn set_answered_as(&mut self, other: &ResourceState) {
         self.change_own(|own| own.answered.clone_from(&other.own().answered));
     }

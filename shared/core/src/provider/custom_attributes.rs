@@ -1,4 +1,9 @@
-//! Decides which attributes of a custom resource go to its [attribute store](crate::secrets::attribute_store).
+//! Keeps secrets out of the state record when a custom resource returns them as attributes.
+//!
+//! An attribute is treated as a secret if the handler has set `NoEcho`, if it repeats a known secret, or if it looks
+//! like a credential, such as `Password`. Its value then goes to the resource's [attribute
+//! store](crate::secrets::attribute_store) in Secrets Manager, and the record gets a reference or a mask.
+//! [`Response::conceal`] does that for each response.
 
 use std::collections::BTreeSet;
 
@@ -17,10 +22,12 @@ use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::state::ResourceState;
 use crate::value::MASK;
 
-/// The data of a response has this field if the handler has set `NoEcho`. Once the data is kept, the field says where.
+/// A field that cdkd adds to the data of a response if the handler has set `NoEcho`. Once the data is stored, the field
+/// says where.
 pub const NO_ECHO: &str = "cdkd:noEcho";
 
-/// Whether an attribute is a credential by its name, or by the call that CDK's handler makes. `data` has all attributes.
+/// Whether an attribute is a credential, judging by its name or by the API call of an `AwsCustomResource`. `data` has
+/// all attributes.
 pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -> bool {
     // CDK's handler joins the path of a field with dots.
     let field = attribute.rsplit('.').find(|field| field.parse::<usize>().is_err()).unwrap_or_default();
@@ -28,7 +35,7 @@ pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -
         || returns_credential(properties, attribute, data)
 }
 
-/// Whether a recorded attribute has something that is known to be a secret.
+/// Whether a recorded attribute contains a known secret, and not only a value that is hidden as a precaution.
 fn is_hidden(value: &Value) -> bool {
     json::strings(value)
         .any(|text| attribute_store::pieces(text).secrets().any(|secret| !is_kept_on_suspicion(secret)))
@@ -48,7 +55,8 @@ pub(crate) fn edit_texts(name: &str, value: &mut Value, edit: &mut impl FnMut(&s
     }
 }
 
-/// Replaces a credential in a text. A short one could be a part of it by chance, so it counts only as a whole.
+/// Replaces a credential in a text by its reference. A short credential could occur in the text by coincidence, so it
+/// has to equal the whole text.
 pub(crate) fn replace_credential(text: &str, plain: &str, reference: &str) -> String {
     const SHORTEST_PART: usize = 12;
 
@@ -59,17 +67,19 @@ pub(crate) fn replace_credential(text: &str, plain: &str, reference: &str) -> St
     }
 }
 
-/// What is known about a response beside its data.
+/// The context of a handler's response.
 pub struct Response<'r> {
     /// The resource with its new properties, and with the attributes of the response before.
     pub state: &'r ResourceState,
+    /// The attributes that the templates read.
     pub used: &'r [UsedAttribute],
+    /// Where the whole response is stored if it has `NoEcho`.
     pub kept_response: KeptResponse<'r>,
     pub execution: &'r str,
 }
 
 impl Response<'_> {
-    /// Returns the data as it goes on record.
+    /// Moves the secrets in `data` to the `store`, and returns the data to record.
     pub fn conceal(&self, data: &Value, redactor: &Redactor, store: &mut AttributeStore) -> Value {
         if data.get(NO_ECHO).is_some() {
             store.keep_response(self.kept_response.call, self.execution, data);
@@ -91,7 +101,8 @@ impl Response<'_> {
         });
         let mut concealed = store.conceal_secrets(&concealed, redactor);
 
-        // A secret that the handler has repeated before may not have been read this time, and a handler may set `NoEcho` only once.
+        // An attribute that was secret before stays secret. Its secret may not have been read this time, and a handler
+        // may set `NoEcho` only once.
         let earlier = self.state.stored_attributes().unwrap_or(&Value::Null);
         let had_no_echo = |value: &Value| value == MASK && self.state.attribute_store().is_some();
         edit_texts("", &mut concealed, &mut |name, text| {
@@ -104,10 +115,12 @@ impl Response<'_> {
         concealed
     }
 
+    /// Whether a template uses the attribute in a name, which AWS shows to everybody.
     fn is_in_name(&self, attribute: &str) -> bool {
         self.used.iter().any(|used| used.name == attribute && used.visibility == Visibility::Plain)
     }
 
+    /// Returns the delimiters at which templates split the attribute with `Fn::Split`.
     fn delimiters(&self, attribute: &str) -> BTreeSet<String> {
         self.used
             .iter()
@@ -118,21 +131,23 @@ impl Response<'_> {
 }
 
 impl ResourceState {
-    /// Calls a function for each credential that some data of this custom resource has in plain text. One that is also its physical id
-    /// or one of its properties is visible anyway.
+    /// Calls `edit` for each plain-text credential in the `data` of this custom resource. A value that equals the
+    /// physical id or a property is skipped, because it is visible anyway.
     pub(crate) fn edit_credentials(&self, data: &mut Value, mut edit: impl FnMut(&str, &mut String)) {
         if !schema::is_custom(self.type_name()) || self.type_name() == CFN_JSON {
             return;
         }
 
-        let all = data.clone();
+        let all_attributes = data.clone();
         edit_texts("", data, &mut |name, text| {
             let is_plain = named_in(text).is_none() && !text.contains(MASK) && !is_no_credential(text);
-            let is_visible =
-                || self.id().as_str() == text || json::strings(self.properties()).any(|own| own == text);
+            let is_visible = || {
+                self.id().as_str() == text
+                    || json::strings(self.properties()).any(|property| property == text)
+            };
             if is_plain
                 && !self.is_public(name)
-                && is_credential(self.properties(), name, &all)
+                && is_credential(self.properties(), name, &all_attributes)
                 && !is_visible()
             {
                 edit(name, text);
@@ -151,12 +166,14 @@ impl ResourceState {
         exposed
     }
 
-    /// Says how the next value of an attribute is recorded if CloudFormation tells it, which does not say whether it is a secret.
+    /// Decides how to record the next value of an attribute that is read through CloudFormation, which does not say
+    /// whether the value is a secret.
     pub(crate) fn used_attribute(&self, logical_id: LogicalId, name: &str) -> UsedAttribute {
         let recorded = self.stored_attributes().and_then(|attributes| attributes.get(name));
         let texts = || recorded.into_iter().flat_map(json::strings);
 
-        // An address or an empty text is on record for its form alone. The next value may have a password.
+        // An address or an empty text was recorded in plain text only because it looked harmless. The next value may
+        // contain a password.
         let has_harmless_form = texts().all(|text| text.is_empty() || is_address(text));
 
         let visibility = match recorded {
@@ -192,7 +209,7 @@ impl ResourceState {
         }
         self.set_own_attributes(data);
 
-        // What is still in plain text was left so on purpose.
+        // A credential that is still in plain text was left so on purpose, and is marked as public.
         let earlier = self.own().public_attributes.items().cloned();
         let public: Vec<String> =
             earlier.chain(self.exposed_credentials().into_iter().map(|(name, _)| name)).collect();
@@ -206,7 +223,7 @@ impl ResourceState {
     }
 }
 
-/// Returns the keys in the attributes that have a value which is hidden only on suspicion.
+/// Returns the JSON keys in the attributes that contain a value which is hidden only as a precaution.
 pub(crate) fn hidden_keys(state: &ResourceState) -> Vec<String> {
     let mut keys = Vec::new();
     let mut to_visit =

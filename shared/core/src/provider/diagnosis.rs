@@ -1,5 +1,8 @@
-//! Finds out why a call has failed, where the message of AWS does not say: from the log of a custom resource's handler, and from
-//! the stopped tasks of an ECS service. If a request is refused, there is nothing to add.
+//! Finds the cause of a failed call where the message of AWS does not give it. For a custom resource, it reads the
+//! handler's log. For an ECS service, it reads why the tasks have stopped.
+//!
+//! [`diagnose`] returns a few lines, with secrets masked, which are added to the error. If AWS refuses these reads, it
+//! returns nothing.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -19,8 +22,9 @@ use crate::resource_types::{ECS_SERVICE, Service};
 use crate::services::{Operation, ServiceRequest};
 use crate::value::MASK;
 
-/// The most lines, and the most characters of each. Errors have to fit into the state of an execution.
+/// The maximum number of lines. Errors have to fit into the state of a Step Functions execution.
 const LINES: usize = 12;
+/// The maximum number of characters of a line.
 const LONGEST: usize = 240;
 /// How often a log is read until it has the end of the invocation. CloudWatch Logs needs some seconds for it.
 const TRIES: u32 = 5;
@@ -29,7 +33,8 @@ const PAGES: usize = 4;
 /// The margin for clocks that differ.
 const CLOCK_SKEW: Duration = Duration::from_secs(1);
 
-/// Signed addresses, credentials of HTTP, values that are called secrets, and responses that a handler calls confidential.
+/// Matches what has to be masked in a log: signed URLs, HTTP credentials, values named like secrets, and responses with
+/// `NoEcho`.
 static SENSITIVE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let signed = r#"(\?)[^\s"']*(?:X-Amz-|Signature=)[^\s"']*"#;
     // A colon without a quote before it or a space after it is part of an ARN or of an action.
@@ -41,7 +46,7 @@ static SENSITIVE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     Regex::new(&format!("(?im){confidential}|{signed}|{named}|{of_http}")).ok()
 });
 
-/// What a diagnosis needs from its function.
+/// The I/O that a diagnosis needs from the Lambda function in which it runs.
 pub trait Sources {
     /// Sends a request. The error is the code with which it is refused.
     fn ask(&self, request: ServiceRequest, region: &Region) -> impl Future<Output = Result<Value, String>>;
@@ -56,7 +61,7 @@ pub trait Sources {
     fn redacted(&self, text: &str) -> String;
 }
 
-/// Returns the lines that explain a failed call in a region, the last one last.
+/// Returns the lines that explain a failed call, in chronological order.
 pub async fn diagnose(
     sources: &impl Sources,
     region: &Region,
@@ -76,6 +81,7 @@ pub async fn diagnose(
     text.map(|text| last_lines(&sources.redacted(&text))).unwrap_or_default()
 }
 
+/// Masks sensitive values, and returns the last lines of the text, shortened.
 fn last_lines(text: &str) -> Vec<String> {
     let Some(sensitive) = SENSITIVE.as_ref() else { return Vec::new() };
     let text = sensitive.replace_all(text, format!("${{1}}${{2}}${{3}}${{4}}${{6}}{MASK}${{5}}"));
@@ -84,6 +90,7 @@ fn last_lines(text: &str) -> Vec<String> {
     lines.iter().skip(lines.len().saturating_sub(LINES)).map(|line| clipped(line, LONGEST)).collect()
 }
 
+/// Returns what a custom resource's handler has logged for this call, or `None` if that cannot be read safely.
 async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Option<String> {
     let mut function = intent.body["ResourceProperties"]["ServiceToken"].as_str()?.to_owned();
     let region = Arn::parse(&function).filter(|arn| arn.service == "lambda")?.parsed_region()?;
@@ -93,18 +100,25 @@ async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Opt
     let mut secrets = secret_arns(&intent.body);
     for _ in 0..2 {
         let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function }));
-        let found = &sources.ask(request, &region).await.unwrap_or_default()["Configuration"];
+        let configuration = &sources.ask(request, &region).await.unwrap_or_default()["Configuration"];
         let name = Arn::parse(&function).and_then(|arn| arn.resource_name()).unwrap_or(&function);
         let default = || format!("/aws/lambda/{name}");
-        groups.push(found["LogGroup"].as_str().map_or_else(default, str::to_owned));
-        secrets.extend(secret_arns(&found["Secrets"]));
-        let Some(inner) = found["OnEventFunction"].as_str() else { break };
+        groups.push(configuration["LogGroup"].as_str().map_or_else(default, str::to_owned));
+        secrets.extend(secret_arns(&configuration["Secrets"]));
+
+        let Some(inner) = configuration["OnEventFunction"].as_str() else { break };
         inner.clone_into(&mut function);
     }
-    // A handler may log the secrets that it reads itself.
+
+    // A handler may log the secrets that it reads itself. If one cannot be read, it cannot be masked, and so no log is
+    // shown.
     for arn in secrets {
-        sources.learn(&arn).await.then_some(())?;
+        if !sources.learn(&arn).await {
+            return None;
+        }
     }
+
+    // The inner function's log is preferred. An invocation that has not ended is used only if nothing better appears.
     let mut partial = None;
     for attempt in 1..=tries {
         for group in groups.iter().rev() {
@@ -170,17 +184,19 @@ struct Invocation {
     has_ended: bool,
 }
 
-/// Picks the invocation for a call from the events of a log. Others may have logged secrets that this run does not know, so
-/// it is the one that names the call, or else the only one.
+/// Picks the invocation that has handled a call: the one that mentions the request id, or else the only one. Other
+/// invocations may have logged secrets that this run cannot mask.
 fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
     let mut invocations = IndexMap::<String, Invocation>::new();
-    // By log stream, the id of the invocation that runs, and what was logged before the next one has started.
+    // For each log stream: the id of the running invocation, and the lines that were logged before the next invocation
+    // started.
     let mut streams = BTreeMap::<&str, (Option<String>, Vec<String>)>::new();
     for event in events {
-        let (running, before) =
+        let (running, early_lines) =
             streams.entry(event["logStreamName"].as_str().unwrap_or_default()).or_default();
         let message = event["message"].as_str().unwrap_or_default().trim_end();
         let structured: Value = serde_json::from_str(message).unwrap_or_default();
+
         let id_after = |text: &str, kind: &str| {
             let plain = message.strip_prefix(text).and_then(|rest| rest.split_whitespace().next());
             plain.or(if structured["type"] == kind {
@@ -189,9 +205,11 @@ fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
                 None
             })
         };
+
         if let Some(id) = id_after("START RequestId: ", "platform.start") {
             // Lambda repeats an invocation under the same id.
-            invocations.insert(id.to_owned(), Invocation { lines: std::mem::take(before), has_ended: false });
+            invocations
+                .insert(id.to_owned(), Invocation { lines: std::mem::take(early_lines), has_ended: false });
             *running = Some(id.to_owned());
         } else if let Some(id) = id_after("REPORT RequestId: ", "platform.report") {
             if let Some(invocation) = invocations.get_mut(id) {
@@ -199,27 +217,30 @@ fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
                 invocation.has_ended = true;
             }
             *running = None;
-            *before = Vec::new();
+            *early_lines = Vec::new();
         } else if !["END RequestId: ", "INIT_START "].iter().any(|start| message.starts_with(start)) {
             let lines = running
                 .as_ref()
                 .and_then(|id| invocations.get_mut(id))
-                .map_or(before, |invocation| &mut invocation.lines);
+                .map_or(early_lines, |invocation| &mut invocation.lines);
             lines.push(message.to_owned());
         }
     }
+
     // The id of a request to a handler is the beginning of the client token, with dashes.
     let id = client_token.get(..32).unwrap_or(client_token);
     let names_call =
         |invocation: &Invocation| invocation.lines.iter().any(|line| line.replace('-', "").contains(id));
     let names_other =
         |invocation: &Invocation| invocation.lines.iter().any(|line| line.contains("LogicalResourceId"));
+
     let is_alone = invocations.len() == 1;
     invocations
         .into_values()
         .rfind(|invocation| names_call(invocation) || is_alone && !names_other(invocation))
 }
 
+/// Returns why the tasks of an ECS service have stopped that were started since the call.
 async fn stop_reasons(
     sources: &impl Sources,
     region: &Region,
@@ -233,12 +254,15 @@ async fn stop_reasons(
         Some((arn, cluster)) => (arn.rsplit('/').next()?, cluster),
         None => (intent.body["ServiceName"].as_str()?, intent.body["Cluster"].as_str().unwrap_or("default")),
     };
+
     let list = json!({ "cluster": cluster, "serviceName": service, "desiredStatus": "STOPPED" });
     let listed = sources.ask(Service::Ecs.idempotent("ListTasks").with(list), region).await.ok()?;
     let tasks = listed["taskArns"].as_array().filter(|tasks| !tasks.is_empty())?;
+
     let describe =
         Service::Ecs.idempotent("DescribeTasks").with(json!({ "cluster": cluster, "tasks": tasks }));
     let described = sources.ask(describe, region).await.ok()?;
+
     let mut lines = IndexSet::new();
     for task in described["tasks"].as_array()? {
         // Older tasks were stopped to make room for the new ones.
@@ -247,6 +271,7 @@ async fn stop_reasons(
         {
             continue;
         }
+
         lines.extend(task["stoppedReason"].as_str().map(|reason| format!("a task was stopped: {reason}")));
         for container in task["containers"].as_array().into_iter().flatten() {
             let code = container["exitCode"]

@@ -1,4 +1,8 @@
-//! The identifiers by which providers know the resources on record.
+//! Converts the physical id in a state record to the *identifier* by which Cloud Control finds the resource.
+//!
+//! The two differ if Cloud Control has not created the resource. CloudFormation uses what `Ref` returns, and the
+//! command line tool (go-to-k/cdkd, whose records cdkd takes over) has forms of its own. For example, it records a Glue
+//! table as `database|table`, while Cloud Control wants `catalog|database|table`.
 
 use serde_json::Value;
 
@@ -10,19 +14,18 @@ use crate::services::{self, deletes};
 use crate::state::ResourceState;
 use crate::value::MASK;
 
-/// Returns the types and identifiers by which Cloud Control knows the resources of a resource state. If a resource was
-/// not created through Cloud Control, its state has the physical id of CloudFormation or of the command line tool,
-/// which may differ from the identifier. Resource states before version 7 do not say how it was created.
+/// Returns the type and identifier of each physical resource of a state. Most have one, but an `AWS::IAM::Policy` has
+/// one per role. States before version 7 do not say which API has created the resource.
 pub fn identifiers(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
     let properties = state.properties();
-    let current = |(type_name, identifier): (ResourceType, PhysicalId)| {
+    let after_updates = |(type_name, identifier): (ResourceType, PhysicalId)| {
         let identifier = schema::identifier_after_update(&type_name, identifier.into(), properties);
         (type_name, identifier.into())
     };
-    identifiers_on_record(state).into_iter().map(current).collect()
+    identifiers_on_record(state).into_iter().map(after_updates).collect()
 }
 
-/// Returns the identifier by which a resource is read whose physical id is what `Ref` returns.
+/// Returns the identifier of a resource that CloudFormation has created, from the physical id that `Ref` returns.
 pub(crate) fn identifier_of_adopted(
     schema: &TypeSchema,
     account: &Account,
@@ -35,10 +38,13 @@ pub(crate) fn identifier_of_adopted(
         .map(Into::into)
 }
 
+/// Returns the identifiers without regard to updates that have changed them since.
 fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
     let type_name = state.type_name();
     let physical_id = state.id();
     let properties = state.properties();
+
+    // A resource that consists of parts. If the record does not list them, they follow from the properties.
     if !state.lists_parts()
         && let Some(parts) = schema::expand(type_name, properties)
     {
@@ -48,6 +54,8 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
     if schema::is_expanded(type_name) {
         return state.cloud_control_parts();
     }
+
+    // A resource that only CloudFormation can manage is identified by its stack.
     let stack = state.stack();
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
         let known = match stack {
@@ -62,6 +70,8 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
             .map(|identifier| (type_name.to_owned(), identifier.into()))
             .collect();
     }
+
+    // The command line tool has not recorded the id of some security group rules, nor some ARNs.
     let model = state.model();
     if model.get("Id").is_none()
         && let Some(rule) = deletes::rule(type_name, physical_id, properties)
@@ -71,6 +81,8 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
     if let Some(arn) = unrecorded_arn(state, &model) {
         return vec![(type_name.to_owned(), arn.into())];
     }
+
+    // Any other resource that Cloud Control has not created.
     if !state.is_by_cloud_control()
         && !facts(type_name).migration.physical_id_is_identifier
         && let Some(schema) = schema::lookup(type_name)

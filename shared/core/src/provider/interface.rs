@@ -1,11 +1,12 @@
-//! The one interface through which resources are created, read, updated and deleted.
+//! Defines [`Provider`], the interface through which the lifecycle creates, reads, updates and deletes resources. Cloud
+//! Control, direct service calls, CloudFormation and custom resource handlers each implement it.
 //!
 //! A response says whether anything may have changed:
 //!
 //! | response | changed |
 //! |---|---|
 //! | [`Refused`](super::Refused) | nothing |
-//! | the same with `unknown` | nobody knows, so the call is sent again under its token |
+//! | a refusal with `unknown` set | nobody knows, so the call is sent again under its token |
 //! | [`Status::Failed`] | maybe a part |
 //! | [`Status::Success`] | everything |
 
@@ -21,14 +22,14 @@ use crate::services::{NOT_STABILIZED, Next, ServiceRequest, ServiceResult, Task}
 use crate::state::ResourceState;
 use crate::timestamp::Timestamp;
 
-/// A resource as a provider knows it.
+/// Tells a provider which resource is meant.
 #[derive(Clone, Copy)]
 pub struct Address<'a> {
     pub type_name: &'a ResourceType,
     pub identifier: &'a PhysicalId,
-    /// Its state, for types whose identifier does not say everything.
+    /// The recorded state, for types whose identifier is not enough.
     pub state: Option<&'a ResourceState>,
-    /// The call that is changing it. Its secrets are not on record yet.
+    /// The call that is changing the resource. The record does not have that call's secrets yet.
     pub call: Option<&'a Intent>,
 }
 
@@ -48,7 +49,7 @@ pub trait Provider {
     /// Says how far a call is that this provider has accepted.
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>>;
 
-    /// Does the same as [`Self::poll`] for a provider that needs the call to go on with it.
+    /// Polls like [`Self::poll`], but also passes the call, for providers that need it to continue.
     fn follow<'a>(
         &'a self,
         _call: Sent<'a>,
@@ -94,7 +95,7 @@ pub trait Provider {
         Box::pin(ready(false))
     }
 
-    /// Makes a read of a service. The response is `null` if the service refuses it for good, because the next call then says what is wrong.
+    /// Sends a read to a service. A permanent refusal yields `null`, because the next call will report the problem.
     fn describe<'a>(&'a self, _request: &'a ServiceRequest) -> Pending<'a, Result<Value>> {
         Box::pin(ready(Ok(Value::Null)))
     }
@@ -108,7 +109,7 @@ pub trait Provider {
         Box::pin(ready(Ok(false)))
     }
 
-    /// Gives up a resource that stays in AWS. Returns `false` if the next invocation has to go on.
+    /// Stops managing a resource that stays in AWS. Returns `false` if the next invocation has to finish that.
     fn retain<'a>(&'a self, _state: &'a ResourceState) -> Pending<'a, bool> {
         Box::pin(ready(true))
     }
@@ -129,8 +130,10 @@ pub trait Provider {
     }
 }
 
-/// Makes the requests of a task one after the other, until it ends or has to wait. `ask` sends one, after a pause if its second argument
-/// says so. `now` returns the time.
+/// Carries out a direct call: sends the requests that `next` asks for, one after the other, until the task ends or has
+/// to wait.
+///
+/// `ask` sends one request, and pauses first if its second argument is true. `now` returns the time.
 pub async fn call_service(
     task: &Task<'_>,
     next: fn(&Task<'_>, &[ServiceResult]) -> Next,
@@ -139,8 +142,9 @@ pub async fn call_service(
 ) -> ProviderResult<Progress> {
     let mut responses = Vec::new();
     let mut has_changed = task.checkpoint.is_some();
+
     let (identifier, status, model) = loop {
-        let (request, is_later) = match next(task, &responses) {
+        let (request, pauses_first) = match next(task, &responses) {
             Next::Ask(request) => (request, false),
             Next::AskLater(request) => (request, true),
             Next::Done { identifier, model } => break (Some(identifier), Status::Success, Some(model)),
@@ -157,6 +161,7 @@ pub async fn call_service(
                     retry_after: Some(checkpoint.next_poll(now())),
                 });
             }
+            // A failure before any change is a refusal.
             Next::Failed { identifier: None, code, message } if !has_changed => {
                 return Err(refusal(code, &message));
             }
@@ -170,7 +175,8 @@ pub async fn call_service(
                 ));
             }
         };
-        let response = ask(&request, is_later).await?;
+
+        let response = ask(&request, pauses_first).await?;
         has_changed |= response.is_ok()
             && !["Describe", "Get", "List"].iter().any(|verb| request.action.starts_with(verb));
         responses.push(response);

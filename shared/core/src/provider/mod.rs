@@ -1,7 +1,9 @@
-//! A provider creates, reads, updates and deletes resources. [`choose`] decides which one is responsible for a resource or a call.
-//! The planner and the engine then ask for its capabilities, and call it through [`Provider`].
+//! A *provider* is one way to create, read, update and delete resources: Cloud Control, a service's own API,
+//! CloudFormation, or the handler of a custom resource. [`choose`] decides which provider is responsible for a resource
+//! or a call. The planner and the engine then ask for its capabilities ([`ProviderKind`]), and call it through
+//! [`Provider`].
 //!
-//! The function `provision` implements the providers for AWS, and the simulation for a cloud in memory.
+//! The Lambda function `provision` implements the providers for AWS, and the simulation for a cloud in memory.
 
 mod capabilities;
 mod choice;

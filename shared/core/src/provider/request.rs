@@ -1,4 +1,7 @@
-//! The requests that providers get.
+//! The data of a *call* (one create, update or delete) on its way to a provider.
+//!
+//! An [`Intent`] describes the call, and is written to the journal before the call is sent, so that another invocation
+//! can finish it. Until its outcome is written too, the call is [`Open`]. A provider gets it as [`Sent`].
 
 use std::collections::BTreeMap;
 
@@ -26,11 +29,11 @@ pub struct Intent {
     #[serde(rename = "logicalId")]
     pub address: ResourceAddress,
     pub operation: Operation,
-    /// The type that Cloud Control is asked for. For a part of an expanded type, this is the type of the
-    /// part.
+    /// The resource type. For a call about a part, it is the part's type.
     #[serde(rename = "type")]
     pub type_name: ResourceType,
-    /// The key of the part that the call is about. It is empty for a type that is not expanded.
+    /// The key of the part, if cdkd splits the resource into parts, such as a policy into one per role. Otherwise it is
+    /// empty.
     pub part: String,
     /// The identifier of the resource. A create has one only if the desired state determines it.
     pub identifier: Option<PhysicalId>,
@@ -47,11 +50,12 @@ pub struct Intent {
     pub otherwise: Vec<Change>,
     /// Who carries out the call. Journals of earlier versions of cdkd do not say.
     pub provider: Option<ProviderKind>,
-    /// For a create, a name or an identifier that nothing had before: it was generated, or a read found nothing (requirement P2).
-    /// It is empty if the read has found nothing by other properties, so that any identifier is new.
+    /// For a create, a name or identifier that no resource had before: it was generated, or a read found nothing
+    /// (requirement P2). It is empty if the read has searched by other properties, which proves that any identifier is
+    /// new.
     pub unused_name: Option<PhysicalId>,
-    /// For a create that a service may answer with the latest resource that exists, the identifier of that one before the first
-    /// try. See `services::may_return_latest`.
+    /// Some services answer a create with their latest existing resource. This is that resource's identifier before the
+    /// first try. See `services::may_return_latest`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<PhysicalId>,
     /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
@@ -104,13 +108,13 @@ pub struct Sent<'a> {
 }
 
 impl<'a> Sent<'a> {
-    /// Returns the properties in stored form.
+    /// Returns the properties before and after the call, with references instead of secrets.
     pub fn states(self) -> Result<States> {
         let body = Node::from_document(&self.intent.body)?.stored().unwrap_or_default();
         Ok(States::new(self.intent.operation, body, self.state))
     }
 
-    /// Returns the call as the code of a service takes it.
+    /// Converts the call to the input of [`crate::services`].
     pub fn task(self, states: &'a States, account: &'a Account, region: &'a Region) -> Task<'a> {
         let is_create = self.intent.operation == Operation::Create;
         Task {
@@ -134,14 +138,16 @@ pub fn mark(client_token: &str) -> &str {
     client_token.get(..16).unwrap_or(client_token)
 }
 
-/// Returns the body of a delete. It is null unless only the service can delete the resource as it has to be.
+/// Returns the body of a delete. It is null unless the delete needs the service's own API, as for a final snapshot.
 pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Value {
     let type_name = state.type_name();
     let properties = state.properties();
     let options = deletes::options(type_name, properties, takes_snapshot);
+
     let lacks_id =
         state.model().get("Id").is_none() && deletes::rule(type_name, state.id(), properties).is_some();
     let is_special = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
+
     if takes_snapshot || is_special && state.stack().is_none() {
         json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })
     } else {
@@ -152,7 +158,8 @@ pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Val
 /// The field in the body of a delete that asks for a final snapshot.
 pub const WITH_SNAPSHOT: &str = "Snapshot";
 
-/// The field in the body of a delete that [`services::deletes`] carries out. It has further parameters.
+/// The field in the body of a delete that has further parameters. If it is present, [`services::deletes`] carries out
+/// the delete.
 pub const WITH_OPTIONS: &str = "Options";
 
 /// The properties of a resource before and after a call.
@@ -175,6 +182,7 @@ impl States {
             }
             Operation::Delete => Value::Null,
         };
+
         Self { before, desired }
     }
 }

@@ -1,4 +1,8 @@
-//! The responses of providers.
+//! The responses of providers (Cloud Control, direct service calls, CloudFormation and custom resource handlers), in
+//! one common form.
+//!
+//! A provider either accepts a call and reports its [`Progress`], or returns [`Refused`]. [`Fault`] groups the error
+//! codes on which the lifecycle acts, such as `NotUpdatable`, which leads to a replacement.
 
 use serde_json::Value;
 
@@ -48,7 +52,7 @@ pub struct Refused {
 }
 
 impl Refused {
-    /// Whether the same request may be sent again.
+    /// Whether the failure may be temporary, so that the same request is worth sending again.
     pub fn may_pass(&self) -> bool {
         self.throttled || self.unknown
     }

@@ -1,4 +1,8 @@
-//! Says which secrets can have reached a resource (requirement S24).
+//! Determines which secrets can have reached a resource (requirement S24).
+//!
+//! Each response of AWS is searched for secrets before it is stored. Searching for all secrets of the stack would also
+//! mask values that only happen to contain one. So the search in a resource's model is limited to the secrets that were
+//! sent to that resource.
 
 use super::Address;
 use crate::name::{Account, RecordKey, ResourceType};
@@ -10,11 +14,13 @@ use crate::state::{Change, Record, ResourceState};
 use crate::value::Node;
 
 impl Address<'_> {
-    /// Returns what may be masked in the model of this resource, which belongs to the stack with this record.
+    /// Returns the secrets to mask in the model of this resource, and the texts that are public anyway. `record` is
+    /// that of its stack.
     pub fn secret_flow(self, account: &Account, key: &RecordKey, record: &Record) -> SecretFlow {
         let changes = self.call.iter().flat_map(|call| &call.then);
         let mut states: Vec<&ResourceState> =
             changes.filter_map(Change::resource).map(|(_, state)| state).collect();
+        // The handler of a custom resource can read any secret by itself.
         let reads_secrets = schema::is_custom(self.type_name);
 
         let mut visible = KnownTexts::default();
@@ -35,7 +41,7 @@ impl Address<'_> {
         }
 
         states.extend(self.state);
-        // Other resources of its service write into it, as policies do into a role.
+        // Other resources of the same service can write into this one, as policies do into a role.
         if !facts(self.type_name).update.shared_lists.is_empty() {
             let others = record.resource_states().map(|(_, state)| state);
             states.extend(others.filter(|state| service(state.type_name()) == service(self.type_name)));
@@ -53,6 +59,7 @@ impl Address<'_> {
     }
 }
 
+/// Returns `IAM` for `AWS::IAM::Role`.
 fn service(type_name: &ResourceType) -> Option<&str> {
     type_name.split("::").nth(1)
 }

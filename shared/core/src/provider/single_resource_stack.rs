@@ -1,4 +1,10 @@
-//! Resources of types that Cloud Control does not support. CloudFormation makes each of them, in a stack that has nothing else.
+//! Builds the template, the name and the outputs of a *single-resource stack*: a CloudFormation stack that contains
+//! just one resource.
+//!
+//! cdkd uses such a stack if Cloud Control does not support the type, or if the resource needs a feature of
+//! CloudFormation, such as an `UpdatePolicy` or a macro. The outputs of the stack give cdkd the values of `Ref` and
+//! `Fn::GetAtt`. cdkd keeps resource attributes such as `UpdatePolicy` among the properties, and this module moves them
+//! back.
 //!
 //! Sources: AWS CloudFormation User Guide, "Resource attribute reference", and API Reference, `CreateStack`, `Stack`.
 
@@ -21,7 +27,8 @@ use crate::template::cloudformation_only::{
 };
 use crate::value::{MASK, Secret};
 
-/// Whether an identifier is the name of such a stack. Its type does not tell: Cloud Control may support it by now.
+/// Whether an identifier is the name of a single-resource stack. The resource's type cannot tell, because Cloud Control
+/// may support it by now.
 pub fn is_name(identifier: &PhysicalId) -> bool {
     identifier.starts_with(STACK_PREFIX)
 }
@@ -55,8 +62,8 @@ pub(crate) fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<
     Err(error.detail("type", type_name))
 }
 
-/// What `Ref` returns, among the attributes that a stack tells. It is also the name of its output, which cannot be `Ref`: CloudFormation
-/// would take the outputs for a call of that function.
+/// The name of the output, and of the attribute, that has the value of `Ref`. It cannot be called `Ref`, because
+/// CloudFormation would take the outputs for a call of that function.
 pub const REFERENCE: &str = "Reference";
 /// The output with what `Ref` returns for a wait condition, which may be in the stack of its handle.
 const CONDITION: &str = "ConditionReference";
@@ -83,12 +90,13 @@ pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
     handle(state.type_name(), state.properties()).is_some() && Address::from_state(state).is_none()
 }
 
-/// Adds a wait condition to the template of its handle. `mark` tells it from an earlier one, because CloudFormation cannot
-/// change a wait condition.
-pub fn with_condition(mut of_handle: Value, of_condition: &Value, mark: &str) -> Value {
-    let resources = of_condition["Resources"].as_object().into_iter().flatten();
-    let mut outputs = of_condition["Outputs"].clone();
+/// Adds a wait condition to the template of its handle. `mark` makes the logical id unique, because CloudFormation
+/// cannot update an earlier wait condition.
+pub fn with_condition(mut handle_template: Value, condition_template: &Value, mark: &str) -> Value {
+    let resources = condition_template["Resources"].as_object().into_iter().flatten();
+    let mut outputs = condition_template["Outputs"].clone();
     let mut added = Map::new();
+
     for (logical_id, condition) in resources {
         let name = format!("{logical_id}{mark}");
         for output in outputs.as_object_mut().into_iter().flat_map(Map::values_mut) {
@@ -99,12 +107,15 @@ pub fn with_condition(mut of_handle: Value, of_condition: &Value, mark: &str) ->
         }
         added.insert(name, condition.clone());
     }
-    for (part, more) in [("Resources", Value::Object(added)), ("Outputs", outputs)] {
-        if let (Some(all), Value::Object(more)) = (of_handle[part].as_object_mut(), more) {
-            all.extend(more);
+
+    for (section, additions) in [("Resources", Value::Object(added)), ("Outputs", outputs)] {
+        if let (Some(entries), Value::Object(additions)) =
+            (handle_template[section].as_object_mut(), additions)
+        {
+            entries.extend(additions);
         }
     }
-    of_handle
+    handle_template
 }
 
 /// Returns the name of the output with what `Ref` returns.
@@ -112,14 +123,15 @@ fn reference_output(type_name: &ResourceType) -> &'static str {
     if type_name == WAIT_CONDITION { CONDITION } else { REFERENCE }
 }
 
-/// Whether nothing has to be deleted of a resource that another tool has made, so that a new one can take its place.
+/// Whether a resource that another tool has created leaves nothing to delete in AWS, such as a wait condition handle. A
+/// new one can simply take its place.
 pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name)
         && deletes::identifiers(type_name, physical_id, properties).is_some_and(|left| left.is_empty())
 }
 
-/// Whether an adopted resource [remains](crate::references::unadopted) in its stack: CloudFormation cannot import it, and so it
-/// could never go back.
+/// Whether a resource has to [stay](crate::references::unadopted) in its CloudFormation stack during an adoption.
+/// CloudFormation cannot import it, so it could never be given back.
 pub(crate) fn is_unadoptable(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
         || services::is_only_way(type_name)
@@ -132,12 +144,13 @@ pub fn has_macro(properties: &Value) -> bool {
     properties[TRANSFORM].as_str().is_some_and(cloudformation_only::is_supported_macro)
 }
 
-/// Returns the name of the stack that instances know for a resource with these properties.
+/// Returns the fixed name of the stack, if EC2 instances refer to it, as with `cfn-signal`.
 pub fn known_name<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p str> {
     if cloudformation_only::may_have_attributes(type_name) { properties[STACK_NAME].as_str() } else { None }
 }
 
-/// Returns the name of the stack for a resource of `stack`. `mark` tells it from the stacks of earlier resources.
+/// Returns the name of the single-resource stack for a resource of `stack`. `mark` distinguishes it from the stacks of
+/// earlier resources.
 pub fn name(stack: &StackName, address: &ResourceAddress, mark: &str) -> String {
     // Names have at most 128 letters and digits.
     let part = |text: &str| -> String {
@@ -151,7 +164,7 @@ fn id_in_stack(address: &ResourceAddress, state: &ResourceState) -> String {
     state.own().id_in_stack.get().cloned().unwrap_or_else(|| address.logical_id().into())
 }
 
-/// Lets a resource state that is about to leave a logical id keep that id in its single-resource stack.
+/// Records the logical id that a resource has in its single-resource stack, before the resource is renamed in the app.
 pub(crate) fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceState) {
     if state.stack().is_some() {
         let id = id_in_stack(address, state).clone();
@@ -159,8 +172,9 @@ pub(crate) fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceSt
     }
 }
 
-/// Returns the template for a resource of `stack`. Its outputs have what `Ref` and `Fn::GetAtt` return. Where Cloud Control can
-/// read the attributes, there is only the first: a stack fails if an output asks for an attribute that has no value yet.
+/// Returns the template of the single-resource stack. Its outputs have the values of `Ref` and `Fn::GetAtt`. If Cloud
+/// Control can read the attributes, only `Ref` is an output, because a stack fails if an output asks for an attribute
+/// that has no value yet.
 ///
 /// Everybody who may describe the stack sees its outputs. So an attribute that is a secret is stored in Secrets Manager, and the
 /// output has the ARN of that secret.
@@ -180,7 +194,7 @@ pub fn template(
         outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
     }
 
-    let is_output = |attribute: &str| !schema.provisionable() && has(schema, properties, attribute);
+    let is_output = |attribute: &str| !schema.provisionable() && has_attribute(schema, properties, attribute);
     let mut resources = Map::new();
     for (name, attribute) in attributes(schema).filter(|(_, attribute)| is_output(attribute)) {
         let mut value = json!({ "Fn::GetAtt": [address, attribute] });
@@ -228,8 +242,8 @@ pub fn nested_stack<'a>(type_name: &ResourceType, attributes: &'a Value) -> Opti
     if type_name == APPLICATION { attributes[REFERENCE].as_str() } else { None }
 }
 
-/// Returns the template with which CloudFormation imports an existing resource. It can neither add outputs nor do without a policy.
-/// An update then gives the stack the result of [`template`].
+/// Returns the template with which CloudFormation imports an existing resource. An import cannot add outputs, and
+/// requires a deletion policy. An update then gives the stack the result of [`template`].
 pub fn template_of_import(address: &ResourceAddress, state: &ResourceState) -> Value {
     let mut resource = imported_resource(state);
     // The stack may stay with this template, and the resource has to go with it.
@@ -244,7 +258,7 @@ pub(crate) fn imported_resource(state: &ResourceState) -> Value {
     json!({ "Type": type_name, "DeletionPolicy": "Retain", "Properties": properties })
 }
 
-/// Returns the properties of a resource without the attributes that stand among them.
+/// Removes the resource attributes, such as `UpdatePolicy`, that cdkd keeps among the properties.
 pub(crate) fn without_attributes(type_name: &ResourceType, mut properties: Value) -> Value {
     if cloudformation_only::may_have_attributes(type_name)
         && let Some(properties) = properties.as_object_mut()
@@ -275,8 +289,8 @@ pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &PhysicalI
     properties
 }
 
-/// Returns the operations of a patch that change what AWS has. CloudFormation does nothing if its template stays the same, even
-/// if somebody has changed the resource by hand.
+/// Returns the operations of a patch that would change the `live` resource. CloudFormation does nothing while its
+/// template stays the same, even if somebody has changed the resource by hand.
 pub fn rollback_patch(patch: &Value, live: &Value) -> Value {
     let is_needed = |operation: &&Value| {
         patched(operation).is_some_and(|name| {
@@ -316,12 +330,13 @@ pub(crate) fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<Strin
     (identifier.len() == schema.primary_identifier.len()).then_some(identifier)
 }
 
-/// Returns what the description of a stack says about the create that has made it. `mark` is the value of `cdkd:token`.
+/// Returns the sentence by which a stack's description identifies the create that has made it. `mark` is the value of
+/// `cdkd:token`.
 pub fn made_by(mark: &str) -> String {
     format!("It was made by the request {mark}.")
 }
 
-/// Returns the attributes with the names of their outputs.
+/// Returns the output name and the attribute name of each attribute of a type.
 fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
     let listed = schema.read_only.iter().map(|path| path.segments().join("."));
     let more = facts(&schema.type_name).attributes.more_attributes.iter();
@@ -340,10 +355,13 @@ pub fn without_refused(mut template: Value, message: &str) -> Option<Value> {
 }
 
 /// Whether a resource with these properties has an attribute.
-fn has(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
-    let known =
-        facts(&schema.type_name).attributes.conditional_attributes.iter().find(|(of, _)| attribute == *of);
-    known.is_none_or(|(_, condition)| {
+fn has_attribute(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
+    let conditional = facts(&schema.type_name)
+        .attributes
+        .conditional_attributes
+        .iter()
+        .find(|(conditional_name, _)| attribute == *conditional_name);
+    conditional.is_none_or(|(_, condition)| {
         condition.is_some_and(|(name, values)| values.iter().any(|value| properties[name] == **value))
     })
 }

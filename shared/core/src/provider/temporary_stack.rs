@@ -1,5 +1,9 @@
-//! An update or a delete that CloudFormation makes in the place of Cloud Control. It imports the resource into a stack. Then it changes
-//! it and deletes the stack without it, or deletes both. All of that is one call, so no record ever knows the stack.
+//! Builds the templates of a *temporary stack*, through which CloudFormation makes an update or a delete that Cloud
+//! Control cannot make.
+//!
+//! CloudFormation imports the resource into a new stack. For an update, it changes the resource, and deletes the stack
+//! while retaining the resource. For a delete, it deletes both. All of that is one call, so the stack never appears in
+//! a state record.
 //!
 //! Source: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack".
 
@@ -13,12 +17,13 @@ use crate::schema;
 use crate::services::Operation;
 use crate::value::Node;
 
-/// The code of a call in which CloudFormation has not got the resource.
+/// The error code of a call whose import has failed.
 pub const CANNOT_IMPORT: &str = "CannotImport";
 /// The code of the only failure after which the resource may have changed.
 pub(crate) const NOT_ROLLED_BACK: &str = "NotRolledBack";
 
-/// Returns the body of a call. Earlier versions have also written old properties that were not exact, and their calls may still be open.
+/// Returns the body of a call. `AreExact` says that `before` matches the resource, so CloudFormation may roll back to
+/// it. Open calls of earlier versions of cdkd may not guarantee that.
 pub fn body(before: &Value, desired: &Value) -> Value {
     json!({ "Before": before, "Desired": desired, "AreExact": true })
 }
@@ -37,8 +42,10 @@ impl TemporaryStack {
     pub fn new(stack: &StackName, intent: &Intent) -> Result<Self> {
         let logical_id = intent.address.logical_id();
         let body = Node::from_document(&intent.body)?.stored().unwrap_or_default();
-        let (verb, policy) =
-            if intent.operation == Operation::Delete { ("deletes", "Delete") } else { ("updates", "Retain") };
+
+        let is_delete = intent.operation == Operation::Delete;
+        let verb = if is_delete { "deletes" } else { "updates" };
+        let policy = if is_delete { "Delete" } else { "Retain" };
         let template = |properties: &Value| {
             json!({
                 "Description": format!("cdkd {verb} `{logical_id}` of {stack} through this stack, and then deletes it."),

@@ -1,4 +1,7 @@
-//! An update does not send tags and some other lists as a whole, so it leaves the items of others alone.
+//! Narrows the search for overwritten manual changes (*hotfixes*) to the list items that an update really writes.
+//!
+//! An update does not send tags and some other lists as a whole. For example, it keeps a tag that somebody has added in
+//! the console. Such items are removed before the comparison, so that the plan does not warn about them.
 
 use serde_json::{Value, json};
 
@@ -26,6 +29,7 @@ impl PlannedUpdate<'_> {
         let is_direct = self.step.provider == Some(ProviderKind::Service);
         let has_tags = schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [list]);
         let is_shared = facts.update.shared_lists.contains(&list);
+
         if !(has_tags || is_shared || is_direct && is_updated_by_item(&schema.type_name, list)) {
             return None;
         }
@@ -42,7 +46,7 @@ impl PlannedUpdate<'_> {
 }
 
 impl WrittenItems<'_> {
-    /// Takes the items that the update leaves alone out of the properties.
+    /// Removes the items from `properties` that the update does not write.
     pub fn leave_out_others(&self, properties: &mut Value) {
         match properties.get_mut(self.list) {
             Some(Value::Array(items)) => items.retain(|item| self.contains(item)),
@@ -62,7 +66,7 @@ impl WrittenItems<'_> {
     }
 }
 
-/// Some types have their tags in an object.
+/// Returns the items of a list. Tags that are an object become `Key` and `Value` pairs.
 fn items_of(list: &Value) -> Vec<Value> {
     match list {
         Value::Array(items) => items.clone(),

@@ -1,7 +1,9 @@
-//! Finds the changes by hand that the updates of a plan overwrite.
+//! Finds the *hotfixes* (manual changes in AWS) that the updates of a plan would overwrite, so that the plan can warn
+//! about them. For example, somebody has raised a function's timeout in the console, and the deploy sends the old
+//! value.
 //!
-//! A value counts if it has drifted, if the update sends its property, and if the template does not want the same value. So a hotfix
-//! that the deploy leaves alone is not shown, and neither is one that somebody has written into the app.
+//! The caller reads the resources of [`updates_to_read`], and passes each to [`PlannedUpdate::add_hotfixes`]. A value
+//! is reported if it has drifted, the update sends its property, and the template does not want the same value.
 
 mod items;
 #[cfg(test)]
@@ -36,9 +38,9 @@ use crate::value::MASK;
 pub struct PlannedUpdate<'p> {
     pub step: &'p Step,
     pub state: &'p ResourceState,
-    /// What has to be read.
+    /// The physical resource to read.
     pub resource: Resource,
-    /// The properties on record, in stored form.
+    /// The recorded properties, with references instead of secrets.
     before: Value,
     desired: Value,
     /// The names of the properties that the update sets or removes.
@@ -64,7 +66,8 @@ pub fn updates_to_read(deployment: &Deployment, reads: UpdateReads) -> Vec<Plann
     updates
 }
 
-/// Returns what hides the secrets of a stack, if it has or gets any. A plan may not read them, so any new text may be one.
+/// Returns the filter for the secrets of a stack, if it has or gets any. A plan may not read secrets, so any unknown
+/// text is treated as one.
 pub fn secrets_to_hide(deployment: &Deployment) -> Option<StackSecrets> {
     let record = &deployment.stack.record;
     let gets_secrets = deployment.planned.plan().applies.iter().any(|step| has_secret(&step.desired));
@@ -128,9 +131,9 @@ impl<'p> PlannedUpdate<'p> {
     }
 
     /// Adds what the update overwrites in the `live` model. There is no model if the resource does not exist.
-    pub fn add_hotfixes(&self, live: Option<Value>, secrets: Option<&StackSecrets>, found: &mut Hotfixes) {
+    pub fn add_hotfixes(&self, live: Option<Value>, secrets: Option<&StackSecrets>, hotfixes: &mut Hotfixes) {
         let Some(live) = live else {
-            found.is_deleted = true;
+            hotfixes.is_deleted = true;
             return;
         };
         // AWS only reports that such a resource exists.
@@ -155,13 +158,13 @@ impl<'p> PlannedUpdate<'p> {
             let removes = drifted.before.is_none() && change.before.is_none();
             let overwrite = Overwrite { removes, ..self.without_secrets(drifted, secrets) };
             // The parts of a policy may have drifted in the same way.
-            if !found.overwrites.contains(&overwrite) {
-                found.overwrites.push(overwrite);
+            if !hotfixes.overwrites.contains(&overwrite) {
+                hotfixes.overwrites.push(overwrite);
             }
         }
 
         for name in self.sent.iter().filter(|name| sides.live.get(name.as_str()).is_some()) {
-            found.not_compared.extend(locations_with_secrets(&schema, &sides.deployed, name));
+            hotfixes.not_compared.extend(locations_with_secrets(&schema, &sides.deployed, name));
         }
     }
 
@@ -230,10 +233,12 @@ fn properties_of_part(step: &Step, resource: &Resource, properties: &Value) -> O
     parts.into_iter().find(|part| part.key == resource.part).map(|part| part.desired)
 }
 
+/// Returns the names of the properties that the update sets or removes.
 fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &Value) -> Vec<String> {
     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
 
-    // A property with accepted drift is sent although the record agrees with the template, which may even leave it out.
+    // Drift is *accepted* if a check has marked it for the next deploy to undo. Such a property is sent although the
+    // record agrees with the template, which may even leave it out.
     let mut compared = before.clone();
     if let Some(properties) = compared.as_object_mut() {
         for name in step.why.iter().map(|path| top(path)) {
@@ -259,8 +264,8 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
     sent
 }
 
-/// Also returns the changes of values that AWS may change by itself, such as the size of a service that scales. The update
-/// overwrites those all the same.
+/// Compares like a drift check, but includes the values that AWS may change by itself, such as the size of a service
+/// that scales. The update overwrites these too.
 fn all_differences(schema: &TypeSchema, expected: &Value, live: &Value) -> Vec<Difference> {
     let differences = compare(schema, expected, None, live);
     let changed_by_aws = differences.others.into_iter().filter(|other| other.before.is_some());
@@ -268,8 +273,8 @@ fn all_differences(schema: &TypeSchema, expected: &Value, live: &Value) -> Vec<D
     differences.deployed.into_iter().chain(changed_by_aws).collect()
 }
 
-/// Puts the deployed members back that the template drops and AWS still has. A comparison says nothing about what a template leaves
-/// out, but the update takes a value that somebody has given to such a member.
+/// Copies the deployed members into `desired` that the template removes and AWS still has. A comparison ignores members
+/// that a template leaves out, but the update would remove a value that somebody has given to such a member.
 fn keep_removed_members(desired: &mut Value, deployed: &Value, live: &Value) {
     let Some(desired) = desired.as_object_mut() else { return };
 
@@ -287,7 +292,7 @@ fn overwrites(change: &Difference, drifted: &Difference) -> bool {
             || is_within(&drifted.property, &change.property);
     }
 
-    // The items of a list that have no keys all have the same place, so only their values tell them apart.
+    // List items without keys all have the same path, so only their values tell them apart.
     let is_missing_item = drifted.now.is_none()
         && drifted.before.as_ref().is_some_and(Value::is_object)
         && !drifted.property.ends_with(']');
@@ -298,7 +303,7 @@ fn is_within(inner: &str, outer: &str) -> bool {
     inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with(['.', '[']))
 }
 
-/// Returns the name of the property in which a place is.
+/// Returns the top-level property of a path: `Environment` for `Environment.Variables.A`.
 fn top(path: &str) -> &str {
     path.split(['.', '[']).next().unwrap_or(path)
 }
