@@ -1,10 +1,12 @@
-//! What the creates in an API of API Gateway have in common. They have neither tags nor client tokens, so an earlier try is found in
-//! one of two ways:
+//! Shared code for creating the children of an API directly in API Gateway. If the response to a create is lost, the
+//! create is sent again, and must not make a duplicate. These types have neither tags nor client tokens, so the first
+//! try's resource is found in one of two ways:
 //!
-//! - A resource, a method and a route have a place in their API that only one can have. Their create is sent only if that place
-//!   was vacant (see [`super::children`]).
-//! - A deployment and an integration can exist many times with the same properties. They have the mark in their description until
-//!   the journal has their id.
+//! A resource, a method or a route has a unique *place* in its API, such as `GET /users`. Its create is sent only if
+//! that place was vacant (see [`super::children`]), so a matching resource there is the first try's.
+//!
+//! A deployment or an integration can exist many times with the same properties. It gets a *mark* (a token of the
+//! create) in its description until the journal has its id.
 //!
 //! Source: Amazon API Gateway API Reference, versions 1 and 2.
 
@@ -13,7 +15,7 @@ use serde_json::{Map, Value, json};
 use super::{Action, Calls, MARK, Refusal, Step, Stop, Timeout, handler_code, items, made_by_others, text};
 use crate::resource_types::Service;
 
-/// A throttled call is repeated as long.
+/// How long a create waits for a busy API. It is as long as a throttled call is retried.
 pub(super) const BUSY: Timeout = Timeout {
     minutes: 10,
     message: "API Gateway kept rejecting further changes for 10 minutes; try again later",
@@ -24,7 +26,8 @@ pub(super) const GONE: &[&str] = &["NotFoundException"];
 /// The most characters of a description that leave room for the mark.
 const LONGEST_DESCRIPTION: usize = 990;
 
-/// Whether API Gateway has refused to make what exists already. It has the same code for two changes of one API at a time.
+/// Whether API Gateway has refused a create because the resource exists. It uses the same code for concurrent changes
+/// of one API.
 pub(super) fn is_taken(refusal: &Refusal) -> bool {
     refusal.code == "ConflictException" && refusal.message.contains("already")
 }
@@ -34,8 +37,9 @@ pub(super) fn is_busy(refusal: &Refusal) -> bool {
     handler_code(refusal) == "Throttling" || refusal.message.contains("concurrent modification")
 }
 
-/// Sends a create for a place that was vacant, and returns the resource. If a repeat is refused, `find_own` looks for what an
-/// earlier try has made. Somebody else may have come in between, so it accepts only what such a try leaves.
+/// Sends a create for a place that was vacant, and returns the resource. If a repeat is refused, `find_own` looks for
+/// the resource of an earlier try. Somebody else may have taken the place meanwhile, so `find_own` has to check the
+/// resource's content.
 pub(super) fn create_in_place(
     calls: &mut Calls<'_>,
     action: Action,
@@ -92,7 +96,7 @@ impl MarkedType {
         };
 
         calls.begin_and_wait(BUSY, create, |calls, id| {
-            calls.made = Some((self.identifier)(properties, id));
+            calls.created_id = Some((self.identifier)(properties, id));
             // Until the checkpoint is stored, only the mark keeps the next invocation from making a second resource.
             if calls.task.checkpoint.is_none() {
                 return Ok(false);
@@ -101,7 +105,8 @@ impl MarkedType {
             match calls.attempt(self.update, (self.describe)(properties, id))? {
                 Ok(_) => Ok(true),
                 Err(refusal) if is_busy(&refusal) => Ok(false),
-                // A role that may only create is enough for Cloud Control. The resource works with its mark.
+                // Cloud Control needs only the permission to create, so a role may lack this one. The mark then stays,
+                // and does no harm.
                 Err(refusal) if handler_code(&refusal) == "AccessDenied" => Ok(true),
                 Err(refusal) => Err(Stop::Refused(refusal)),
             }

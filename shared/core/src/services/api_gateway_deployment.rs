@@ -1,5 +1,6 @@
-//! `AWS::ApiGateway::Deployment`, and the move of an `AWS::ApiGateway::Stage` to a new one. A deployment that has a stage of its own
-//! goes through Cloud Control, and so does every other call for a stage.
+//! Creates and deletes an `AWS::ApiGateway::Deployment`, and points an `AWS::ApiGateway::Stage` at a new deployment, by
+//! direct calls to API Gateway, which are faster than Cloud Control. A deployment with a `StageName` goes through Cloud
+//! Control, and so does every other call for a stage.
 //!
 //! Source: Amazon API Gateway API Reference.
 
@@ -22,6 +23,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
 
 pub(super) const STAGE: &str = "AWS::ApiGateway::Stage";
 
+/// A deployment has no tags, so a repeated create finds it by a token in its description.
 const MARKED: MarkedType = MarkedType {
     list: ApiGateway.idempotent("GetDeployments"),
     create: ApiGateway.action("CreateDeployment"),
@@ -52,10 +54,11 @@ fn delete(calls: &mut Calls<'_>, identifier: &str) -> Step<()> {
     )
 }
 
+/// Updates a stage if only its `DeploymentId` changes.
 pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
-    change.must_only_be_of(STAGE, "StageName", &["DeploymentId"])?;
+    change.must_only_change(STAGE, "StageName", &["DeploymentId"])?;
     let deployment = text(change.desired, "DeploymentId");
-    // A canary has a deployment of its own, which the handler may move too.
+    // A canary has a deployment of its own, which CloudFormation's handler may change too.
     if deployment.is_empty() || change.desired.get("CanarySetting").is_some() {
         return Err(Stop::ByCloudControl);
     }
@@ -65,7 +68,7 @@ pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map
     let input = json!({ "restApiId": api, "stageName": stage, "patchOperations": patch });
     match calls.attempt(ApiGateway.idempotent("UpdateStage"), input)? {
         Ok(_) => Ok(Map::new()),
-        // The same code may mean the deployment, and the stage is not gone then.
+        // API Gateway uses the same code if the deployment is missing, and then the stage still exists.
         Err(refusal)
             if GONE.contains(&refusal.code.as_str())
                 && !refusal.message.to_lowercase().contains("deployment") =>

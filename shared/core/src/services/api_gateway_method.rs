@@ -1,7 +1,9 @@
-//! `AWS::ApiGateway::Method`, with its integration and their responses.
+//! Creates and deletes an `AWS::ApiGateway::Method` by direct calls to API Gateway, which are faster than Cloud
+//! Control. A create takes several requests: the method, its responses, its integration, and the integration's
+//! responses.
 //!
-//! A method gets its authorizer in the request that creates it, and API Gateway refuses a deployment while a method has no
-//! integration. So no deployment has a method without either.
+//! A half-created method cannot go live: it gets its authorizer in the first request, and API Gateway refuses a
+//! deployment while a method has no integration.
 //!
 //! Source: Amazon API Gateway API Reference.
 
@@ -38,6 +40,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     }),
 };
 
+/// Finds an existing method with the same verb and path. A direct create is sent only if there is none.
 pub(super) const VACANCY_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, method| Ok(read(calls, method)?.map(|_| identifier(method))),
@@ -67,7 +70,7 @@ const INTEGRATION_RESPONSE: &[&str] =
 const METHOD_RESPONSE: &[&str] = &["ResponseModels", "ResponseParameters", "StatusCode"];
 
 fn create(calls: &mut Calls<'_>, method: &Value) -> Step<Value> {
-    // The API requires this, and only the handler knows its default.
+    // The API requires this property, and only CloudFormation's handler knows its default.
     if !method["AuthorizationType"].is_string() {
         return Err(Stop::ByCloudControl);
     }
@@ -85,7 +88,7 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> Step<Value> {
 
     // If API Gateway is busy half way, the method stays, and a poll sends these requests again.
     calls.begin_and_wait(BUSY, put_method, |calls, _| {
-        calls.made = Some(identifier(method));
+        calls.created_id = Some(identifier(method));
         for (action, input) in further {
             match calls.attempt(action, input)? {
                 Err(refusal) if is_busy(&refusal) => return Ok(false),
@@ -98,8 +101,8 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> Step<Value> {
     Ok(json!({}))
 }
 
-/// Returns the requests that complete a method. The response of an integration can set only the headers that the response of its
-/// method declares, so that comes first.
+/// Returns the requests that follow `PutMethod`. The method's responses come first, because an integration response can
+/// set only the headers that they declare.
 fn further_requests(method: &Value) -> Step<Vec<(Action, Value)>> {
     let mut requests = Vec::new();
     for response in items(method, "MethodResponses") {
@@ -158,13 +161,13 @@ fn read(calls: &mut Calls<'_>, method: &Value) -> Step<Option<Value>> {
 }
 
 /// Whether a method in AWS has the access control of the template, and either its integration or none yet.
-fn agrees(found: &Value, method: &Value) -> bool {
-    let integration = &found["methodIntegration"];
+fn agrees(live: &Value, method: &Value) -> bool {
+    let integration = &live["methodIntegration"];
     let has_same_integration = text(integration, "type") == text(&method["Integration"], "Type")
         && text(integration, "uri") == text(&method["Integration"], "Uri");
 
-    text(found, "authorizationType") == text(method, "AuthorizationType")
-        && text(found, "authorizerId") == text(method, "AuthorizerId")
-        && (found["apiKeyRequired"] == true) == (method["ApiKeyRequired"] == true)
+    text(live, "authorizationType") == text(method, "AuthorizationType")
+        && text(live, "authorizerId") == text(method, "AuthorizerId")
+        && (live["apiKeyRequired"] == true) == (method["ApiKeyRequired"] == true)
         && (integration.is_null() || has_same_integration)
 }

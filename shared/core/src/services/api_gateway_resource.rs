@@ -1,4 +1,6 @@
-//! `AWS::ApiGateway::Resource`, which is one part of a path in a REST API.
+//! Creates and deletes an `AWS::ApiGateway::Resource` (one segment of a path in a REST API) by direct calls to API
+//! Gateway, which are faster than Cloud Control. The type has no tags, so a repeated create recognizes the resource of
+//! its first try by its parent and its path.
 //!
 //! Source: Amazon API Gateway API Reference.
 
@@ -23,6 +25,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     }),
 };
 
+/// Finds an existing resource with the same parent and path. A direct create is sent only if there is none.
 pub(super) const VACANCY_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, resource| {

@@ -1,4 +1,6 @@
-//! `AWS::ApiGatewayV2::Route` and `AWS::ApiGatewayV2::Integration`, of HTTP and WebSocket APIs.
+//! Creates and deletes the `AWS::ApiGatewayV2::Route` and `AWS::ApiGatewayV2::Integration` of HTTP and WebSocket APIs
+//! by direct calls, which are faster than Cloud Control. Neither type has tags. So a repeated create recognizes a route
+//! by its key, and an integration by a token in its description.
 //!
 //! Source: Amazon API Gateway Version 2 API Reference.
 
@@ -29,6 +31,7 @@ pub(super) const ROUTE: ServiceType = ServiceType {
     }),
 };
 
+/// Finds an existing route with the same key. A direct create is sent only if there is none.
 pub(super) const VACANCY_CHECK: ExistenceCheck = ExistenceCheck {
     name: ROUTE.name,
     find: |calls, route| {
@@ -121,8 +124,8 @@ fn find_route(calls: &mut Calls<'_>, route: &Value) -> Step<Option<Value>> {
 }
 
 /// Whether a route in AWS has the target and the access control of the template.
-fn agrees(found: &Value, route: &Value) -> bool {
+fn agrees(live: &Value, route: &Value) -> bool {
     let authorization = route["AuthorizationType"].as_str().unwrap_or("NONE");
-    found["AuthorizationType"] == authorization
-        && ["AuthorizerId", "Target"].iter().all(|name| text(found, name) == text(route, name))
+    live["AuthorizationType"] == authorization
+        && ["AuthorizerId", "Target"].iter().all(|name| text(live, name) == text(route, name))
 }

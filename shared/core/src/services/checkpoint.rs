@@ -1,7 +1,8 @@
-//! Lets a task wait for its service across invocations.
+//! Lets a direct call to a service wait across Lambda invocations, for example until a new function is active.
 //!
-//! The code of a type ends at a wait whose condition does not hold yet. The journal keeps a [`Checkpoint`] as the request token of the
-//! call, and each poll runs the code again from that wait.
+//! The code of a resource type stops at [`Calls::begin_and_wait`] while the condition does not hold. The journal stores
+//! a [`Checkpoint`] as the call's request token. Each poll runs the code again, and skips the requests before that
+//! checkpoint.
 
 use crate::timestamp::Timestamp;
 use std::fmt;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use super::{Calls, Step, Stop};
 
-/// What takes the place of a request token of Cloud Control: `wait|{since}|{number}|{note}`.
+/// The prefix of a checkpoint as a request token: `wait|{since}|{number}|{note}`.
 const TOKEN: &str = "wait|";
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -63,7 +64,8 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    /// Returns the checkpoint at which a task is now, if it was at `earlier` before, or `None` once it has waited too long.
+    /// Returns the checkpoint to store, or `None` if the wait has timed out. `earlier` is the checkpoint of the
+    /// previous poll.
     pub fn checkpoint(&self, earlier: Option<&Checkpoint>, now: Timestamp) -> Option<Checkpoint> {
         let since = match earlier {
             Some(earlier) if earlier.number == self.number => earlier.since,
@@ -75,11 +77,11 @@ impl Waiting {
 }
 
 impl Calls<'_> {
-    /// Makes the calls of `begin`, and waits until `is_done` says so. Both are about the note that `begin` returns.
+    /// Runs `begin` once, and then `is_done` at each poll until it returns true. `begin` returns a note, such as an
+    /// ARN, which is stored in the checkpoint and passed to `is_done`.
     ///
-    /// Returns that note. It is empty if an earlier poll has passed this wait already, so only the `begin` of the next wait, or the end
-    /// of the task, may need it.
-    /// A task that waits must make all of its calls in this way.
+    /// Returns the note. It is empty if an earlier poll has already passed this wait, so only the next wait's `begin`,
+    /// or the end of the task, may use it. A task that waits must make all of its calls through this function.
     pub(super) fn begin_and_wait(
         &mut self,
         timeout: Timeout,
@@ -88,11 +90,13 @@ impl Calls<'_> {
     ) -> Step<String> {
         let number = self.waits;
         self.waits += 1;
+
         let note = match self.task.checkpoint {
             Some(checkpoint) if checkpoint.number > number => return Ok(String::new()),
             Some(checkpoint) if checkpoint.number == number => checkpoint.note.clone(),
             _ => begin(self)?,
         };
+
         if is_done(self, &note)? { Ok(note) } else { Err(Stop::Wait(Waiting { number, note, timeout })) }
     }
 }

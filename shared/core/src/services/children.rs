@@ -1,6 +1,9 @@
-//! The types with direct calls whose resources belong to an API or to the policy of a function.
+//! Facts about the *child* types among the direct service calls: resources that belong to an API, such as a method, or
+//! to the policy of a function, such as a permission.
 //!
-//! The service refuses two changes of one such parent at a time, so the calls of an invocation take turns.
+//! The lifecycle needs them for two reasons. The service refuses concurrent changes of one parent, so such calls take
+//! turns. And children have no tags, so a repeated create needs another way to recognize the resource of its first try:
+//! a *place* that was vacant before, such as a path, or a *mark* (a token of the create) in the description.
 
 use std::borrow::Cow;
 
@@ -26,7 +29,7 @@ const PARENTS: &[(&str, &str)] = &[
 pub(super) const VACANCY_CHECKS: &[ExistenceCheck] =
     &[api_gateway_method::VACANCY_CHECK, api_gateway_resource::VACANCY_CHECK, api_gateway_v2::VACANCY_CHECK];
 
-/// The properties of these types that name something in which their place is.
+/// The properties that name the API or API resource in which a child has its place.
 const CONTAINERS: [&str; 4] = ["ApiId", "ParentId", "ResourceId", "RestApiId"];
 
 pub(crate) fn is_child(type_name: &str) -> bool {
@@ -41,13 +44,13 @@ pub(crate) fn parent<'p>(type_name: &str, properties: &'p Value) -> Option<&'p s
     name.split(':').next()
 }
 
-/// Whether a direct create may be sent only if nothing has its place. Such a type has no mark, so a repeated create takes what it
-/// finds there for the work of its first try.
+/// Whether a direct create may be sent only if its place is vacant. Such a type has no mark, so a repeated create
+/// assumes that a resource in that place comes from its first try.
 pub(crate) fn needs_vacancy(type_name: &str) -> bool {
     VACANCY_CHECKS.iter().any(|check| check.name == type_name)
 }
 
-/// Whether the place of a resource is in the one with this physical id, whose last part is what `Ref` returns.
+/// Whether a child belongs to the resource with this physical id. The last part of the id is what `Ref` returns.
 pub(crate) fn is_placed_in(properties: &Value, physical_id: &str) -> bool {
     let id = physical_id.rsplit('|').next().unwrap_or(physical_id);
     CONTAINERS.iter().any(|name| text(properties, name) == id)
@@ -61,14 +64,14 @@ pub(crate) fn removes_mark(type_name: &str) -> bool {
 /// Returns a model without the mark at the end of its description. That stays in AWS if the role may not remove it.
 pub(crate) fn without_mark<'m>(type_name: &str, model: &'m Value) -> Cow<'m, Value> {
     let description = text(model, "Description");
-    let (own, last_word) = description.rsplit_once(' ').unwrap_or(("", description));
+    let (unmarked_description, last_word) = description.rsplit_once(' ').unwrap_or(("", description));
     let is_mark = last_word.split_once('=').is_some_and(|(key, _)| key == MARK);
     if !is_mark || !removes_mark(type_name) {
         return Cow::Borrowed(model);
     }
 
     let mut unmarked = model.clone();
-    unmarked["Description"] = own.into();
+    unmarked["Description"] = unmarked_description.into();
     Cow::Owned(unmarked)
 }
 

@@ -1,10 +1,11 @@
-//! `AWS::CodeBuild::Project`, which Cloud Control does not support.
+//! Creates, updates, deletes and reads an `AWS::CodeBuild::Project` by direct calls to CodeBuild, because Cloud Control
+//! does not support the type. The project's visibility and its webhook each need requests of their own.
 //!
 //! Source: AWS CodeBuild API Reference.
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, ServiceOnly, ServiceType, Step, items, pick, small_initials, text};
+use super::{Calls, Change, ServiceOnly, ServiceType, Step, items, lower_camel_case, pick, text};
 use crate::resource_types::Service::CodeBuild;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -96,12 +97,13 @@ fn create(calls: &mut Calls<'_>, project: &Value) -> Step<Value> {
     let name = text(project, "Name");
     let input = Value::Object(settings(project, |_| true));
     if calls.try_call(CodeBuild.action("CreateProject"), input, &[EXISTS])?.is_none() {
-        let there = read(calls, name)?;
-        let tags = items(&there, "tags").into_iter();
+        let existing = read(calls, name)?;
+        let tags = items(&existing, "tags").into_iter();
         let tags = tags.map(|tag| (text(&tag, "key").to_owned(), tag["value"].clone()));
         calls.must_be_ours(&Value::Object(tags.collect()))?;
     }
-    calls.made = Some(name.to_owned());
+
+    calls.created_id = Some(name.to_owned());
     let arn = arn(calls, name);
     if VISIBILITY.iter().any(|property| project.get(property).is_some()) {
         set_visibility(calls, &arn, project)?;
@@ -125,6 +127,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if change.affects("Tags") {
         input.insert("tags".into(), all_tags(calls, change)?);
     }
+
     if !input.is_empty() {
         input.insert("name".into(), json!(name));
         calls.call(CodeBuild.idempotent("UpdateProject"), Value::Object(input))?;
@@ -141,7 +144,7 @@ fn all_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Value> {
     let before = items(change.before, "Tags");
     let desired = items(change.desired, "Tags");
     let mut tags = items(&read(calls, change.identifier)?, "tags");
-    tags.retain(|tag| before.iter().chain(&desired).all(|own| own["Key"] != tag["key"]));
+    tags.retain(|tag| before.iter().chain(&desired).all(|template_tag| template_tag["Key"] != tag["key"]));
     tags.extend(desired.iter().map(|tag| json!({ "key": tag["Key"], "value": tag["Value"] })));
     Ok(Value::Array(tags))
 }
@@ -172,7 +175,7 @@ fn default_of(property: &str) -> Option<Value> {
 fn settings(project: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
     let has_own_action = |name: &str| VISIBILITY.contains(&name) || name == "Triggers";
     let names = TYPE.properties.iter().copied().filter(|name| !has_own_action(name) && wanted(name));
-    small_initials(&pick(project, &names.collect::<Vec<_>>()))
+    lower_camel_case(&pick(project, &names.collect::<Vec<_>>()))
 }
 
 /// Returns a project as CodeBuild describes it, or `Null` if there is none with this name.
@@ -203,13 +206,13 @@ fn has_webhook(project: &Value) -> bool {
 fn webhook(name: &str, project: &Value) -> Map<String, Value> {
     let triggers = pick(&project["Triggers"], &["BuildType", "FilterGroups", "PullRequestBuildPolicy"]);
     let name = [("projectName".to_owned(), json!(name))];
-    name.into_iter().chain(small_initials(&triggers)).collect()
+    name.into_iter().chain(lower_camel_case(&triggers)).collect()
 }
 
 fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> Step<()> {
     let mut input = webhook(name, project);
     if let Some(Value::Object(given)) = project["Triggers"].get("ScopeConfiguration") {
-        let mut scope = small_initials(given);
+        let mut scope = lower_camel_case(given);
         scope.entry("scope").or_insert(json!("GITHUB_ORGANIZATION"));
         input.insert("scopeConfiguration".into(), Value::Object(scope));
     }
@@ -225,6 +228,7 @@ fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     // Only a new webhook gets the policy for pull requests that CodeBuild chooses.
     let has_policy = |project: &Value| project["Triggers"].get("PullRequestBuildPolicy").is_some();
     let can_stay = scope(before) == scope(desired) && (has_policy(desired) || !has_policy(before));
+
     if has_webhook(before) && has_webhook(desired) && can_stay {
         // `UpdateWebhook` keeps what a request does not mention.
         let mut input = webhook(name, desired);
@@ -232,6 +236,7 @@ fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         input.entry("filterGroups").or_insert(json!([]));
         return calls.call(CodeBuild.idempotent("UpdateWebhook"), Value::Object(input)).map(drop);
     }
+
     if has_webhook(before) {
         let input = json!({ "projectName": name });
         calls.remove(CodeBuild.idempotent("DeleteWebhook"), input, &["ResourceNotFoundException"])?;

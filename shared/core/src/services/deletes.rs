@@ -1,10 +1,12 @@
-//! Deletes that Cloud Control cannot carry out.
+//! Builds the requests for the deletes that Cloud Control cannot carry out. The caller sends [`begin`], repeats
+//! [`poll_request`] until [`state`] says that it is done, and then sends [`end`]. There are two main cases:
 //!
-//! - With `DeletionPolicy: Snapshot`, a last snapshot of the data stays. The services of databases and caches take it with the
-//!   request that deletes, so it has everything that was ever written. EC2 does not: there the volume is deleted once its
-//!   snapshot is complete.
-//! - The command line tool creates some resources that Cloud Control does not support. cdkd makes each such resource in a
-//!   [single-resource stack](crate::provider::single_resource_stack), but those of the tool have none.
+//! `DeletionPolicy: Snapshot` needs a final snapshot. Database and cache services take it as part of the delete, so it
+//! has all data. For an EC2 volume, cdkd takes the snapshot, and deletes the volume when the snapshot is complete.
+//!
+//! The command line tool (go-to-k/cdkd, whose records cdkd takes over) creates some types that Cloud Control does not
+//! support. cdkd would delete these with their [single-resource stack](crate::provider::single_resource_stack), but the
+//! tool's resources have none.
 //!
 //! Source: AWS CloudFormation Template Reference, "`DeletionPolicy` attribute", which lists the types with snapshots.
 
@@ -29,7 +31,8 @@ pub(crate) fn preparation(type_name: &str, properties: &Value) -> Option<Value> 
     facts(type_name).delete.before_delete?(properties)
 }
 
-/// Returns the group and the permission of a rule without an id, as [`begin`] needs them.
+/// For a security group rule whose id was not recorded, returns the identifier that [`begin`] needs:
+/// `{group}|{permission as JSON}`.
 pub fn rule(type_name: &str, physical_id: &str, properties: &Value) -> Option<String> {
     if !is_deleted_as(type_name, ServiceDelete::Rule) || !physical_id.starts_with("sg-") {
         return None;
@@ -91,6 +94,7 @@ pub fn snapshot_name(stack: &str, logical_id: &str, mark: &str) -> String {
     format!("{}-{}-{mark}", part(stack, 16), part(logical_id, 16)).to_lowercase()
 }
 
+/// Returns a request parameter. One with a plural name takes a list.
 fn parameter(name: &str, value: &str) -> (String, Value) {
     (name.to_owned(), if name.ends_with('s') { json!([value]) } else { json!(value) })
 }
@@ -104,20 +108,22 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
         let input = json!({ "GroupId": group, "IpPermissions": [permission] });
         return Service::Ec2.idempotent("RevokeSecurityGroupIngress").with(input);
     }
-    let Some(known) = find(type_name) else {
+    let Some(delete) = find(type_name) else {
+        // The only other case is a volume.
         let tags = json!([{ "ResourceType": "snapshot", "Tags": [{ "Key": "Name", "Value": snapshot }] }]);
         let input = json!({ "VolumeId": identifier, "TagSpecifications": tags });
         return Service::Ec2.action("CreateSnapshot").with(input);
     };
-    let parts = known.identifier.iter().zip(identifier.split('|')).filter(|(_, part)| !part.is_empty());
+
+    let parts = delete.identifier.iter().zip(identifier.split('|')).filter(|(_, part)| !part.is_empty());
     let mut input: Map<String, Value> = parts.map(|(name, part)| parameter(name, part)).collect();
-    match (snapshot, known.snapshot, known.no_snapshot) {
+    match (snapshot, delete.snapshot, delete.no_snapshot) {
         (Some(name), Some(parameter), _) => drop(input.insert(parameter.to_owned(), json!(name))),
         (None, _, Some(parameter)) => drop(input.insert(parameter.to_owned(), json!(true))),
         _ => {}
     }
     input.extend(options.as_object().cloned().unwrap_or_default());
-    known.service.idempotent(known.action).with(Value::Object(input))
+    delete.service.idempotent(delete.action).with(Value::Object(input))
 }
 
 /// Returns the request that tells how far the delete is, unless [`begin`] was all. `snapshot` is that of a volume.
@@ -125,13 +131,13 @@ pub fn poll_request(type_name: &str, identifier: &str, snapshot: &str) -> Option
     if is_deleted_as(type_name, ServiceDelete::Rule) {
         return None;
     }
-    let Some(known) = find(type_name) else {
+    let Some(delete) = find(type_name) else {
         let input = json!({ "SnapshotIds": [snapshot] });
         return Some(Service::Ec2.idempotent("DescribeSnapshots").with(input));
     };
-    let [action, name, _] = known.describe?;
+    let [action, name, _] = delete.describe?;
     let input = Value::Object([parameter(name, identifier)].into_iter().collect());
-    Some(known.service.idempotent(action).with(input))
+    Some(delete.service.idempotent(action).with(input))
 }
 
 /// Returns the request that deletes a volume after its snapshot.
@@ -167,9 +173,11 @@ pub fn state(type_name: &str, response: &ServiceResult) -> State {
         }
         Err(refusal) => return State::Other(refusal.message.clone()),
     };
-    let place =
-        find(type_name).and_then(|known| known.describe).map_or("/snapshotSet/0/status", |[.., place]| place);
-    match response.pointer(place).and_then(Value::as_str).unwrap_or("not known") {
+
+    let status_pointer = find(type_name)
+        .and_then(|delete| delete.describe)
+        .map_or("/snapshotSet/0/status", |[.., status_pointer]| status_pointer);
+    match response.pointer(status_pointer).and_then(Value::as_str).unwrap_or("not known") {
         "completed" | "TERMINATED" | "TERMINATED_WITH_ERRORS" => State::Done,
         "deleting" | "DELETING" | "TERMINATING" | "final-snapshot" | "pending" | "snapshotting" => {
             State::UnderWay

@@ -1,4 +1,6 @@
-//! The handler of a table returns before a new index is active, and DynamoDB refuses the next change of an index until then.
+//! Tells whether the update of a DynamoDB table has to wait for its global secondary indexes. Cloud Control reports
+//! success before a new index is active, but DynamoDB refuses the next change of an index until then. So the lifecycle
+//! polls the table first.
 //!
 //! Sources: the description of `GlobalSecondaryIndexes` in the schema; cloudformation-coverage-roadmap issue 1075; Amazon DynamoDB
 //! API Reference, `GlobalSecondaryIndexDescription`.
@@ -20,15 +22,15 @@ pub fn request(table: &str) -> ServiceRequest {
 pub fn are_changing(response: &Value, desired: &Value) -> bool {
     let present = listed(&response["Table"][INDEXES]);
     let wanted = listed(&desired[INDEXES]);
-    let has = |indexes: &[Value], index: &Value| {
+    let contains = |indexes: &[Value], index: &Value| {
         indexes.iter().any(|other| other["IndexName"] == index["IndexName"])
     };
     let only_deletes_one =
-        wanted.len() + 1 == present.len() && wanted.iter().all(|index| has(present, index));
+        wanted.len() + 1 == present.len() && wanted.iter().all(|index| contains(present, index));
 
     present.iter().any(|index| {
         // An index can be deleted while it is being filled, so a rollback need not wait for hours.
-        let is_cancelled = only_deletes_one && index["Backfilling"] == true && !has(wanted, index);
+        let is_cancelled = only_deletes_one && index["Backfilling"] == true && !contains(wanted, index);
         ["CREATING", "DELETING", "UPDATING"].iter().any(|status| index["IndexStatus"] == *status)
             && !is_cancelled
     })

@@ -1,8 +1,9 @@
-//! What creates of network resources have in common. Amazon EC2 has no client tokens for them, so an earlier try is found by its
-//! tag.
+//! The shared create of VPCs, route tables, security groups and other network resources, by direct calls to EC2. These
+//! creates have no client tokens. So a repeated create first searches for the tag `cdkd:token`, in case the first try
+//! has succeeded.
 //!
-//! The handlers of CloudFormation wait 10 to 20 seconds until everybody knows a new resource. cdkd repeats the calls that come too
-//! early instead (requirement P29).
+//! CloudFormation's handlers wait 10 to 20 seconds until all of EC2 knows a new resource. cdkd does not wait, and
+//! retries the calls that come too early (requirement P29).
 //!
 //! Source: Amazon EC2 API Reference.
 
@@ -33,10 +34,11 @@ pub(super) fn create(
     if calls.task.again {
         let filter = json!({ "Name": format!("tag:{MARK}"), "Values": [calls.task.mark] });
         let found = calls.call(Ec2.idempotent(kind.describe), json!({ "Filters": [filter] }))?;
-        if let Some(there) = items(&found, kind.list).into_iter().next() {
-            return Ok(there);
+        if let Some(existing) = items(&found, kind.list).into_iter().next() {
+            return Ok(existing);
         }
     }
+
     let tags = json!([{ "ResourceType": kind.tagged_as, "Tags": items(properties, "Tags") }]);
     input.insert("TagSpecifications".into(), tags);
     let made = calls.call(Ec2.action(kind.create), Value::Object(input))?;

@@ -1,4 +1,5 @@
-//! `AWS::EC2::EIP`.
+//! Allocates and releases an `AWS::EC2::EIP` by direct calls to EC2, which avoid the fixed waits of Cloud Control.
+//! Updates go through Cloud Control. The identifier is `{public ip}|{allocation id}`.
 //!
 //! Source: Amazon EC2 API Reference.
 
@@ -28,8 +29,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
     }),
 };
 
-/// What EC2 says of an address for a moment after the NAT gateway that had it was deleted (`ReleaseAddress` in the API Reference;
-/// terraform-provider-aws issue 49299).
+/// The errors that a release gets for a moment after the address's NAT gateway was deleted. They are reported as a
+/// conflict, so that the delete is retried (`ReleaseAddress` in the API Reference; terraform-provider-aws issue 49299).
 const LEAVING: &[&str] = &["AuthFailure", "InvalidIPAddress.InUse", "InvalidNetworkInterfaceID.NotFound"];
 
 const KIND: Kind = Kind {

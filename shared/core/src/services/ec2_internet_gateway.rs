@@ -1,4 +1,5 @@
-//! `AWS::EC2::InternetGateway`.
+//! Creates an `AWS::EC2::InternetGateway` by a direct call to EC2, which avoids the fixed wait of Cloud Control.
+//! Updates and deletes go through Cloud Control.
 //!
 //! Source: Amazon EC2 API Reference.
 

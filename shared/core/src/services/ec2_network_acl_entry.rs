@@ -1,13 +1,14 @@
-//! `AWS::EC2::NetworkAclEntry`, which Cloud Control does not support. The identifier consists of the ACL, the
-//! number of the rule and whether it is one for outgoing traffic: `acl-1|100|false`.
+//! Creates, updates, deletes and reads an `AWS::EC2::NetworkAclEntry` by direct calls to EC2, because Cloud Control
+//! does not support the type. The identifier consists of the ACL, the rule number, and whether the rule is for outgoing
+//! traffic: `acl-1|100|false`.
 //!
 //! Source: Amazon EC2 API Reference.
 
 use serde_json::{Map, Value, json};
 
 use super::{
-    Calls, ExistenceCheck, ServiceOnly, ServiceType, Step, is_on, items, made_by_others, pick, refused,
-    small_initials, text,
+    Calls, ExistenceCheck, ServiceOnly, ServiceType, Step, is_on, items, lower_camel_case, made_by_others,
+    pick, refused, text,
 };
 use crate::json::scalar;
 use crate::resource_types::Service::Ec2;
@@ -64,12 +65,12 @@ fn create(calls: &mut Calls<'_>, entry: &Value) -> Step<Value> {
     let action = Ec2.action("CreateNetworkAclEntry");
     if calls.try_call(action, Value::Object(input.clone()), &["NetworkAclEntryAlreadyExists"])?.is_none() {
         // Entries have no tags. If an earlier try got no response, it has made an entry that is the same.
-        let there = if calls.task.again { find(calls, &identifier)? } else { None };
-        let wanted = small_initials(&input);
-        let is_same = |there: &Value| {
-            wanted.iter().all(|(name, value)| name == "networkAclId" || loosely_equal(&there[name], value))
+        let existing = if calls.task.again { find(calls, &identifier)? } else { None };
+        let wanted = lower_camel_case(&input);
+        let is_same = |existing: &Value| {
+            wanted.iter().all(|(name, value)| name == "networkAclId" || loosely_equal(&existing[name], value))
         };
-        if !there.as_ref().is_some_and(is_same) {
+        if !existing.as_ref().is_some_and(is_same) {
             return Err(made_by_others());
         }
     }

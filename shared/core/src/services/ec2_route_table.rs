@@ -1,4 +1,5 @@
-//! `AWS::EC2::RouteTable`, and deletes of `AWS::EC2::SubnetRouteTableAssociation`, after which the handler of CloudFormation waits.
+//! Creates an `AWS::EC2::RouteTable`, and deletes an `AWS::EC2::SubnetRouteTableAssociation`, by direct calls to EC2.
+//! Cloud Control would wait for a fixed time after each. All other operations on these types go through Cloud Control.
 //!
 //! Source: Amazon EC2 API Reference.
 

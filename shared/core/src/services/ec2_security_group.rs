@@ -1,4 +1,6 @@
-//! `AWS::EC2::SecurityGroup`.
+//! Creates, updates and deletes an `AWS::EC2::SecurityGroup` by direct calls to EC2. That is faster than Cloud Control,
+//! and an update keeps the rules that other resources have added. Other modules also use this file to compare rules as
+//! EC2 does.
 //!
 //! Source: Amazon EC2 API Reference.
 
@@ -37,11 +39,12 @@ const KIND: Kind = Kind {
 fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
     let ingress = permissions(&items(group, "SecurityGroupIngress"))?;
     let egress = permissions(&items(group, "SecurityGroupEgress"))?;
+
     let mut input = pick(group, &["GroupName", "VpcId"]);
     input.insert("Description".into(), group["GroupDescription"].clone());
     let made = ec2::create(calls, &KIND, input, group)?;
     let id = text(&made, "groupId");
-    calls.made = Some(id.to_owned());
+    calls.created_id = Some(id.to_owned());
     allow(calls, "AuthorizeSecurityGroupIngress", id, &ingress)?;
     if !egress.is_empty() {
         revoke_default(calls, id)?;
@@ -50,7 +53,7 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
     Ok(json!({ "GroupId": id, "Id": id }))
 }
 
-/// Revokes the rules of a new group. Those of the template stand in place of them.
+/// Revokes the default outbound rules of a new group, because the template's rules replace them.
 fn revoke_default(calls: &mut Calls<'_>, id: &str) -> Step<()> {
     for rule in rules_of_new_group() {
         let input = json!({ "GroupId": id, "IpPermissions": [permission(&rule)?] });
@@ -93,15 +96,15 @@ pub(crate) fn knows_rules(group: &Value) -> bool {
 /// Whether EC2 takes two rules for the same. It adds the owner of the other group to a rule.
 pub(crate) fn is_same_rule(one: &Value, other: &Value) -> bool {
     let without_owner = |rule: &Value| {
-        let mut rule = bare(rule);
+        let mut rule = normalized(rule);
         rule.as_object_mut().and_then(|rule| rule.shift_remove("SourceSecurityGroupOwnerId"));
         rule
     };
     without_owner(one) == without_owner(other)
 }
 
-/// Returns a rule in the form in which EC2 compares it.
-fn bare(rule: &Value) -> Value {
+/// Returns a rule in the form in which EC2 compares it: with the protocol's name, and without a description.
+fn normalized(rule: &Value) -> Value {
     let mut rule = rule.clone();
     let protocol = match &rule["IpProtocol"] {
         Value::String(text) => text.to_lowercase(),
@@ -151,39 +154,45 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     }
 
     let id = change.identifier;
+    // The new rules of each direction, which are added in one request.
     let mut added = Vec::new();
-    let mut others = Vec::new();
+    // The changes that take one request per rule, each with the error codes to ignore.
+    let mut single_requests = Vec::new();
     for [property, add, remove, describe] in DIRECTIONS {
         let mut before = items(change.before, property);
         let desired = items(change.desired, property);
-        let is_in = |rule: &Value, list: &[Value]| list.iter().any(|other| bare(other) == bare(rule));
+        let is_in =
+            |rule: &Value, list: &[Value]| list.iter().any(|other| normalized(other) == normalized(rule));
 
         // The first outbound rules of a template take the place of the default rules. Another resource may have revoked those already,
         // so a default rule that the template wants may or may not be there. No update brings them back by itself.
         if property == EGRESS && before.is_empty() && !desired.is_empty() {
             before = rules_of_new_group().to_vec();
             for rule in desired.iter().filter(|rule| is_default_rule(rule)) {
-                others.push((add, permission(rule)?, DUPLICATE));
+                single_requests.push((add, permission(rule)?, DUPLICATE));
             }
         }
 
         let new = desired.iter().filter(|rule| !is_in(rule, &before)).cloned().collect::<Vec<_>>();
         added.push((add, remove, permissions(&new)?));
         for rule in before.iter().filter(|rule| !is_in(rule, &desired)) {
-            others.push((remove, permission(&bare(rule))?, REVOKED));
+            single_requests.push((remove, permission(&normalized(rule))?, REVOKED));
         }
         for rule in desired.iter().filter(|rule| is_in(rule, &before) && !before.contains(rule)) {
-            others.push((describe, permission(rule)?, &[]));
+            single_requests.push((describe, permission(rule)?, &[]));
         }
     }
 
     // New rules come before old ones go, because the group may be in use.
-    for at in 0..added.len() {
-        let (add, _, permissions) = &added[at];
+    for position in 0..added.len() {
+        let (add, _, permissions) = &added[position];
         if let Err(stop) = allow(calls, add, id, permissions) {
             if let Stop::Refused(_) = stop {
-                // The next try could not add these again.
-                for (_, remove, permissions) in added[..at].iter().filter(|(.., rules)| !rules.is_empty()) {
+                // The rules of the first direction are revoked again, because the next try would fail on them as
+                // duplicates.
+                for (_, remove, permissions) in
+                    added[..position].iter().filter(|(.., rules)| !rules.is_empty())
+                {
                     let input = json!({ "GroupId": id, "IpPermissions": permissions });
                     calls.remove(Ec2.idempotent(remove), input, REVOKED)?;
                 }
@@ -192,9 +201,9 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         }
     }
 
-    for (action, permission, known) in others {
+    for (action, permission, tolerated_codes) in single_requests {
         let input = json!({ "GroupId": id, "IpPermissions": [permission] });
-        calls.remove(Ec2.idempotent(action), input, known)?;
+        calls.remove(Ec2.idempotent(action), input, tolerated_codes)?;
     }
 
     let (tags, keys) = change.tags();
@@ -213,9 +222,9 @@ fn allow(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions: &[V
         return Ok(());
     }
     // EC2 adds all rules of a request or none, so only an earlier try may have added them.
-    let known: &[&str] = if calls.task.again { DUPLICATE } else { &[] };
+    let tolerated_codes: &[&str] = if calls.task.again { DUPLICATE } else { &[] };
     let input = json!({ "GroupId": id, "IpPermissions": permissions });
-    calls.remove(Ec2.action(action), input, known)
+    calls.remove(Ec2.action(action), input, tolerated_codes)
 }
 
 /// Converts the rules of a template. EC2 refuses a request that has a rule twice, so only the first counts.
@@ -225,6 +234,7 @@ fn permissions(rules: &[Value]) -> Step<Vec<Value>> {
     rules.iter().enumerate().filter(is_first).map(|(_, rule)| permission(rule)).collect()
 }
 
+/// Converts a rule of a template to an item of `IpPermissions`. A rule with other properties is left to Cloud Control.
 pub(super) fn permission(rule: &Value) -> Step<Value> {
     let mut permission = pick(rule, &["FromPort", "IpProtocol", "ToPort"]);
     let peers = [
@@ -235,7 +245,8 @@ pub(super) fn permission(rule: &Value) -> Step<Value> {
         ("SourceSecurityGroupId", "UserIdGroupPairs", "GroupId"),
         ("DestinationSecurityGroupId", "UserIdGroupPairs", "GroupId"),
     ];
-    let mut known = permission.len() + usize::from(rule.get("Description").is_some());
+
+    let mut converted_count = permission.len() + usize::from(rule.get("Description").is_some());
     for (property, list, parameter) in peers {
         if let Some(value) = rule.get(property) {
             let mut peer = json!({ parameter: value });
@@ -243,11 +254,12 @@ pub(super) fn permission(rule: &Value) -> Step<Value> {
                 peer["Description"] = description.clone();
             }
             permission.insert(list.into(), json!([peer]));
-            known += 1;
+            converted_count += 1;
         }
     }
+
     // Other properties name a group of another account, or by its name.
-    if rule.as_object().map_or(0, serde_json::Map::len) == known {
+    if rule.as_object().map_or(0, serde_json::Map::len) == converted_count {
         Ok(Value::Object(permission))
     } else {
         Err(Stop::ByCloudControl)

@@ -1,4 +1,5 @@
-//! `AWS::EC2::VPC`.
+//! Creates and deletes an `AWS::EC2::VPC` by direct calls to EC2, which avoid the fixed waits of Cloud Control. Updates
+//! go through Cloud Control.
 //!
 //! Source: Amazon EC2 API Reference.
 
@@ -24,14 +25,16 @@ const KIND: Kind =
 fn create(calls: &mut Calls<'_>, vpc: &Value) -> Step<Value> {
     let made = ec2::create(calls, &KIND, pick(vpc, &["CidrBlock", "InstanceTenancy"]), vpc)?;
     let id = text(&made, "vpcId");
-    calls.made = Some(id.to_owned());
-    // These are the values that differ from those of a new VPC.
+    calls.created_id = Some(id.to_owned());
+
+    // A request is needed only for a value that differs from the default of a new VPC.
     for (property, value) in [("EnableDnsSupport", false), ("EnableDnsHostnames", true)] {
         if vpc.get(property) == Some(&json!(value)) {
             let input = json!({ "VpcId": id, property: { "Value": value } });
             calls.call(Ec2.idempotent("ModifyVpcAttribute"), input)?;
         }
     }
-    // Cloud Control knows the other attributes.
+
+    // The other attributes are read from Cloud Control.
     Ok(json!({ "VpcId": id }))
 }

@@ -1,9 +1,13 @@
-//! What the errors of services mean. `errors.txt` says of each error in the models of the services whether it is tried again.
+//! Translates the error codes of direct service calls to those of Cloud Control, such as `RequestLimitExceeded` to
+//! `Throttling`. The retry logic in `protocol::call` knows only Cloud Control's codes.
+//!
+//! `errors.txt` lists each error in the services' API models, and whether it is retried.
 
 use super::Refusal;
 
-/// The codes for a resource that is gone, and for one that has accepted a change but does not come to use it.
+/// The code for a resource that is gone.
 pub(super) const NOT_FOUND: &str = "ResourceNotFound";
+/// The code for a resource that has accepted a change, but has failed to apply it.
 pub(crate) const NOT_STABILIZED: &str = "NotStabilized";
 
 /// The code for a resource that somebody else has made.
@@ -26,8 +30,8 @@ pub(super) const UNKNOWN: &[&str] = &[
 /// Returns the error code of Cloud Control that says the same. The protocol decides by these codes.
 pub fn handler_code(refusal: &Refusal) -> &'static str {
     match refusal.code.as_str() {
-        // An invalid request about a policy is repeated until IAM knows new principals. That mends no other
-        // fault of a document.
+        // An `InvalidRequest` about a policy is retried until IAM knows new principals. Retries cannot fix any other
+        // error in a document, so that keeps its own code.
         MALFORMED if !refusal.message.to_lowercase().contains("principal") => MALFORMED,
         ALREADY_EXISTS => ALREADY_EXISTS,
         "AccessDenied" | "AccessDeniedException" | "AuthorizationError" | "UnauthorizedOperation" => {

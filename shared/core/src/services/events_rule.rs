@@ -1,4 +1,5 @@
-//! `AWS::Events::Rule`. The handlers of CloudFormation wait half a minute after the rule and once more after its targets.
+//! Creates, updates and deletes an `AWS::Events::Rule` and its targets by direct calls to EventBridge. Cloud Control
+//! would wait half a minute after the rule, and again after its targets.
 //!
 //! Source: Amazon EventBridge API Reference.
 
@@ -45,28 +46,30 @@ const TARGET: &[&str] = &[
 ];
 
 fn create(calls: &mut Calls<'_>, rule: &Value) -> Step<Value> {
-    know_targets(rule)?;
+    check_target_fields(rule)?;
     let bus_and_name = pick(rule, &["EventBusName", "Name"]);
     // `PutRule` also changes a rule that somebody else has made.
-    if let Some(there) =
+    if let Some(existing) =
         calls.try_call(Events.idempotent("DescribeRule"), Value::Object(bus_and_name), &[GONE])?
     {
-        let input = json!({ "ResourceARN": there["Arn"] });
+        let input = json!({ "ResourceARN": existing["Arn"] });
         let tags = calls.call(Events.idempotent("ListTagsForResource"), input)?;
         calls.must_be_ours(&tags["Tags"])?;
     }
+
     let arn = put(calls, rule, true)?;
-    calls.made = Some(arn.as_str().unwrap_or_default().to_owned());
+    calls.created_id = Some(arn.as_str().unwrap_or_default().to_owned());
     put_targets(calls, rule, items(rule, "Targets"))?;
     Ok(json!({ "Arn": arn, "RuleName": rule["Name"] }))
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
-    know_targets(change.desired)?;
+    check_target_fields(change.desired)?;
     // A rule on another bus is another rule. Cloud Control says so.
     if change.affects_any(&["EventBusName", "Tags"]) {
         return Err(Stop::ByCloudControl);
     }
+
     let (bus, name) = bus_and_name(change.identifier)?;
     let mut rule = change.desired.clone();
     rule["Name"] = json!(name);
@@ -74,15 +77,19 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if change.affects_any(SETTINGS) {
         put(calls, &rule, false)?;
     }
+
     let (new, old) = change.items("Targets");
     let kept = items(change.desired, "Targets");
     let gone = old.iter().map(|old| &old["Id"]).filter(|id| kept.iter().all(|kept| kept["Id"] != **id));
     let gone: Vec<Value> = gone.cloned().collect();
-    // New targets come before old ones go, so that no event is lost, as far as the rule has room for both.
-    let (first, last) = gone.split_at((kept.len() + gone.len()).saturating_sub(MOST_TARGETS).min(gone.len()));
-    remove_targets(calls, bus, name, first)?;
+
+    // New targets are added before old ones are removed, so that no event is lost. Old ones go first only as far as the
+    // quota requires.
+    let (removed_first, removed_last) =
+        gone.split_at((kept.len() + gone.len()).saturating_sub(MOST_TARGETS).min(gone.len()));
+    remove_targets(calls, bus, name, removed_first)?;
     put_targets(calls, &rule, new)?;
-    remove_targets(calls, bus, name, last)
+    remove_targets(calls, bus, name, removed_last)
 }
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
@@ -100,7 +107,8 @@ const MOST_TARGETS: usize = 5;
 
 const GONE: &str = "ResourceNotFoundException";
 
-fn know_targets(rule: &Value) -> Step<()> {
+/// Hands the call to Cloud Control if a target has a field that is not in [`TARGET`].
+fn check_target_fields(rule: &Value) -> Step<()> {
     let targets = items(rule, "Targets");
     let mut fields = targets.iter().flat_map(|target| target.as_object().into_iter().flatten());
     if fields.all(|(name, _)| TARGET.contains(&name.as_str())) { Ok(()) } else { Err(Stop::ByCloudControl) }

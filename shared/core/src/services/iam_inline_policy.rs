@@ -1,5 +1,6 @@
-//! Inline policies of roles, users and groups: `AWS::IAM::RolePolicy` and its like, which are the parts of an
-//! `AWS::IAM::Policy`. The handler of CloudFormation waits 16 seconds until other services know the policy.
+//! Writes and deletes the inline policies of roles, users and groups by direct calls to IAM. cdkd splits each
+//! `AWS::IAM::Policy` into such policies (`AWS::IAM::RolePolicy` and so on). Cloud Control would wait 16 seconds until
+//! other services know the policy.
 //!
 //! Source: AWS IAM API Reference.
 
@@ -58,34 +59,34 @@ const GROUP: Principal = Principal {
     delete: "DeleteGroupPolicy",
 };
 
-fn find(calls: &mut Calls<'_>, policy: &Value, of: &Principal) -> Step<Option<String>> {
+fn find(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> Step<Option<String>> {
     let name = text(policy, "PolicyName");
-    let principal = text(policy, of.name);
-    let input = json!({ of.name: principal, "PolicyName": name });
-    let found = calls.try_call(Iam.idempotent(of.get), input, &["NoSuchEntity"])?;
+    let principal = text(policy, kind.name);
+    let input = json!({ kind.name: principal, "PolicyName": name });
+    let found = calls.try_call(Iam.idempotent(kind.get), input, &["NoSuchEntity"])?;
     Ok(found.map(|_| format!("{name}|{principal}")))
 }
 
-/// IAM overwrites a policy of the same name without a word. Only [`find`] tells whether there is one.
-fn create(calls: &mut Calls<'_>, policy: &Value, of: &Principal) -> Step<Value> {
-    put(calls, of, text(policy, of.name), text(policy, "PolicyName"), &policy["PolicyDocument"])?;
+/// Puts the policy. IAM silently overwrites one of the same name, so the lifecycle checks with [`find`] first.
+fn create(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> Step<Value> {
+    put(calls, kind, text(policy, kind.name), text(policy, "PolicyName"), &policy["PolicyDocument"])?;
     Ok(json!({}))
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>, of: &Principal) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>, kind: &Principal) -> Step<()> {
     let (policy, principal) = parts(change.identifier)?;
-    put(calls, of, principal, policy, &change.desired["PolicyDocument"])
+    put(calls, kind, principal, policy, &change.desired["PolicyDocument"])
 }
 
-fn put(calls: &mut Calls<'_>, of: &Principal, principal: &str, policy: &str, text: &Value) -> Step<()> {
-    let input = json!({ of.name: principal, "PolicyName": policy, "PolicyDocument": document(text) });
-    calls.call(Iam.idempotent(of.put), input).map(drop)
+fn put(calls: &mut Calls<'_>, kind: &Principal, principal: &str, policy: &str, text: &Value) -> Step<()> {
+    let input = json!({ kind.name: principal, "PolicyName": policy, "PolicyDocument": document(text) });
+    calls.call(Iam.idempotent(kind.put), input).map(drop)
 }
 
-fn delete(calls: &mut Calls<'_>, identifier: &str, of: &Principal) -> Step<()> {
+fn delete(calls: &mut Calls<'_>, identifier: &str, kind: &Principal) -> Step<()> {
     let (policy, principal) = parts(identifier)?;
-    let input = json!({ of.name: principal, "PolicyName": policy });
-    calls.remove(Iam.idempotent(of.delete), input, &["NoSuchEntity"])
+    let input = json!({ kind.name: principal, "PolicyName": policy });
+    calls.remove(Iam.idempotent(kind.delete), input, &["NoSuchEntity"])
 }
 
 /// Returns the names of the policy and of its principal.

@@ -1,5 +1,5 @@
-//! `AWS::IAM::InstanceProfile`. The handler of CloudFormation waits one to two minutes until EC2 knows the profile. cdkd repeats
-//! the calls that need it instead (requirement P18).
+//! Creates, updates and deletes an `AWS::IAM::InstanceProfile` by direct calls to IAM. Cloud Control would wait one to
+//! two minutes until EC2 knows the profile. cdkd retries the calls that need the profile instead (requirement P18).
 //!
 //! Source: AWS IAM API Reference.
 
@@ -25,13 +25,14 @@ fn create(calls: &mut Calls<'_>, profile: &Value) -> Step<Value> {
     let made = if let Some(made) = calls.try_call(action, Value::Object(input), &["EntityAlreadyExists"])? {
         made
     } else {
-        let there = read(calls, name)?;
-        calls.must_be_ours(&there["InstanceProfile"]["Tags"])?;
-        there
+        let existing = read(calls, name)?;
+        calls.must_be_ours(&existing["InstanceProfile"]["Tags"])?;
+        existing
     };
-    calls.made = Some(name.to_owned());
-    let there = roles(&made);
-    for role in items(profile, "Roles").iter().filter(|role| !there.contains(role)) {
+    calls.created_id = Some(name.to_owned());
+
+    let present_roles = roles(&made);
+    for role in items(profile, "Roles").iter().filter(|role| !present_roles.contains(role)) {
         add(calls, name, role)?;
     }
     Ok(json!({ "Arn": made["InstanceProfile"]["Arn"] }))
@@ -51,9 +52,9 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 
 fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     let input = json!({ "InstanceProfileName": name });
-    let there = calls.try_call(Iam.idempotent("GetInstanceProfile"), input.clone(), &["NoSuchEntity"])?;
-    let Some(there) = there else { return Ok(()) };
-    for role in roles(&there) {
+    let existing = calls.try_call(Iam.idempotent("GetInstanceProfile"), input.clone(), &["NoSuchEntity"])?;
+    let Some(existing) = existing else { return Ok(()) };
+    for role in roles(&existing) {
         remove(calls, name, &role)?;
     }
     calls.remove(Iam.idempotent("DeleteInstanceProfile"), input, &["NoSuchEntity"])

@@ -1,5 +1,5 @@
-//! `AWS::IAM::Role`. The handler of CloudFormation waits 16 seconds until other services know the role. cdkd repeats the calls
-//! that need the role instead (requirement P18).
+//! Creates, updates and deletes an `AWS::IAM::Role` and its policies by direct calls to IAM. Cloud Control would wait
+//! 16 seconds until other services know the role. cdkd retries the calls that need the role instead (requirement P18).
 //!
 //! Source: AWS IAM API Reference.
 
@@ -41,11 +41,12 @@ fn create(calls: &mut Calls<'_>, role: &Value) -> Step<Value> {
     let made = if let Some(made) = created {
         made
     } else {
-        let there = calls.call(Iam.idempotent("GetRole"), json!({ "RoleName": name }))?;
-        calls.must_be_ours(&there["Role"]["Tags"])?;
-        there
+        let existing = calls.call(Iam.idempotent("GetRole"), json!({ "RoleName": name }))?;
+        calls.must_be_ours(&existing["Role"]["Tags"])?;
+        existing
     };
-    calls.made = Some(name.to_owned());
+
+    calls.created_id = Some(name.to_owned());
     attach(calls, name, &items(role, "ManagedPolicyArns"))?;
     put(calls, name, &items(role, "Policies"))?;
     Ok(json!({ "Arn": made["Role"]["Arn"], "RoleId": made["Role"]["RoleId"] }))
@@ -59,6 +60,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         let input = json!({ "RoleName": name, "PolicyDocument": document });
         calls.call(Iam.idempotent("UpdateAssumeRolePolicy"), input)?;
     }
+
     if change.affects_any(SETTINGS) {
         // `UpdateRole` keeps what a request does not mention.
         let mut input = pick(role, &["MaxSessionDuration"]);
@@ -67,6 +69,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         input.insert("Description".into(), json!(text(role, "Description")));
         calls.call(Iam.idempotent("UpdateRole"), Value::Object(input))?;
     }
+
     if change.affects("PermissionsBoundary") {
         if let Some(boundary) = role.get("PermissionsBoundary") {
             let input = json!({ "RoleName": name, "PermissionsBoundary": boundary });
@@ -76,6 +79,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             calls.remove(Iam.idempotent("DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])?;
         }
     }
+
     // New permissions come before old ones go, because the role may be in use.
     let (attached, detached) = change.items("ManagedPolicyArns");
     let (changed, old) = change.items("Policies");
@@ -86,6 +90,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     for policy in old.iter().filter(|old| kept.iter().all(|kept| kept["PolicyName"] != old["PolicyName"])) {
         delete_policy(calls, name, &policy["PolicyName"])?;
     }
+
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
         calls.call(Iam.idempotent("TagRole"), json!({ "RoleName": name, "Tags": tags }))?;
@@ -104,8 +109,9 @@ fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     let attached: Vec<Value> =
         items(&attached, "AttachedPolicies").iter().map(|policy| policy["PolicyArn"].clone()).collect();
     detach(calls, name, &attached)?;
-    let own = calls.call(Iam.idempotent("ListRolePolicies"), role())?;
-    for policy in items(&own, "PolicyNames") {
+
+    let inline = calls.call(Iam.idempotent("ListRolePolicies"), role())?;
+    for policy in items(&inline, "PolicyNames") {
         delete_policy(calls, name, &policy)?;
     }
     calls.remove(Iam.idempotent("DeleteRole"), role(), &["NoSuchEntity"])

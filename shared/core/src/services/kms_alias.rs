@@ -1,4 +1,5 @@
-//! `AWS::KMS::Alias`. The handlers of CloudFormation wait a minute after each operation.
+//! Creates, updates and deletes an `AWS::KMS::Alias` by direct calls to KMS. Cloud Control would wait a minute after
+//! each operation.
 //!
 //! Source: AWS KMS API Reference.
 

@@ -1,5 +1,5 @@
-//! `AWS::KMS::Key`. The handlers of CloudFormation wait 15 seconds after a create and a delete, and one or
-//! two minutes after an update.
+//! Creates and updates an `AWS::KMS::Key`, and schedules its deletion, by direct calls to KMS. Cloud Control would wait
+//! 15 seconds after a create or a delete, and one or two minutes after an update.
 //!
 //! Source: AWS KMS API Reference.
 
@@ -32,13 +32,13 @@ pub(super) const TYPE: ServiceType = ServiceType {
 fn create(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
     let earlier = if calls.task.again { find_own(calls)? } else { None };
     let made = match earlier {
-        Some(there) => there,
+        Some(existing) => existing,
         None => make(calls, key)?,
     };
     let id = made.as_str().unwrap_or_default();
-    calls.made = Some(id.to_owned());
+    calls.created_id = Some(id.to_owned());
     if key["EnableKeyRotation"] == true {
-        // An earlier try may have disabled the key after that.
+        // An earlier try may already have enabled the rotation and disabled the key.
         calls.remove(Kms.idempotent("EnableKeyRotation"), rotation(id, key), &["DisabledException"])?;
     }
     if key["Enabled"] == false {
@@ -92,6 +92,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if change.affects("Enabled") && is_enabled {
         calls.call(Kms.idempotent("EnableKey"), json!({ "KeyId": id }))?;
     }
+
     if change.affects("KeyPolicy") {
         let mut input = pick(key, &["BypassPolicyLockoutSafetyCheck"]);
         input.insert("KeyId".into(), json!(id));
@@ -99,6 +100,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         input.insert("Policy".into(), document(&policy));
         calls.call(Kms.idempotent("PutKeyPolicy"), Value::Object(input))?;
     }
+
     if change.affects("Description") {
         let input = json!({ "KeyId": id, "Description": text(key, "Description") });
         calls.call(Kms.idempotent("UpdateKeyDescription"), input)?;
@@ -110,6 +112,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     } else if change.before["EnableKeyRotation"] == true {
         calls.call(Kms.idempotent("DisableKeyRotation"), json!({ "KeyId": id }))?;
     }
+
     let (changed, gone) = change.tags();
     if !changed.is_empty() {
         calls.call(Kms.idempotent("TagResource"), json!({ "KeyId": id, "Tags": tags(&changed) }))?;
@@ -117,7 +120,8 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     if !gone.is_empty() {
         calls.call(Kms.idempotent("UntagResource"), json!({ "KeyId": id, "TagKeys": gone }))?;
     }
-    // The rotation of a disabled key cannot be changed.
+
+    // The key is disabled last, because the rotation of a disabled key cannot be changed.
     if change.affects("Enabled") && !is_enabled {
         calls.call(Kms.idempotent("DisableKey"), json!({ "KeyId": id }))?;
     }

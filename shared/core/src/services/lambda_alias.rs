@@ -1,4 +1,5 @@
-//! A new version for an `AWS::Lambda::Alias`. Every other call goes through Cloud Control.
+//! Points an `AWS::Lambda::Alias` at a new version by a direct call to Lambda. Many deploys make this update, and Cloud
+//! Control is slower. Every other call for an alias goes through Cloud Control.
 //!
 //! Source: AWS Lambda API Reference.
 
@@ -10,14 +11,16 @@ use super::{Calls, Change, Step, Stop, text};
 pub(super) const NAME: &str = "AWS::Lambda::Alias";
 
 pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
-    change.must_only_be_of(NAME, "Name", &["Description", "FunctionVersion"])?;
-    // The handler waits until the concurrency is ready for the new version, and knows how to move weights.
+    change.must_only_change(NAME, "Name", &["Description", "FunctionVersion"])?;
+    // CloudFormation's handler waits until provisioned concurrency is ready for the new version, and knows how to move
+    // weights.
     if ["ProvisionedConcurrencyConfig", "RoutingConfig"]
         .iter()
         .any(|property| change.desired.get(property).is_some())
     {
         return Err(Stop::ByCloudControl);
     }
+
     let (function, name) = change.identifier.rsplit_once(':').ok_or(Stop::ByCloudControl)?;
     let input = json!({
         "FunctionName": function, "Name": name, "FunctionVersion": change.desired["FunctionVersion"],

@@ -1,5 +1,5 @@
-//! The create of an `AWS::Lambda::Function`, its new code and its everyday settings. The handler of CloudFormation needs about twice
-//! as long for them. Every other call goes through Cloud Control.
+//! Creates an `AWS::Lambda::Function`, and updates its code and its common settings, by direct calls to Lambda. Cloud
+//! Control needs about twice as long for that. Every other call for a function goes through Cloud Control.
 //!
 //! Source: AWS Lambda API Reference, and AWS Lambda Developer Guide, "Lambda function states".
 
@@ -50,14 +50,15 @@ const CREATE: Timeout = Timeout {
     message: "the function is still pending after 3 hours; see its state in the Lambda console",
 };
 
-/// The schema of the type gives its handler as long. An update with a large image takes minutes.
+/// The same limit as CloudFormation's handler has. An update with a large image takes minutes.
 const UPDATE: Timeout = Timeout {
     minutes: 180,
     message: "Lambda has not applied the update after 3 hours; see the function's state in the Lambda \
      console",
 };
 
-/// The notes of a wait: for the update that was sent, or for another one that was in its way.
+/// The notes in a checkpoint, which say what the wait is for: this update (`SENT`), or another update that has blocked
+/// it (`BUSY`).
 const SENT: &str = "sent";
 const BUSY: &str = "busy";
 
@@ -105,7 +106,7 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> Step<Value> {
     });
 
     calls.begin_and_wait(CREATE, send, |calls, _| {
-        calls.made = Some(name.to_owned());
+        calls.created_id = Some(name.to_owned());
         calls.early_attributes = Some(attributes.clone());
 
         let found = describe(calls, name)?;
@@ -122,9 +123,9 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> Step<Value> {
     Ok(attributes)
 }
 
-/// Whether a new resource may fail while it is pending, only because its role is new. It is then deleted and created again, and would
-/// lose what others have added to it meanwhile. Lambda needs the role for the network interfaces of a function in a VPC
-/// (terraform-provider-aws issue 29828).
+/// Whether a pending function may still fail because its role is new. Lambda needs the role for the network interfaces
+/// of a function in a VPC (terraform-provider-aws issue 29828). Such a function is deleted and created again, and loses
+/// what other resources have added to it.
 pub(crate) fn may_have_to_be_made_again(type_name: &str, properties: &Value) -> bool {
     type_name == NAME && properties.get("VpcConfig").is_some()
 }
@@ -149,10 +150,11 @@ fn must_be_of_earlier_try(calls: &mut Calls<'_>, name: &str) -> Step<()> {
 
 pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
     let sent: Vec<&str> = settings().iter().map(|(name, _)| *name).chain(["Code"]).collect();
-    change.must_only_be_of(NAME, "FunctionName", &sent)?;
+    change.must_only_change(NAME, "FunctionName", &sent)?;
     if NEED_THE_HANDLER.iter().any(|name| change.desired.get(name).is_some()) {
         return Err(Stop::ByCloudControl);
     }
+
     let code = change.affects("Code").then(|| new_code(change).ok_or(Stop::ByCloudControl)).transpose()?;
     let changed = settings().into_iter().filter(|(name, _)| change.affects(name));
     let changed: Map<String, Value> = changed
@@ -161,6 +163,7 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<Str
             (name.to_owned(), value.cloned().unwrap_or(default))
         })
         .collect();
+
     // The settings come first, because the new code may need them.
     if !changed.is_empty() {
         send(calls, change, "UpdateFunctionConfiguration", changed)?;
@@ -181,6 +184,7 @@ fn send(
 ) -> Step<()> {
     input.insert("FunctionName".to_owned(), json!(change.identifier));
     let input = Value::Object(input);
+
     let has_ended = |calls: &mut Calls<'_>, note: &str| {
         if note.is_empty() {
             return Ok(true);
@@ -192,12 +196,15 @@ fn send(
             (_, status) => Ok(status == "Successful"),
         }
     };
-    // Another update may take as long as this one. After a stop, it is this one, whose response was not written down.
+
+    // If another update is in progress, the first wait is for that one, and the second wait is for this update. After
+    // an interrupted invocation, the other update is this one's first try, whose response was not stored.
     let send_unless_busy = |calls: &mut Calls<'_>| match change_existing(calls, action, input.clone()) {
         Err(Stop::Refused(refusal)) if refusal.code == "ResourceConflictException" => Ok(BUSY.to_owned()),
         response => response.map(|_| SENT.to_owned()),
     };
     let was_busy = calls.begin_and_wait(UPDATE, send_unless_busy, has_ended)? == BUSY;
+
     let send_again = |calls: &mut Calls<'_>| {
         if was_busy {
             change_existing(calls, action, input).map(|_| SENT.to_owned())
@@ -227,8 +234,8 @@ pub(super) fn describe(calls: &mut Calls<'_>, name: &str) -> Step<Value> {
 /// Returns the log group of a resource, if it is a function.
 pub fn log_group_of_function(type_name: &str, name: &str, properties: &Value) -> Option<String> {
     (type_name == NAME).then(|| {
-        let own = properties["LoggingConfig"]["LogGroup"].as_str().map(str::to_owned);
-        own.unwrap_or_else(|| format!("/aws/lambda/{name}"))
+        let configured = properties["LoggingConfig"]["LogGroup"].as_str().map(str::to_owned);
+        configured.unwrap_or_else(|| format!("/aws/lambda/{name}"))
     })
 }
 

@@ -1,4 +1,6 @@
-//! `AWS::Lambda::Permission`, which is one statement in the policy of a function. Its id has the mark of its create.
+//! Adds and removes an `AWS::Lambda::Permission` (one statement in a function's policy) by direct calls to Lambda,
+//! which are faster than Cloud Control. The statement's id contains a token of the create (`mark`), so a repeated
+//! create recognizes its first try.
 //!
 //! Source: AWS Lambda API Reference.
 
@@ -39,9 +41,10 @@ fn create(calls: &mut Calls<'_>, permission: &Value) -> Step<Value> {
         Err(refusal)
             if refusal.code == "ResourceConflictException" && refusal.message.contains("already exists") => {}
         Err(refusal) => {
-            // The next try has another id, so a statement with this one has to be removed first.
+            // An earlier try may have added the statement. A new create gets another id, so this one is reported for
+            // the clean-up.
             if calls.may_hide_earlier_try(&refusal) {
-                calls.made = Some(format!("{}|{id}", text(permission, "FunctionName")));
+                calls.created_id = Some(format!("{}|{id}", text(permission, "FunctionName")));
             }
             return Err(Stop::Refused(refusal));
         }

@@ -1,4 +1,6 @@
-//! `AWS::Lambda::Version`, of which most functions in production get a new one with every change.
+//! Publishes and deletes an `AWS::Lambda::Version` by direct calls to Lambda. Most functions in production get a new
+//! version with every change, so the speed matters. If a function is unchanged, Lambda returns its last version instead
+//! of a new one. The create detects that, and fails as Cloud Control does.
 //!
 //! Source: AWS Lambda API Reference.
 
@@ -21,15 +23,16 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(delete),
 };
 
+/// Finds the latest version before the create, so that the create can tell whether its result is new.
 pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find: latest };
 
-/// The schema of the type gives its handler as long. With `SnapStart`, a version may be pending for a quarter of an hour.
+/// The same limit as CloudFormation's handler has. With `SnapStart`, a version may be pending for a quarter of an hour.
 const CREATE: Timeout = Timeout {
     minutes: 180,
     message: "the version is still pending after 3 hours; see its state in the Lambda console",
 };
 
-/// What the refusal of a second, equal version says before the number of the first: that of cdkd, and that of Cloud Control.
+/// The text before the version number in the error for an unchanged function, from cdkd and from Cloud Control.
 const UNCHANGED: &str = "the function has not changed since its version ";
 const UNCHANGED_OF_CLOUD_CONTROL: &str = "A version for this Lambda function exists ( ";
 
@@ -60,7 +63,7 @@ fn create(calls: &mut Calls<'_>, version: &Value) -> Step<Value> {
         Ok(arn.to_owned())
     };
     let arn = calls.begin_and_wait(CREATE, publish, |calls, arn| {
-        calls.made = Some(arn.to_owned());
+        calls.created_id = Some(arn.to_owned());
         Ok(is_known_as_active.get() || is_active(calls, arn)?)
     })?;
     Ok(json!({ "FunctionArn": arn, "Version": arn.rsplit(':').next() }))
@@ -80,7 +83,7 @@ fn latest(calls: &mut Calls<'_>, version: &Value) -> Step<Option<String>> {
     let mut arns = Vec::new();
     loop {
         let list = Lambda.idempotent("ListVersionsByFunction");
-        // The create says that the function is missing, and is tried again if it is new.
+        // A missing function is left for the create to report, which is retried if the function is new.
         let page = calls.try_call(list, input.clone(), &["ResourceNotFoundException"])?.unwrap_or_default();
         arns.extend(items(&page, "Versions").iter().map(|version| text(version, "FunctionArn").to_owned()));
         match text(&page, "NextMarker") {

@@ -1,4 +1,5 @@
-//! `AWS::Logs::LogGroup`. The handler of CloudFormation waits ten seconds after a create.
+//! Creates and deletes an `AWS::Logs::LogGroup`, and changes its retention, by direct calls to CloudWatch Logs. Cloud
+//! Control would wait ten seconds after a create.
 //!
 //! Source: Amazon CloudWatch Logs API Reference.
 
@@ -27,14 +28,16 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
             input[parameter] = value.clone();
         }
     }
+
     let created =
         calls.try_call(Logs.action("CreateLogGroup"), input, &["ResourceAlreadyExistsException"])?;
     if created.is_none() {
-        let there = calls.call(Logs.idempotent("ListTagsForResource"), json!({ "resourceArn": arn }))?;
-        calls.must_be_ours(&there["tags"])?;
+        let existing = calls.call(Logs.idempotent("ListTagsForResource"), json!({ "resourceArn": arn }))?;
+        calls.must_be_ours(&existing["tags"])?;
     }
-    calls.made = Some(name.to_owned());
-    keep_for(calls, name, group.get("RetentionInDays"))?;
+
+    calls.created_id = Some(name.to_owned());
+    set_retention(calls, name, group.get("RetentionInDays"))?;
     Ok(json!({ "Arn": format!("{arn}:*") }))
 }
 
@@ -47,11 +50,12 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         None => {
             calls.call(Logs.idempotent("DeleteRetentionPolicy"), json!({ "logGroupName": name })).map(drop)
         }
-        days => keep_for(calls, name, days),
+        days => set_retention(calls, name, days),
     }
 }
 
-fn keep_for(calls: &mut Calls<'_>, name: &str, days: Option<&Value>) -> Step<()> {
+/// Sets the retention, if the template has one.
+fn set_retention(calls: &mut Calls<'_>, name: &str, days: Option<&Value>) -> Step<()> {
     let Some(days) = days else { return Ok(()) };
     let input = json!({ "logGroupName": name, "retentionInDays": days });
     calls.call(Logs.idempotent("PutRetentionPolicy"), input).map(drop)

@@ -1,17 +1,18 @@
 //! Creates, changes and deletes resources through the APIs of their own services.
 //!
-//! Cloud Control runs the handlers of CloudFormation. Those of some types wait for a fixed time after the resource can be
-//! used: half a minute for a queue, a minute for a rule. For these types cdkd calls the service itself. Everything else
-//! goes through Cloud Control, also a resource with a property that the file of its type does not know. Either way can
-//! change and delete what the other has made. `docs/contributing/decisions/call-services-that-wait.md` says more.
+//! Cloud Control runs CloudFormation's resource handlers. Some handlers wait for a fixed time after the resource is
+//! usable: half a minute for a queue, a minute for a rule. For these types cdkd makes *direct calls* to the service.
+//! Everything else goes through Cloud Control, including a resource with a property that its type's file does not know.
+//! Either way can change and delete what the other has created.
+//! `docs/contributing/decisions/call-services-that-wait.md` says more.
 //!
 //! Cloud Control does not support some types at all. For these, the service is the only way
 //! ([`is_only_way`]).
 //!
-//! Each type has a file, in which its calls stand in their order as plain code. `Calls::call` returns the
-//! response if it is known already. Otherwise the code ends with the request, and runs again from its
-//! beginning with one more response. So it is a pure function, and a run that died in the middle carries out
-//! the same calls again.
+//! Each type has a file that makes its calls as plain sequential code, but does no I/O. [`next`] runs that code with
+//! the responses so far. `Calls::call` returns the next of these responses. If none is left, the code stops with the
+//! request to send, and later runs again from its beginning with one more response. So it is a pure function, and a run
+//! that has died makes the same calls again.
 //!
 //! A request declares whether it may be sent twice (`request`). `errors` translates a failure into a code of Cloud Control, by which
 //! `protocol::call` decides on a retry. `deletes` has the deletes with a final snapshot.
@@ -94,7 +95,7 @@ pub struct Refusal {
 /// The output of a request, in the form of the service's model, or a refusal.
 pub type ServiceResult = Result<Value, Refusal>;
 
-/// What is to be done with a resource.
+/// One create, update or delete of a resource, which may take several requests.
 #[derive(Clone, Copy, Debug)]
 pub struct Task<'t> {
     pub type_name: &'t str,
@@ -108,7 +109,7 @@ pub struct Task<'t> {
     pub before: &'t Value,
     /// The properties that it shall have, with the name and the tags that cdkd gives it.
     pub desired: &'t Value,
-    /// Whether the task may have been begun before, by a call that was not answered.
+    /// Whether this is a repeat: an earlier try may have begun the task, and its response was lost.
     pub again: bool,
     /// What [`next_of_existence_check`] has found before the first try of a create that `may_return_latest`.
     pub latest: Option<&'t str>,
@@ -118,7 +119,7 @@ pub struct Task<'t> {
     pub checkpoint: Option<&'t Checkpoint>,
 }
 
-/// What follows next.
+/// What the caller has to do next for a task.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
     Ask(ServiceRequest),
@@ -156,6 +157,7 @@ enum Stop {
     ByCloudControl,
 }
 
+/// The result of a type's code. `?` passes on a [`Stop`], such as a request that has no response yet.
 type Step<T> = Result<T, Stop>;
 
 /// How resources of a type are created, changed and deleted. What is missing goes through Cloud Control.
@@ -209,7 +211,7 @@ type Update = fn(&mut Calls<'_>, &Change<'_>) -> Step<()>;
 /// Updates a resource, and returns the attributes that have changed.
 type EverydayUpdate = fn(&mut Calls<'_>, &Change<'_>) -> Step<Map<String, Value>>;
 
-/// The types of which the service only gets the updates that people make every day.
+/// The types for which only the most common updates are direct calls, such as new code for a function.
 const EVERYDAY_UPDATES: &[(&str, EverydayUpdate)] = &[
     (api_gateway_deployment::STAGE, api_gateway_deployment::move_stage),
     (lambda_alias::NAME, lambda_alias::update),
@@ -233,7 +235,8 @@ struct ServiceOnly {
 
 const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::ONLY];
 
-/// How to find what a create would overwrite or take over, for a type whose create cannot go by the mark.
+/// How to find an existing resource that a create would overwrite or take over. It is needed if the create cannot
+/// recognize its own resource by the tag [`MARK`].
 struct ExistenceCheck {
     name: &'static str,
     /// Returns the identifier of what exists in the place of a resource with these properties.
@@ -252,7 +255,8 @@ const EXISTENCE_CHECKS: &[ExistenceCheck] = &[
     sns_subscription::EXISTENCE_CHECK,
 ];
 
-/// Whether [`next_of_existence_check`] knows a type. The creates of the other types refuse what lacks their mark.
+/// Whether a type has a check for an existing resource. The creates of other types refuse an existing resource that
+/// lacks their tag.
 pub(crate) fn has_existence_check(type_name: &str) -> bool {
     EXISTENCE_CHECKS.iter().any(|check| check.name == type_name)
 }
@@ -269,9 +273,8 @@ pub fn region_of_existence_check(type_name: &str, desired: &Value) -> Option<Reg
     if type_name == sns_subscription::TYPE.name { sns_subscription::region(desired) } else { None }
 }
 
-/// Returns what follows after the responses so far, to find out whether the resource exists already that a
-/// create of `task.desired` would make. All requests only read. `task.region` must be that of
-/// [`region_of_existence_check`], if that names one.
+/// Like [`next`], but checks whether the resource that `task.desired` describes exists already. All requests only read.
+/// `task.region` must be the result of [`region_of_existence_check`], if that returns a region.
 ///
 /// At the end, the model is `{}` and the identifier is that of the resource. The model is `Null` if the
 /// resource or its parent does not exist. Only the properties that name the resource count, so the check also
@@ -304,7 +307,7 @@ pub fn has_everyday_updates(type_name: &str) -> bool {
     EVERYDAY_UPDATES.iter().any(|(name, _)| *name == type_name)
 }
 
-/// Whether the versions of cdkd whose journals name no providers have sent all calls of a type to Cloud Control.
+/// Whether old versions of cdkd, whose journals name no provider, sent all calls for this type to Cloud Control.
 pub(crate) fn was_left_to_cloud_control(type_name: &str) -> bool {
     let later = [lambda_version::TYPE, resource_policy::OF_QUEUE, resource_policy::OF_TOPIC];
     has_everyday_updates(type_name)
@@ -317,8 +320,8 @@ pub fn is_only_way(type_name: &str) -> bool {
     ONLY.iter().any(|only| only.name == type_name)
 }
 
-/// Returns the path of a property that nobody can set, because the API of the service is the only way to a
-/// resource of this type, and the code of the type does not know the property.
+/// For a type that only its service supports, returns the path of a property that this module does not know, and so
+/// cannot set.
 pub(crate) fn unknown_property(type_name: &str, properties: &Value) -> Option<String> {
     let only = ONLY.iter().find(|only| only.name == type_name)?;
     let known = TYPES.iter().find(|known| known.name == type_name)?;
@@ -353,8 +356,8 @@ impl ServiceOnly {
     }
 }
 
-/// Returns what follows after the responses so far, to find out whether a resource exists that Cloud Control
-/// cannot read. At the end, its model is `Null` if it does not exist.
+/// Like [`next`], but reads a resource whose type Cloud Control does not support. The final model is `Null` if it does
+/// not exist.
 pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     let Some(only) = ONLY.iter().find(|only| only.name == task.type_name) else {
         return Next::ByCloudControl;
@@ -378,8 +381,8 @@ pub(crate) fn identifier_of_only_way(
     ONLY.iter().find(|only| only.name == type_name).map(|only| (only.identifier)(physical_id, properties))
 }
 
-/// Keeps a value of the wrong type from the code of a service, which would read it as false or as absent. Cloud Control knows what
-/// CloudFormation makes of it.
+/// Diverts a task that has a value of the wrong JSON type, which the code here would read as false or as absent. Cloud
+/// Control converts such a value as CloudFormation does.
 fn refuse_misfit(task: &Task<'_>) -> Option<Next> {
     if task.operation == Operation::Delete {
         return None;
@@ -392,64 +395,70 @@ fn refuse_misfit(task: &Task<'_>) -> Option<Next> {
     Some(Next::Failed { identifier: None, code: "InvalidRequest", message })
 }
 
-/// Returns what follows after the responses so far. [`Next::ByCloudControl`] comes only before the first request,
-/// so `next(task, &[])` tells who carries out a task.
+/// Returns the next request of a task, or its result, given the responses so far. [`Next::ByCloudControl`] comes only
+/// before the first request, so `next(task, &[])` tells whether a task can be a direct call.
 pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     if let Some(next) = responses.is_empty().then(|| refuse_misfit(task)).flatten() {
         return next;
     }
-    let known = TYPES.iter().find(|known| known.name == task.type_name && known.knows_all(task.desired));
-    let everyday =
+
+    let service_type = TYPES
+        .iter()
+        .find(|service_type| service_type.name == task.type_name && service_type.knows_all(task.desired));
+    let everyday_update =
         EVERYDAY_UPDATES.iter().find(|(name, _)| *name == task.type_name).map(|(_, update)| *update);
     let mut calls = Calls::new(task, responses);
+
     let done = match task.operation {
-        Operation::Create => {
-            known.and_then(|known| known.create).map(|create| create(&mut calls, task.desired))
-        }
+        Operation::Create => service_type
+            .and_then(|service_type| service_type.create)
+            .map(|create| create(&mut calls, task.desired)),
         Operation::Update => {
             let change = Change { identifier: task.identifier, before: task.before, desired: task.desired };
-            let update =
-                known.filter(|known| !known.loses_unknown(task.before)).and_then(|known| known.update);
+            let update = service_type
+                .filter(|service_type| !service_type.removes_unknown_property(task.before))
+                .and_then(|service_type| service_type.update);
             let changed = match update {
                 Some(update) => Some(update(&mut calls, &change).map(|()| Map::new())),
-                None => everyday.map(|update| update(&mut calls, &change)),
+                None => everyday_update.map(|update| update(&mut calls, &change)),
             };
-            let known = task.before.as_object().cloned().unwrap_or_default();
-            changed.map(|changed| changed.map(|changed| known.into_iter().chain(changed).collect()))
+
+            let recorded = task.before.as_object().cloned().unwrap_or_default();
+            changed.map(|result| result.map(|attributes| recorded.into_iter().chain(attributes).collect()))
         }
-        Operation::Delete => known
-            .and_then(|known| known.delete)
+        Operation::Delete => service_type
+            .and_then(|service_type| service_type.delete)
             .map(|delete| delete(&mut calls, task.identifier).map(|()| Value::Null)),
     };
+
     let Some(done) = done else { return Next::ByCloudControl };
     match done {
         Ok(attributes) => {
             let model = calls.model(attributes);
             let identifier = match task.operation {
-                Operation::Create => {
-                    schema::lookup(task.type_name).and_then(|other| schema::identifier(&other, &model))
-                }
+                Operation::Create => schema::lookup(task.type_name)
+                    .and_then(|type_schema| schema::identifier(&type_schema, &model)),
                 Operation::Update | Operation::Delete => Some(task.identifier.to_owned()),
             };
             Next::Done { identifier: identifier.unwrap_or_default(), model }
         }
         Err(Stop::ByCloudControl) if calls.responses.len() < responses.len() => Next::Failed {
-            identifier: calls.made,
+            identifier: calls.created_id,
             code: "InternalFailure",
             message: "cdkd began this change with the service's own API and could not finish it; deploy \
              again, and report it as a bug if it repeats"
                 .to_owned(),
         },
-        Err(Stop::Refused(last))
+        Err(Stop::Refused(refusal))
             if task.operation == Operation::Create
-                && calls.made.is_none()
-                && has_unknown_maker(responses, &last) =>
+                && calls.created_id.is_none()
+                && has_unknown_creator(responses, &refusal) =>
         {
             Next::Failed {
                 identifier: schema::lookup(task.type_name)
-                    .and_then(|other| schema::identifier(&other, task.desired)),
+                    .and_then(|type_schema| schema::identifier(&type_schema, task.desired)),
                 code: UNKNOWN_OWNER,
-                message: format!("{}: {}", last.code, last.message),
+                message: format!("{}: {}", refusal.code, refusal.message),
             }
         }
         Err(stop) => calls.stopped(stop),
@@ -459,9 +468,9 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
 /// The code of a create that names a resource which may be its own or somebody else's.
 pub(crate) const UNKNOWN_OWNER: &str = "UnknownOwner";
 
-/// Whether a create has found that its resource exists, and could not ask who has made it. It may be the repeat of a call
-/// whose response was lost, so the failure has to name the resource (requirement P2).
-fn has_unknown_maker(responses: &[ServiceResult], last: &Refusal) -> bool {
+/// Whether a create has found that its resource exists, and has then failed to read who created it. An earlier try may
+/// have, so the failure has to name the resource (requirement P2).
+fn has_unknown_creator(responses: &[ServiceResult], last: &Refusal) -> bool {
     let says_exists = |refusal: &Refusal| refusal.code.contains(ALREADY_EXISTS);
     !says_exists(last) && responses.iter().any(|response| response.as_ref().is_err_and(says_exists))
 }
@@ -490,9 +499,9 @@ impl ServiceType {
         names.all(|name| self.properties.contains(&name))
     }
 
-    /// Whether an update to known properties removes one that only Cloud Control knows. `before` also has the
-    /// attributes, which no update removes.
-    fn loses_unknown(&self, before: &Value) -> bool {
+    /// Whether the update removes a property that only Cloud Control knows. `before` also has the attributes, which no
+    /// update removes.
+    fn removes_unknown_property(&self, before: &Value) -> bool {
         let Some(schema) = schema::lookup(self.name) else {
             return false;
         };
@@ -514,8 +523,9 @@ const TRIES: u32 = 12;
 struct Calls<'c> {
     task: &'c Task<'c>,
     responses: std::slice::Iter<'c, ServiceResult>,
-    /// The identifier of the resource, once it exists.
-    made: Option<String>,
+    /// The identifier of the resource, once a create has made it. A later failure reports it, so that it can be cleaned
+    /// up.
+    created_id: Option<String>,
     /// Its attributes, if they are known while the create still waits.
     early_attributes: Option<Value>,
     /// How many waits the code has reached.
@@ -524,7 +534,7 @@ struct Calls<'c> {
 
 impl<'c> Calls<'c> {
     fn new(task: &'c Task<'c>, responses: &'c [ServiceResult]) -> Self {
-        Self { task, responses: responses.iter(), made: None, early_attributes: None, waits: 0 }
+        Self { task, responses: responses.iter(), created_id: None, early_attributes: None, waits: 0 }
     }
 
     /// Returns the desired properties with these attributes.
@@ -536,7 +546,8 @@ impl<'c> Calls<'c> {
         model
     }
 
-    /// Whether the refusal of a create leaves open what an earlier try of it has made. A throttled one is sent again.
+    /// Whether a repeated create may have been refused because an earlier try has succeeded. A throttled create is
+    /// simply sent again.
     fn may_hide_earlier_try(&self, refusal: &Refusal) -> bool {
         self.task.again && handler_code(refusal) != "Throttling"
     }
@@ -548,11 +559,11 @@ impl<'c> Calls<'c> {
             Stop::AskLater(request) => Next::AskLater(request),
             Stop::Wait(waiting) => {
                 let model = self.early_attributes.clone().map(|attributes| self.model(attributes));
-                Next::Wait { identifier: self.made, model, waiting }
+                Next::Wait { identifier: self.created_id, model, waiting }
             }
             Stop::ByCloudControl => Next::ByCloudControl,
             Stop::Refused(refusal) => Next::Failed {
-                identifier: self.made,
+                identifier: self.created_id,
                 code: handler_code(&refusal),
                 message: format!("{}: {}", refusal.code, refusal.message),
             },
@@ -567,7 +578,7 @@ impl<'c> Calls<'c> {
     /// Calls an action that may be refused for a reason which the caller knows. An action on a new resource is called again
     /// if not all of the service knows the resource yet.
     fn attempt(&mut self, action: Action, input: Value) -> Step<ServiceResult> {
-        let is_new = self.made.is_some() && self.task.operation == Operation::Create;
+        let is_new = self.created_id.is_some() && self.task.operation == Operation::Create;
         let mut tries = 0;
         loop {
             match self.responses.next() {
@@ -644,9 +655,9 @@ impl Change<'_> {
         properties.iter().any(|property| self.affects(property))
     }
 
-    /// Leaves the change to Cloud Control unless only these properties of the type differ. `name` is the property that
-    /// names the resource. The record has a generated name among the attributes, and another name would be a replacement.
-    fn must_only_be_of(&self, type_name: &str, name: &str, properties: &[&str]) -> Step<()> {
+    /// Hands the update to Cloud Control unless only the listed `properties` differ. `name` is the property with the
+    /// resource's name. It is ignored if the template omits it, because the record then has the generated name.
+    fn must_only_change(&self, type_name: &str, name: &str, properties: &[&str]) -> Step<()> {
         let schema = schema::lookup(type_name).unwrap_or_default();
         let is_attribute = |attribute: &str| {
             (attribute == name || schema.is_read_only(&schema::PropertyPath::new([attribute])))
@@ -684,8 +695,8 @@ impl Change<'_> {
     }
 }
 
-/// Returns the parts of an identifier for Cloud Control. That gets the call if there are more or fewer, if one stands for a secret,
-/// or if one is empty: the request would then name the parent.
+/// Splits an identifier at `|`. Hands the call to Cloud Control if the number of parts is wrong, if a part is a secret,
+/// or if a part is empty, because the request would then name the parent.
 fn parts<const COUNT: usize>(identifier: &str) -> Step<[&str; COUNT]> {
     let parts: Vec<&str> = identifier.split('|').collect();
     if parts.contains(&"") || identifier.contains(MASK) || identifier.contains("{{resolve:") {
@@ -726,10 +737,10 @@ fn tag_map(tags: &[Value]) -> Map<String, Value> {
 
 /// Returns an object whose properties begin with small letters at every depth, as in APIs with the JSON
 /// protocol.
-fn small_initials(properties: &Map<String, Value>) -> Map<String, Value> {
+fn lower_camel_case(properties: &Map<String, Value>) -> Map<String, Value> {
     fn convert(value: &Value) -> Value {
         match value {
-            Value::Object(properties) => Value::Object(small_initials(properties)),
+            Value::Object(properties) => Value::Object(lower_camel_case(properties)),
             Value::Array(items) => items.iter().map(convert).collect(),
             other => other.clone(),
         }

@@ -1,5 +1,8 @@
-//! Cloud Control reads a database without its pending changes, and its handler sends only what differs from that model. So an update
-//! back to the present value succeeds without any effect, and RDS applies the pending one afterwards.
+//! Reads the status and the pending changes of an RDS database, so that the lifecycle can wait or warn before an
+//! update.
+//!
+//! Cloud Control reads a database without its pending changes, and sends only what differs from that model. So a
+//! rollback to the current value succeeds without any effect, and RDS later applies the pending value anyway.
 //!
 //! Sources: `Translator.java` and `DBInstancePredicates.java` in aws-cloudformation-resource-providers-rds; Amazon RDS API Reference,
 //! `PendingModifiedValues` and `ClusterPendingModifiedValues`.
@@ -10,7 +13,7 @@ use super::ServiceRequest;
 use crate::resource_types::Service;
 use crate::schema::loosely_equal;
 
-/// The statuses that a change leads through, and that end by themselves. Others begin with `configuring-`.
+/// The statuses of a change in progress, which end by themselves. Further ones begin with `configuring-`.
 const CHANGING: [&str; 6] = [
     "converting-to-vpc",
     "modifying",
@@ -43,13 +46,14 @@ impl<'d> Database<'d> {
         CHANGING.contains(&status) || status.starts_with("configuring-")
     }
 
-    /// Returns the pending values, each after its name, that an update of the `changed` properties would leave pending.
+    /// Returns the pending changes that an update of the `changed` properties would not cancel, each as `{name}
+    /// {value}`.
     pub fn pending_against(&self, changed: &[String], desired: &Value) -> Vec<String> {
         let mut staying = Vec::new();
 
         for name in changed {
             let field = match name.as_str() {
-                // RDS sets it as soon as it can, and the handler cannot read it, so it sends it in any case.
+                // RDS applies a password at once. CloudFormation's handler cannot read it, and so always sends it.
                 "MasterUserPassword" => continue,
                 "EnableIAMDatabaseAuthentication" => "IAMDatabaseAuthenticationEnabled",
                 name => name,

@@ -1,4 +1,7 @@
-//! The requests to the APIs of services.
+//! Describes a direct request to an AWS service as plain data, because the core does no I/O. For example:
+//! `Service::Sqs.idempotent("GetQueueUrl").with(input)`.
+//!
+//! Each request says whether it is idempotent, so that the sender knows whether it may retry after a lost response.
 
 use serde_json::Value;
 

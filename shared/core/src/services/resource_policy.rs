@@ -1,5 +1,6 @@
-//! The policies of queues and topics, which are the parts of an `AWS::SQS::QueuePolicy` and an `AWS::SNS::TopicPolicy`. The
-//! handlers of CloudFormation wait 60 and 30 seconds after each operation.
+//! Sets the policy of one queue or topic by a direct call. cdkd splits each `AWS::SQS::QueuePolicy` and
+//! `AWS::SNS::TopicPolicy` into such policies, one per queue or topic. Cloud Control would wait 60 and 30 seconds after
+//! each operation.
 //!
 //! Sources: Amazon SQS API Reference; Amazon SNS API Reference.
 
@@ -31,7 +32,7 @@ pub(super) const OF_TOPIC: ServiceType = ServiceType {
     delete: Some(|calls, arn| set_of_topic(calls, arn, &default_of_topic(arn), &["NotFound"])),
 };
 
-/// Both services overwrite a policy without a word.
+/// SQS and SNS silently overwrite a policy, so the lifecycle checks for an existing one before a create.
 pub(super) const EXISTS_ON_QUEUE: ExistenceCheck = ExistenceCheck {
     name: OF_QUEUE.name,
     find: |calls, policy| {
@@ -62,7 +63,7 @@ fn new_document(policy: &Value) -> Step<&Value> {
     policy.get("PolicyDocument").ok_or(Stop::ByCloudControl)
 }
 
-/// `gone` are the codes that are no error.
+/// Sets the policy of a queue. The error codes in `gone` are ignored.
 fn set_of_queue(calls: &mut Calls<'_>, url: &str, policy: &Value, gone: &[&str]) -> Step<()> {
     let input = json!({ "QueueUrl": url, "Attributes": { "Policy": document(policy) } });
     calls.try_call(Sqs.idempotent("SetQueueAttributes"), input, gone).map(drop)

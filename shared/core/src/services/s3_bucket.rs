@@ -1,4 +1,5 @@
-//! `AWS::S3::Bucket`. The handler of CloudFormation waits a quarter of a minute after a create.
+//! Creates an `AWS::S3::Bucket` with common settings by direct calls to S3. Cloud Control would wait 15 seconds after
+//! the create. Updates, deletes and buckets with other settings go through Cloud Control.
 //!
 //! Source: Amazon S3 API Reference.
 
@@ -41,8 +42,10 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
 /// What S3 says of a bucket without tags, and of one in another region.
 const EXISTS: &[&str] = &["NoSuchTagSet", "PermanentRedirect"];
 
-/// S3 says which policy has refused a request only within an account or an organization (Amazon S3 User Guide, "Troubleshoot access
-/// denied (403 Forbidden) errors"). A bucket of the own account needs no policy of its own that allows it.
+/// Converts a refused read to an error. A denial that does not blame a policy of this account means that another
+/// account has the name. S3 names the denying policy only within an account or an organization (Amazon S3 User Guide,
+/// "Troubleshoot access denied (403 Forbidden) errors"), and a bucket of this account needs no bucket policy to allow
+/// the read.
 fn unreadable(name: &str, refusal: Refusal) -> Stop {
     let blames_own_policy =
         refusal.message.contains("not authorized") && !refusal.message.contains("no resource-based policy");
@@ -73,13 +76,14 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
 
     match calls.attempt(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
         Err(refusal) if refusal.code == "NoSuchBucket" => make(calls, name)?,
-        // The earlier try found no bucket, so it is the one that made this, and did not come to the tags.
+        // The name was free before the earlier try, so that try has created this bucket, and stopped before it set the
+        // tags.
         Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => {}
         Err(refusal) if refusal.code == "NoSuchTagSet" => return Err(made_by_others()),
         Err(refusal) => return Err(unreadable(name, refusal)),
-        Ok(there) => calls.must_be_ours(&there["TagSet"])?,
+        Ok(tagging) => calls.must_be_ours(&tagging["TagSet"])?,
     }
-    calls.made = Some(name.to_owned());
+    calls.created_id = Some(name.to_owned());
 
     let tags = items(bucket, "Tags");
     if !tags.is_empty() {
@@ -107,7 +111,7 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
         put(calls, name, "PutBucketVersioning", "VersioningConfiguration", versioning)?;
     }
 
-    // Cloud Control knows the other attributes.
+    // The other attributes are read from Cloud Control.
     Ok(json!({ "BucketName": name }))
 }
 

@@ -1,4 +1,5 @@
-//! The update of an `AWS::Scheduler::Schedule` in a group of its own, where Cloud Control does not find it (requirement P23).
+//! Builds the update of an `AWS::Scheduler::Schedule` outside of the default group. Cloud Control does not find such a
+//! schedule, so cdkd calls the service directly (requirement P23).
 //!
 //! `UpdateSchedule` resets whatever a request leaves out. So the patch is applied to what `GetSchedule` has returned, as Cloud
 //! Control would do it.
@@ -7,7 +8,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{patched, pick, small_initials};
+use super::{lower_camel_case, patched, pick};
 use crate::text::parse_time;
 
 /// The parameters in the body of `UpdateSchedule`.
@@ -29,7 +30,7 @@ const PARAMETERS: &[&str] = &[
 pub fn update_request(live: &Value, patch: &Value) -> Value {
     let mut request = Value::Object(pick(&patched(live, patch), PARAMETERS));
 
-    // The API counts seconds. It refuses a text that is no time, and says so.
+    // The API takes seconds since the epoch. A text that is no time is sent unchanged, so that the API reports it.
     for name in ["StartDate", "EndDate"] {
         if let Some(time) = request[name].as_str().and_then(parse_time) {
             request[name] = json!(time.as_secs());
@@ -47,7 +48,7 @@ fn use_names_of_ecs(task: &mut Map<String, Value>) {
     for name in ["CapacityProviderStrategy", "PlacementConstraints", "PlacementStrategy"] {
         for item in task.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten() {
             if let Value::Object(members) = item {
-                *members = small_initials(members);
+                *members = lower_camel_case(members);
             }
         }
     }

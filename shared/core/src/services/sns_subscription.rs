@@ -1,4 +1,6 @@
-//! `AWS::SNS::Subscription`.
+//! Creates, updates and deletes an `AWS::SNS::Subscription` by direct calls to SNS, which are faster than Cloud
+//! Control. `Subscribe` also succeeds for an existing subscription, so the lifecycle first checks with
+//! [`EXISTENCE_CHECK`] that it takes over nobody else's.
 //!
 //! Source: Amazon SNS API Reference.
 
@@ -46,6 +48,7 @@ fn create(calls: &mut Calls<'_>, subscription: &Value) -> Step<Value> {
     input.insert("Attributes".into(), attributes);
     // Otherwise the response has no ARN until the receiver has confirmed the subscription.
     input.insert("ReturnSubscriptionArn".into(), json!(true));
+
     let subscribe = |calls: &mut Calls<'_>, _: &str| {
         // This also succeeds if the subscription exists. Only `find` tells whether it does.
         let arn = match calls.attempt(Sns.idempotent("Subscribe"), input.clone().into())? {
@@ -53,22 +56,23 @@ fn create(calls: &mut Calls<'_>, subscription: &Value) -> Step<Value> {
             Err(refusal) if refusal.message.contains("already exists") => return Err(made_by_others()),
             Err(refusal) => return Err(Stop::Refused(refusal)),
         };
-        calls.made = Some(arn.clone());
+        calls.created_id = Some(arn.clone());
         is_alive(calls, subscription, &arn)
     };
-    // Each poll subscribes again, because a subscription of the deleted topic never comes to life.
+
+    // Each poll subscribes again, because SNS may have returned the dead subscription of a deleted topic.
     calls.begin_and_wait(CREATE, |_| Ok(String::new()), subscribe)?;
-    Ok(json!({ "Arn": calls.made }))
+    Ok(json!({ "Arn": calls.created_id }))
 }
 
 /// Whether the topic lists a subscription. For a while, SNS returns that of a deleted topic with the same name, which delivers
 /// nothing (aws-cloudformation-resource-providers-sns, pull request 70).
 fn is_alive(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> Step<bool> {
-    let is_it = |there: &Value| {
-        there["SubscriptionArn"] == arn || !is_confirmed(there) && has_same_protocol(there, subscription)
+    let is_this_subscription = |listed: &Value| {
+        listed["SubscriptionArn"] == arn || !is_confirmed(listed) && has_same_protocol(listed, subscription)
     };
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
-    match search(calls, "ListSubscriptionsByTopic", topic, is_it) {
+    match search(calls, "ListSubscriptionsByTopic", topic, is_this_subscription) {
         // A topic of another account may allow nothing but to subscribe.
         Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => Ok(true),
         found => found.map(|found| found.is_some()),
@@ -87,12 +91,13 @@ fn find(calls: &mut Calls<'_>, subscription: &Value) -> Step<Option<String>> {
         );
         return Err(refused("InvalidRequest", &message));
     }
-    // One that nobody has confirmed does not count, because it delivers nothing and also outlives the stack that has made it
+
+    // An unconfirmed subscription is ignored, because it delivers nothing, and outlives the stack that has created it
     // (requirement P20).
-    let is_same = |there: &Value| {
-        is_confirmed(there)
-            && has_same_protocol(there, subscription)
-            && ["TopicArn", "Endpoint"].iter().all(|name| text(there, name) == text(subscription, name))
+    let is_same = |listed: &Value| {
+        is_confirmed(listed)
+            && has_same_protocol(listed, subscription)
+            && ["TopicArn", "Endpoint"].iter().all(|name| text(listed, name) == text(subscription, name))
     };
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
     match search(calls, "ListSubscriptionsByTopic", topic, is_same) {
@@ -123,9 +128,10 @@ fn search(
 ) -> Step<Option<String>> {
     loop {
         let page = calls.call(Sns.idempotent(action), input.clone())?;
-        if let Some(there) = items(&page, "Subscriptions").iter().find(|subscription| is_wanted(subscription))
+        if let Some(listed) =
+            items(&page, "Subscriptions").iter().find(|subscription| is_wanted(subscription))
         {
-            return Ok(Some(text(there, "SubscriptionArn").to_owned()));
+            return Ok(Some(text(listed, "SubscriptionArn").to_owned()));
         }
         match text(&page, "NextToken") {
             "" => return Ok(None),

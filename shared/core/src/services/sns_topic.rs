@@ -1,4 +1,5 @@
-//! `AWS::SNS::Topic`. The handler of CloudFormation sleeps 45 seconds after each delete.
+//! Creates, updates and deletes an `AWS::SNS::Topic` by direct calls to SNS. Cloud Control would wait 45 seconds after
+//! each delete.
 //!
 //! Source: Amazon SNS API Reference.
 
@@ -49,6 +50,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         let input = json!({ "TopicArn": arn, "AttributeName": name, "AttributeValue": value });
         calls.call(Sns.idempotent("SetTopicAttributes"), input)?;
     }
+
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
         calls.call(Sns.idempotent("TagResource"), json!({ "ResourceArn": arn, "Tags": tags }))?;

@@ -1,4 +1,5 @@
-//! `AWS::SQS::Queue`. The handlers of CloudFormation wait half a minute after a create and after a delete.
+//! Creates, updates and deletes an `AWS::SQS::Queue` by direct calls to SQS. Cloud Control would wait half a minute
+//! after a create and after a delete.
 //!
 //! Source: Amazon SQS API Reference.
 
@@ -42,22 +43,23 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
     let name = text(queue, "QueueName");
     let mut input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true) });
     let own_tags = tag_map(&items(queue, "Tags"));
-    let made = |calls: &Calls<'_>, url: &Value| json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url });
+    let attributes_of =
+        |calls: &Calls<'_>, url: &Value| json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url });
 
     // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes.
     let found = calls.try_call(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }), GONE)?;
-    if let Some(url) = found.as_ref().map(|there| &there["QueueUrl"])
+    if let Some(url) = found.as_ref().map(|output| &output["QueueUrl"])
         && let Some(tags) = read_tags(calls, url)?
     {
-        let Err(foreign) = calls.must_be_ours(&tags) else { return Ok(made(calls, url)) };
+        let Err(foreign) = calls.must_be_ours(&tags) else { return Ok(attributes_of(calls, url)) };
 
-        // A deleted queue may seem to exist for a minute, and only a create tells the difference. Without tags, it leaves a
-        // queue that exists as it is.
+        // A deleted queue may seem to exist for a minute, and only a create tells the difference. This probe is sent
+        // without tags, so that it leaves an existing queue unchanged.
         match calls.attempt(Sqs.action("CreateQueue"), input.clone())? {
             Err(refusal) if DELETED.contains(&refusal.code.as_str()) => {}
             Ok(_) if has_probe_made_queue(calls, url, &tags)? => {
                 calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": own_tags }))?;
-                return Ok(made(calls, url));
+                return Ok(attributes_of(calls, url));
             }
             _ => return Err(foreign),
         }
@@ -66,7 +68,7 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
     input["tags"] = own_tags.into();
     // While SQS holds the name of a deleted queue, this is a conflict, and the whole call is repeated (requirement P17).
     let created = calls.call(Sqs.action("CreateQueue"), input)?;
-    Ok(made(calls, &created["QueueUrl"]))
+    Ok(attributes_of(calls, &created["QueueUrl"]))
 }
 
 /// Returns the tags of a queue, unless it is gone.
@@ -75,7 +77,8 @@ fn read_tags(calls: &mut Calls<'_>, url: &Value) -> Step<Option<Value>> {
     Ok(output.map(|mut output| output["Tags"].take()))
 }
 
-/// If SQS has let go of the name just before the probe, that has made a queue. It has no tags, unlike the deleted one if that was cdkd's.
+/// Whether the probe has created a queue, because SQS has released the name just before. The new queue has no tags,
+/// while a deleted queue of cdkd had some.
 fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value) -> Step<bool> {
     if earlier_tags[MARK].is_null() {
         return Ok(false);
@@ -94,6 +97,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         let input = json!({ "QueueUrl": url, "Attributes": attributes });
         calls.call(Sqs.idempotent("SetQueueAttributes"), input)?;
     }
+
     let (tags, keys) = change.tags();
     if !tags.is_empty() {
         calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": tag_map(&tags) }))?;

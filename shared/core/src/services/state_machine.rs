@@ -1,4 +1,6 @@
-//! A new definition for an `AWS::StepFunctions::StateMachine`. Every other call goes through Cloud Control.
+//! Gives an `AWS::StepFunctions::StateMachine` a new definition by a direct call, and waits until it is live. Many
+//! deploys make this update, and Cloud Control is slower. Every other call for a state machine goes through Cloud
+//! Control.
 //!
 //! Source: AWS Step Functions API Reference.
 
@@ -17,11 +19,12 @@ const UPDATE: Timeout = Timeout {
 };
 
 pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
-    change.must_only_be_of(NAME, "StateMachineName", &["DefinitionString"])?;
+    change.must_only_change(NAME, "StateMachineName", &["DefinitionString"])?;
     let definition = &change.desired["DefinitionString"];
     if !definition.is_string() || change.desired.get("DefinitionSubstitutions").is_some() {
         return Err(Stop::ByCloudControl);
     }
+
     let send = |calls: &mut Calls<'_>| {
         let input = json!({ "stateMachineArn": change.identifier, "definition": definition });
         let updated = calls.attempt(StepFunctions.idempotent("UpdateStateMachine"), input)?;
@@ -31,6 +34,7 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<Str
         })?;
         Ok(text(&updated, "revisionId").to_owned())
     };
+
     // Executions get the old definition for a moment.
     let revision = calls.begin_and_wait(UPDATE, send, |calls, revision| {
         let input = json!({ "stateMachineArn": change.identifier });

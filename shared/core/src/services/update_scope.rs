@@ -1,5 +1,7 @@
-//! Says what a direct update writes, where that is not just the properties that have changed. A plan needs it to tell which
-//! changes by hand are overwritten.
+//! Says which properties a direct call to a service really writes in an update. Some requests write more than has
+//! changed: `PutRule` sets all settings of a rule. Some lists are written item by item.
+//!
+//! A plan needs this to tell which manual changes in AWS the update would overwrite.
 
 use super::{events_rule, iam_instance_profile, iam_role, lambda_alias};
 
