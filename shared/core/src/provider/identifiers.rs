@@ -58,13 +58,13 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
     // A resource that only CloudFormation can manage is identified by its stack.
     let stack = state.stack();
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
-        let known = match stack {
+        let recorded = match stack {
             Some(_) if single_resource_stack::is_in_stack_of_handle(state) => None,
             Some(stack) => Some(vec![stack.to_owned()]),
             // The command line tool has made it.
             None => deletes::identifiers(type_name, physical_id, properties),
         };
-        return known
+        return recorded
             .into_iter()
             .flatten()
             .map(|identifier| (type_name.to_owned(), identifier.into()))

@@ -1,4 +1,6 @@
-//! The custom resources that CDK adds to a resource with data, and whose handlers remove something of it when they are deleted.
+//! Lists the *companions*: custom resources that CDK adds to another resource (the *target*), and whose delete removes
+//! something from it. For example, `Custom::S3AutoDeleteObjects` empties its bucket. Plans and deletes use this list to
+//! keep a companion from emptying a resource that stays.
 //!
 //! Source: the handlers in `custom-resource-handlers` of `aws-cdk-lib`.
 
@@ -101,6 +103,6 @@ fn is(value: &Value, expected: bool) -> bool {
     *value == expected || value.as_str().and_then(|text| text.parse().ok()) == Some(expected)
 }
 
-const fn deletes_if(is_so: bool) -> OnDelete {
-    if is_so { OnDelete::DeletesData } else { OnDelete::KeepsData }
+const fn deletes_if(condition: bool) -> OnDelete {
+    if condition { OnDelete::DeletesData } else { OnDelete::KeepsData }
 }

@@ -1,4 +1,4 @@
-//! The addresses of resources in the AWS console.
+//! Builds the URL of a resource's page in the AWS console, so that cdkd can link to the resources of a stack.
 
 use crate::name::Region;
 

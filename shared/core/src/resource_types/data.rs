@@ -1,4 +1,8 @@
-//! The types whose resources hold something that no deploy can bring back, and those that are known to hold nothing.
+//! Says whether deleting a resource loses data. [`holds_data`] lists the types that certainly hold some, such as
+//! tables, and [`is_stateless`] the types that certainly hold none, such as roles. For any other type, cdkd does not
+//! know.
+//!
+//! The protection against data loss, rollbacks and the retries of failed deletes depend on these answers.
 
 use serde_json::Value;
 
@@ -157,8 +161,8 @@ pub fn holds_data(type_name: &str) -> bool {
     WITH_DATA.contains(&type_name)
 }
 
-/// Whether an app needs the data that a resource holds. It works as well with an empty log group, which is often named after
-/// its writer and so cannot outlast that.
+/// Whether the app depends on the data in a resource. A log group is excluded: the app works as well with an empty one,
+/// and it is often named after its writer, and so replaced with it.
 pub(crate) fn holds_data_of_app(type_name: &str) -> bool {
     holds_data(type_name) && type_name != "AWS::Logs::LogGroup"
 }

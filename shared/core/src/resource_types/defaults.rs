@@ -1,12 +1,14 @@
-//! The values that AWS gives to properties which a template leaves out. Without one, nobody can tell a hotfix of such a property from
-//! the choice of AWS, and a plan says nothing.
+//! The default values that AWS gives to some properties which a template leaves out.
+//!
+//! A plan warns if an update would overwrite a manual change. For a property that the template does not set, it needs
+//! the default to tell a manual change from AWS's own value. Without a default here, the plan does not warn.
 
 use serde_json::{Value, json};
 
 use super::fixed_defaults;
 
-/// Returns the value that a resource with these `properties` has for another one, if it is known. It is null if the resource then
-/// lacks that. Only for the [`fixed_defaults`] does another value also count as drift.
+/// Returns the default of `property` for a resource with these `properties`, if it is known. Null means that the
+/// property is absent by default. A different value is also reported as drift only for the [`fixed_defaults`].
 pub(crate) fn default_value(type_name: &str, property: &str, properties: &Value) -> Option<Value> {
     Some(match (type_name, property) {
         ("AWS::Events::Rule", "Description" | "EventPattern" | "RoleArn" | "ScheduleExpression")

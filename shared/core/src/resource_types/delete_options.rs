@@ -1,7 +1,10 @@
-//! Which write-only properties a delete may need. CloudFormation gives them to a handler, and Cloud Control cannot.
+//! Classifies write-only properties by whether a delete needs them, such as `ForceDelete` or `FinalSnapshotName`.
+//!
+//! CloudFormation passes the template's properties to the delete handler, but Cloud Control passes only the identifier.
+//! If a delete needs such a property, cdkd makes it through a temporary CloudFormation stack.
 
-/// The names of the properties with write-only parts in `schema/types.txt` that only a create or an update uses. They are
-/// model-labelled, by their names and types. A name that a later schema brings counts as needed until it is added.
+/// The properties with write-only parts in `schema/types.txt` that only a create or an update uses. The list is
+/// model-labelled, from their names and types. A property of a later schema is treated as needed until it is added.
 const UNUSED: &str = include_str!("unused_by_deletes.txt");
 
 /// Without one of these, a delete does less, waits longer, or fails.
@@ -25,6 +28,7 @@ const FORCING: &[&str] = &[
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeleteUse {
     Unused,
+    /// The delete needs it to be complete, but no data is lost without it.
     Forcing,
     /// It may save something, as `FinalSnapshotName` does.
     Needed,

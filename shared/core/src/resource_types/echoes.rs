@@ -1,5 +1,6 @@
-//! Takes the values out of a model that a service returns with a read and refuses in an update. This keeps common types
-//! quick. All others take a [temporary stack](crate::provider::temporary_stack).
+//! Removes *echoes* from a model: values that a service returns in a read, but refuses in an update. Cloud Control
+//! patches the model that it has read, and sends all of it, so an echo makes the update fail. These functions fix that
+//! for common types. Other types need a slower [temporary stack](crate::provider::temporary_stack).
 //!
 //! Each function gets the model that Cloud Control would send, and the properties of the template. Sources: `src/revert` of
 //! go-to-k/cdk-real-drift and `src/provisioning/cc-read-back-*.ts` of go-to-k/cdkd, which have met these refusals in real accounts.
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use crate::json::is_switched_off;
 
-/// Removes those of these properties that the template does not set.
+/// Removes the properties in `names` from the model, unless the template sets them.
 fn remove(model: &mut Value, desired: &Value, names: &[&str]) {
     if let Some(model) = model.as_object_mut() {
         model.retain(|name, _| !names.contains(&name.as_str()) || desired.get(name).is_some());

@@ -1,4 +1,6 @@
-//! Resources that can serve only one owner at a time, such as a target group with its load balancer.
+//! Lists the *exclusive* resources, which can belong to only one owner at a time. For example, a target group belongs
+//! to one load balancer. AWS refuses a new owner while the old one exists, so a run does not move such a resource if it
+//! also changes the owner.
 //!
 //! Sources: the errors `TargetGroupAssociationLimit` of Elastic Load Balancing and `Resource.AlreadyAssociated` of EC2.
 
@@ -8,7 +10,8 @@ const TARGET_GROUP: &str = "AWS::ElasticLoadBalancingV2::TargetGroup";
 
 const ADDRESS: &str = "AWS::EC2::EIP";
 
-/// The type of such a resource, that of a resource which gives it an owner, and the properties of that one which tell the owner.
+/// Each entry has the exclusive type, the type that links it to an owner, and the properties of the link that identify
+/// the owner.
 const LINKS: &[(&str, &str, &[&str])] = &[
     // These types are the owners themselves. A change of one of the listed properties means another owner.
     (ADDRESS, "AWS::EC2::NatGateway", &["SubnetId", "ConnectivityType", "PrivateIpAddress"]),
@@ -24,9 +27,12 @@ pub(crate) fn is_exclusive(type_name: &str) -> bool {
     LINKS.iter().any(|(exclusive, ..)| *exclusive == type_name)
 }
 
-/// Returns the owner to which a resource of the type `link` gives one of the type `exclusive` that it uses.
+/// Returns a key for the owner to which a resource of the type `link`, with these `properties`, attaches a resource of
+/// the type `exclusive`.
 pub(crate) fn owner_through(exclusive: &str, link: &str, properties: &Value) -> Option<String> {
-    let (.., names) = LINKS.iter().find(|(first, second, _)| *first == exclusive && *second == link)?;
+    let (.., names) = LINKS
+        .iter()
+        .find(|(exclusive_type, link_type, _)| *exclusive_type == exclusive && *link_type == link)?;
     let values: Vec<&str> = names.iter().map(|name| properties[name].as_str().unwrap_or_default()).collect();
     let owner = values.join("|");
     // The ARNs of a load balancer and of its listeners have its id in the same place.

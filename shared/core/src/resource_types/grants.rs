@@ -1,6 +1,8 @@
-//! The types that give somebody a permission without a policy document.
+//! Lists the types and settings that grant access without an IAM policy document, such as an access key or a public
+//! function URL. A plan shows changes of these among its security-relevant changes.
 
-/// By type, the properties in which each new item is a permission. Without any, the resource as a whole is one.
+/// For each type, the properties in which each new item grants a permission. If the list is empty, the resource itself
+/// does.
 const GRANTING: &[(&str, &[&str])] = &[
     ("AWS::ACMPCA::Permission", &[]),
     ("AWS::Cognito::IdentityPoolRoleAttachment", &[]),

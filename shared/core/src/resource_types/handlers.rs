@@ -1,4 +1,8 @@
-//! What the handlers of `aws-cdk-lib` 2.276 do if they get a second `Create`, and which of their attributes are credentials.
+//! Facts about the custom resource handlers of `aws-cdk-lib` 2.276.
+//!
+//! [`second_create`] says whether a handler can safely get a second `Create`. That happens when a stack returns to
+//! CloudFormation, which cannot import a custom resource. [`returns_credential`] says which attributes of an
+//! `AwsCustomResource` have to stay out of the state record.
 //!
 //! The sources are folders below `custom-resource-handlers/dist` in that package, unless they begin with the name of a module.
 
@@ -31,7 +35,8 @@ const HARMLESS: &[&str] = &[
     "Custom::OpenSearchAccessPolicy",
 ];
 
-/// The other types of CDK, by their beginnings. A deployment to a bucket, for example, deletes the objects that were added since.
+/// The prefixes of CDK's other types, whose second create may do harm. A bucket deployment, for example, deletes the
+/// objects that were added since.
 const OTHERS_OF_CDK: &[&str] = &[
     "Custom::AWSCDK",
     "Custom::CDKBucketDeployment",
@@ -44,7 +49,7 @@ const OTHERS_OF_CDK: &[&str] = &[
     "Custom::S3ObjectCopy",
 ];
 
-/// CDK's handlers whose types do not tell them from those of users, each by properties that it has.
+/// CDK's handlers that use a generic type name. Each is recognized by a set of properties.
 const PROPERTIES_OF_CDK: &[&[&str]] = &[
     // `triggers/lambda`
     &["HandlerArn"],
@@ -54,11 +59,13 @@ const PROPERTIES_OF_CDK: &[&[&str]] = &[
     &["eksClusterId", "eksNamespace", "roleName"],
 ];
 
-/// How the actions of AWS begin that only read, and the words of those among them that generate something all the same.
+/// The prefixes of the API actions that only read.
 const READING: [&str; 7] = ["batchget", "describe", "get", "head", "list", "query", "scan"];
+/// An action with one of these words generates something, even if its name sounds like a read.
 const GENERATING: [&str; 3] = ["credential", "random", "token"];
 
-/// Actions by their beginnings, each with the end of a field of its response that is a credential although its name does not say so.
+/// Credentials whose names do not reveal them, each as the prefix of an action and the suffix of a field in its
+/// response.
 const RETURNED_CREDENTIALS: &[(&str, &str)] = &[
     ("createactivation", "ActivationCode"),
     ("createapikey", "apiKey.id"),

@@ -1,4 +1,5 @@
-//! What an import into CloudFormation does to a resource.
+//! Says whether importing a resource into a CloudFormation stack changes the resource. cdkd has to know that before it
+//! returns a stack to CloudFormation, or updates a resource through a temporary stack.
 //!
 //! CloudFormation ends an import with a call of the update handler, which gets the template of the import as both the old and the new
 //! one. What the handler writes stays, even if the import is rolled back.
@@ -6,7 +7,8 @@
 //! Sources: "Phase 5 import semantics", a public measurement with `CloudTrail` of October 2026, and the handlers in the repositories
 //! `aws-cloudformation/aws-cloudformation-resource-providers-…`.
 
-/// The types whose import is known to write nothing but the tags `aws:cloudformation:…`. A step is one of that measurement.
+/// The types whose import is known to write only the tags `aws:cloudformation:…`. The step numbers refer to the
+/// measurement above.
 const WRITE_NOTHING: &[&str] = &[
     "AWS::DynamoDB::Table",    // Step 5.3
     "AWS::Events::Rule",       // Step 5.9

@@ -1,4 +1,6 @@
-//! An update of a table may create or delete only one global secondary index. So a deploy changes them one after the other.
+//! Splits a change of several global secondary indexes of a DynamoDB table into single steps, because one update may
+//! create or delete only one index. The lifecycle sends the result of [`next`] as an update, again and again, until it
+//! returns `None`.
 //!
 //! Sources: cloudformation-coverage-roadmap issue 229; Amazon DynamoDB Developer Guide, "Quotas".
 
@@ -18,8 +20,8 @@ fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
     listed(list).iter().find(|item| item[field] == *name)
 }
 
-/// Returns the desired properties with the indexes that the table has, and one change of them. New indexes come first, so that
-/// a failure finds the old ones still there.
+/// Returns the properties for the next update, which adds or removes one index. Returns `None` if at most one change is
+/// left. Indexes are added first, so that the old ones still exist after a failure.
 fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
     let lacks =
         |table: &Value, index: &Value| find(&table[INDEXES], "IndexName", &index["IndexName"]).is_none();
@@ -27,16 +29,20 @@ fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
         listed(&desired[INDEXES]).iter().partition(|index| lacks(live, index));
     let mut removed: Vec<&Value> =
         listed(&live[INDEXES]).iter().filter(|index| lacks(desired, index)).collect();
+
     if added.len() + removed.len() < 2 {
         return None;
     }
+
     let has_room = indexes.len() + removed.len() < MOST_INDEXES;
     if !added.is_empty() && (has_room || removed.is_empty()) {
         indexes.push(added.remove(0));
     } else {
         removed.pop();
     }
-    // A read returns more than an update takes, so the record counts where it has the index.
+
+    // The indexes that are removed later stay for now. They are taken from the record, because a read returns fields
+    // that an update refuses.
     let as_recorded =
         |index| find(&recorded[INDEXES], "IndexName", &Value::from(name_of(index))).unwrap_or(index);
     indexes.extend(removed.into_iter().map(as_recorded));
@@ -44,6 +50,8 @@ fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
     let mut properties = desired.clone();
     properties[INDEXES] = indexes.into_iter().cloned().collect();
     properties[DEFINITIONS] = definitions_of_keys(&properties, [desired, live]).into();
+
+    // The replicas of a global table may have settings only for indexes that exist.
     let all = properties[INDEXES].clone();
     for replica in properties.get_mut("Replicas").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(settings) = replica.get_mut(INDEXES).and_then(Value::as_array_mut) {

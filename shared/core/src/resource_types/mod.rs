@@ -1,7 +1,8 @@
-//! What is special about a resource type and stands in no schema. Each type has one entry, in the file of its service.
+//! Facts about resource types that CloudFormation's schemas do not give, such as how long a create takes, or whether a
+//! type holds data. Other modules look them up here instead of matching on type names.
 //!
-//! Small services share the file of their area. What holds for all types of a service is a function in its file.
-//! The requests of the types that cdkd makes itself are in [`crate::services`].
+//! [`facts`] returns the [`TypeFacts`] of a type. These entries are in `by_service`. The other files each answer one
+//! question for many types. The requests that cdkd sends to services directly are in [`crate::services`].
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -99,7 +100,7 @@ pub(crate) fn fixed_defaults(type_name: &str, properties: &Value) -> serde_json:
     }
 }
 
-/// Returns the facts about a type. About most types there is nothing to say.
+/// Returns the facts about a type. Most types have no entry, and get the defaults.
 pub fn facts(type_name: &str) -> &'static TypeFacts {
     static ALL: LazyLock<HashMap<&str, &TypeFacts>> =
         LazyLock::new(|| all().map(|facts| (facts.name, facts)).collect());
@@ -117,14 +118,15 @@ impl TypeFacts {
         matches!(self.plan.grant, Some(Grant::Rules))
     }
 
-    /// Returns the parent of a resource that Cloud Control can create, but neither read, update nor delete.
+    /// If Cloud Control can create a resource but not find it again, returns the parent that hides it, such as the
+    /// group of a schedule.
     pub fn hidden_scope(&self, properties: &Value) -> Option<String> {
         let (property, visible) = self.identity.scope_outside_identifier?;
         properties[property].as_str().filter(|scope| *scope != visible).map(str::to_owned)
     }
 }
 
-/// Whether AWS lists the resources of a type with those of another one.
+/// Whether resources of this type also appear in a list property of another type, as an inline policy does in its role.
 pub fn is_listed(type_name: &str) -> bool {
     static LISTED: LazyLock<Vec<&str>> = LazyLock::new(|| {
         SERVICES

@@ -1,9 +1,12 @@
-//! Stores that are billed either on demand or by their capacity.
+//! Handles the import of a table or stream that is billed on demand in AWS, while its template sets a capacity and
+//! omits the billing mode.
+//!
+//! AWS ignores a capacity unless the same update also ends the on-demand mode. So the import records the mode that AWS
+//! has, and the next deploy sees that it changes.
 
 use serde_json::{Value, json};
 
-/// A store that AWS has on demand, while its template gives it a capacity and leaves the mode to its default. AWS ignores a capacity
-/// unless the same update ends that mode.
+/// The on-demand mode that a resource has in AWS, and the names of the properties concerned.
 pub(crate) struct OnDemand {
     pub mode_property: &'static str,
     pub mode: Value,
@@ -11,7 +14,8 @@ pub(crate) struct OnDemand {
 }
 
 impl OnDemand {
-    pub fn find(type_name: &str, wanted: &Value, found: &Value) -> Option<Self> {
+    /// Returns the mode if the `live` model is on demand, and the `wanted` properties have a capacity but no mode.
+    pub fn find(type_name: &str, wanted: &Value, live: &Value) -> Option<Self> {
         let (mode_property, mode, capacity_property) = match type_name {
             "AWS::DynamoDB::Table" => ("BillingMode", json!("PAY_PER_REQUEST"), "ProvisionedThroughput"),
             "AWS::DynamoDB::GlobalTable" => {
@@ -24,7 +28,7 @@ impl OnDemand {
         };
 
         let wants_capacity = wanted.get(capacity_property).is_some() && wanted.get(mode_property).is_none();
-        (wants_capacity && found[mode_property] == mode).then_some(Self {
+        (wants_capacity && live[mode_property] == mode).then_some(Self {
             mode_property,
             mode,
             capacity_property,

@@ -1,6 +1,7 @@
-//! The types whose resources cannot exist without another one.
+//! Lists the resources that AWS deletes together with their parent, such as the versions of a Lambda function. Such a
+//! resource is gone with its parent even if its deletion policy retains it.
 
-/// The types whose delete takes others along, each with those others. Source: the API references of `DeleteFunction`,
+/// Each parent type, with the types that its delete removes too. Source: the API references of `DeleteFunction`,
 /// `DeleteStateMachine`, `DeleteRestApi`, `DeleteApi` and `DeleteLogGroup`.
 const PARTS: [(&str, &[&str]); 5] = [
     ("AWS::Lambda::Function", &["AWS::Lambda::Alias", "AWS::Lambda::Version"]),
@@ -12,5 +13,5 @@ const PARTS: [(&str, &[&str]); 5] = [
 
 /// Whether AWS deletes a resource of the type `part` together with the one of the type `whole` that it belongs to.
 pub(crate) fn is_deleted_with(part: &str, whole: &str) -> bool {
-    PARTS.iter().any(|(of, parts)| *of == whole && parts.contains(&part))
+    PARTS.iter().any(|(parent, parts)| *parent == whole && parts.contains(&part))
 }

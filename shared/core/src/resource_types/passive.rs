@@ -1,4 +1,7 @@
-//! The types that run no code and do nothing by themselves, so that a new stack may [create them early](crate::run::early).
+//! Lists the *passive* types, which run no code and do nothing until something uses them, such as a queue.
+//!
+//! A new stack may [create such resources early](crate::run::early), before the stacks that it depends on are deployed.
+//! Nothing notices them, and they can be deleted again if the run fails.
 
 use serde_json::Value;
 
@@ -28,8 +31,8 @@ const CACHE: &[&str] = &[
 const TABLE: &[&str] = &["DeletionProtectionEnabled", "GlobalTableSourceArn", "ImportSourceSpecification"];
 const POLICY: &[&str] = &["Groups", "Users"];
 
-/// Each type has the settings, at any depth, with which it is not passive. They make a resource copy data that a producer may still
-/// write, reach out to others, or refuse its delete.
+/// Each passive type, with the settings (at any depth) that make a resource not passive. With such a setting, it copies
+/// data that another stack may still write, contacts other resources, or refuses its delete.
 ///
 /// SSM parameters and DNS records are missing because they show values to others, and KMS keys because their delete takes a week.
 const PASSIVE: &[(&str, &[&str])] = &[

@@ -1,5 +1,6 @@
-//! The types whose resources capture something else at the moment of their create. Their properties do not say what that was, so
-//! a template gets a new one by changing the logical id.
+//! Lists the *snapshot* types, which capture the state of other resources (their *sources*) when they are created. For
+//! example, a Lambda version captures its function. Their properties do not show what was captured, so a template gets
+//! a new snapshot by changing the logical id. cdkd uses this list to notice when a snapshot is outdated.
 //!
 //! Backups are not among them, because they hold data. Neither are versions whose properties have their whole content, such as
 //! those of layers.
@@ -9,16 +10,17 @@ pub struct Snapshot {
     pub type_name: &'static str,
     /// The types of the resources that are captured. It is empty if cdkd cannot tell when they change.
     pub sources: &'static [&'static str],
-    /// The properties of these that are not captured. A dot leads into an object.
+    /// The properties of the sources that are not captured, as dotted paths.
     pub ignored: &'static [&'static str],
-    /// If a snapshot captures a resource with all of its parts, the property in which it and the parts name that resource.
+    /// If the snapshot captures a whole API, the property with which the snapshot and the API's parts name that API.
     pub parent: Option<&'static str>,
-    /// Whether a part counts on which the snapshot depends only through other parts.
+    /// Whether the sources include parts on which the snapshot depends only through other parts.
     pub has_indirect_parts: bool,
     /// The property of a source that has its code.
     pub code: Option<&'static str>,
 }
 
+/// Returns the entry of a type whose sources cdkd cannot track.
 const fn always_new(type_name: &'static str) -> Snapshot {
     Snapshot { type_name, sources: &[], ignored: &[], parent: None, has_indirect_parts: false, code: None }
 }

@@ -1,4 +1,10 @@
-//! The facts that an entry of a type may have, grouped by the question that they answer. Each group has the values of an ordinary type.
+//! Defines [`TypeFacts`]: everything that cdkd may know about a resource type beyond its schema, grouped by the
+//! question that it answers. Each group has a constant `ORDINARY` with the defaults, and the entries in `by_service`
+//! override single fields.
+//!
+//! The *identifier* is the id by which Cloud Control finds a resource, and the *model* is what it returns for a read. A
+//! *handler* is AWS's code behind Cloud Control and CloudFormation. The *command line tool* is go-to-k/cdkd, whose
+//! state records cdkd takes over.
 
 use serde_json::Value;
 
@@ -52,11 +58,13 @@ pub struct IdentityFacts {
     pub identified_by: &'static [&'static str],
     /// The properties that name a parent within which the name is unique, unless the identifier has them.
     pub name_scope: &'static [&'static str],
-    /// A parent that the identifier lacks, and the one value of it in which Cloud Control finds resources (requirement P23).
+    /// The property for a parent that the identifier lacks, and the only value of it for which Cloud Control finds
+    /// resources (requirement P23).
     pub scope_outside_identifier: Option<(&'static str, &'static str)>,
     /// Whether a resource is only a setting of another one, such as a policy, and has no data of its own.
     /// Several resource states of a stack may stand for it.
     pub is_attachment: bool,
+    /// A list property whose items are attachments, such as the `Policies` of a role.
     pub embedded: Option<Embedded>,
     /// A property that identifies the resource, and that AWS reads in several spellings.
     pub spelling: Option<Spelling>,
@@ -133,7 +141,7 @@ pub struct AttributeFacts {
     /// The property that `Ref` returns, if that is not the identifier and the table of types lacks it. It comes from the
     /// section "Return values" of the type in the CloudFormation Template Reference.
     pub reference: Option<&'static str>,
-    /// A property without which `Ref` returns another one, and that other one.
+    /// A pair `(a, b)`: if the property `a` is not set, `Ref` returns the property `b`.
     pub reference_without: Option<(&'static str, &'static str)>,
     /// Computes what `Ref` returns from the identifier, if no property has it.
     pub reference_of_identifier: Option<fn(&str) -> Option<String>>,
@@ -170,7 +178,7 @@ impl AttributeFacts {
 /// What does a plan make of a resource, and what does it show?
 #[derive(Debug)]
 pub struct PlanFacts {
-    /// Whether a resource with these properties is neither deployed nor recorded.
+    /// Whether cdkd skips a resource with these properties, and neither deploys nor records it.
     pub is_passed_over: Option<fn(&Value) -> bool>,
     /// The reason that a warning gives for that. Without one, there is no warning.
     pub passed_over_because: Option<&'static str>,
@@ -214,12 +222,12 @@ pub struct RequestFacts {
     pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
     /// Write-only properties that an update contains only if they have changed.
     pub not_sent_again: &'static [&'static str],
-    /// Write-only properties that AWS carries out whenever it gets them.
+    /// Write-only properties that take effect again each time they are sent, such as `GenerateSecretString`.
     pub carried_out_again: &'static [&'static str],
     /// Whether an update needs even those write-only properties again that may replace the resource.
     pub needs_write_only_again: bool,
-    /// For a definition that has several forms, how the names of their properties begin, and the property in
-    /// which the model of AWS has it as text.
+    /// For a definition that has several forms: the prefix of their property names, and the property in which the model
+    /// has it as text.
     pub definition: Option<(&'static str, &'static str)>,
 }
 
@@ -282,9 +290,9 @@ pub struct UpdateFacts {
     pub also_create_only: &'static [&'static str],
     /// Returns the property that certainly needs a new resource for this change, although the schema leaves that open.
     pub replaced_because: Option<fn(&Value, &Value) -> Option<&'static str>>,
-    /// For a type of which AWS makes only some changes at once, the way through the others.
+    /// How to split a change into several updates, if AWS accepts only a part of it at once.
     pub intermediate_state: Option<IntermediateState>,
-    /// Whether the service takes an update while it works on another, and lets that one go.
+    /// Whether the service accepts an update while another is in progress, and abandons the earlier one.
     pub takes_overlapping_updates: bool,
     /// Numbers and versions that AWS never lowers again.
     pub only_grows: &'static [&'static str],
@@ -331,9 +339,10 @@ pub struct DeleteFacts {
     pub deleted_by_handler_with: Option<&'static str>,
     /// Returns the patch that a resource with these properties needs before its service can delete it.
     pub before_delete: Option<fn(&Value) -> Option<Value>>,
-    /// A refusal of a delete about which nothing has to be done.
+    /// An error of a delete that is expected, and only causes a warning.
     pub stays_by_design: Option<ToleratedRefusal>,
-    /// The property of a companion whose effect is also removed by the delete of another one with the same target.
+    /// For a custom resource: the property whose effect is lost when another one of the same type and target is
+    /// deleted.
     pub shared_setting: Option<&'static str>,
 }
 
@@ -406,7 +415,7 @@ pub struct CloudFormationFacts {
     pub acts_on_any_policy: bool,
     /// Whether a resource can wait for signals.
     pub may_wait_for_signals: bool,
-    /// Whether a resource has the user data of instances that another one launches.
+    /// Whether a resource has the user data for the instances of an Auto Scaling group, as a launch template does.
     pub has_user_data_of_group: bool,
     /// The property for which a resource needs a macro, and how the names of its versions begin.
     pub needed_macro: Option<(&'static str, &'static str)>,
@@ -461,6 +470,7 @@ impl MigrationFacts {
     };
 }
 
+/// The stage that the create of an API deployment points at that deployment.
 #[derive(Clone, Copy, Debug)]
 pub struct ServedStage {
     pub type_name: &'static str,
@@ -468,6 +478,8 @@ pub struct ServedStage {
     pub identifier: fn(&Value) -> Option<String>,
 }
 
+/// A property for which AWS treats several spellings as the same value, such as a DNS name with or without its final
+/// dot.
 #[derive(Clone, Copy, Debug)]
 pub struct Spelling {
     pub property: &'static str,

@@ -1,5 +1,8 @@
-//! What is known about the updates of Cloud Control. It gives a handler the model that it has read, with a patch, where
-//! CloudFormation gives it the old and the new template.
+//! Lists the updates that Cloud Control is known to get right or wrong. cdkd uses this to choose between Cloud Control
+//! and a temporary CloudFormation stack.
+//!
+//! Both run the same resource handler. But CloudFormation gives it the old and the new template, while Cloud Control
+//! gives it the model that it has read, with a patch applied. Some handlers fail on that.
 
 use serde_json::Value;
 
@@ -7,16 +10,17 @@ use self::Updates::{All, Changing, Harmful, With};
 
 /// The updates of a type that Cloud Control refuses or gets wrong.
 enum Updates {
+    /// Every update is refused.
     All,
-    /// All of them succeed, and repeat what write-only properties have done.
+    /// Every update succeeds, but repeats the effect of write-only properties.
     Harmful,
-    /// Those of a resource that has a value at this pointer.
+    /// An update is refused if the resource has a value at this JSON pointer.
     With(&'static str),
-    /// Those that change this property. They succeed without an effect.
+    /// An update of this property succeeds without any effect.
     Changing(&'static str),
 }
 
-/// A number alone is that of an issue of go-to-k/cdkd.
+/// The known failures. A bare number is an issue of go-to-k/cdkd.
 const FAILING: &[(&str, Updates)] = &[
     ("AWS::AmazonMQ::Broker", Harmful),                             // 6788
     ("AWS::ApiGatewayV2::Api", With("/Body")),                      // 5260
@@ -31,8 +35,8 @@ const FAILING: &[(&str, Updates)] = &[
     ("AWS::Synthetics::Canary", All),                // 6553, and pulumi-aws-native issue 941
 ];
 
-/// Its handler passes the model to `PutParameter`, and a read adds nothing that this refuses
-/// (aws-cloudformation-resource-providers-ssm, `Translator`).
+/// Updates of this type work: its handler passes the model to `PutParameter`, which accepts everything that a read
+/// returns (aws-cloudformation-resource-providers-ssm, `Translator`).
 const PARAMETER: &str = "AWS::SSM::Parameter";
 
 /// Write-only properties that only steer an update or a delete (AWS CloudFormation Template Reference).
@@ -48,6 +52,7 @@ pub(crate) fn is_instruction(type_name: &str, property: &str) -> bool {
     INSTRUCTIONS.iter().any(|(name, properties)| *name == type_name && properties.contains(&property))
 }
 
+/// Returns the types whose updates through Cloud Control were observed to work.
 fn measured() -> impl Iterator<Item = &'static str> {
     include_str!("measured_updates.txt").lines().filter(|line| !line.starts_with('#'))
 }

@@ -1,4 +1,8 @@
-//! The values that the facts about a type are made of.
+//! The enums, structs and function types that the fields of [`TypeFacts`](super::TypeFacts) use to describe a resource
+//! type. The entries in `by_service` have examples of each.
+//!
+//! An *identifier* is the id by which Cloud Control finds a resource. The *command line tool* is go-to-k/cdkd, whose
+//! state records cdkd takes over.
 
 use serde_json::Value;
 
@@ -19,19 +23,21 @@ pub enum Naming {
     LowerCase(&'static str, usize),
 }
 
-/// A list whose items are attachments that could also be resources of their own.
+/// A list property whose items could also be separate resources. For example, an item in a role's `Policies` is an
+/// `AWS::IAM::RolePolicy`.
 #[derive(Debug)]
 pub struct Embedded {
     pub list: &'static str,
     /// The type of such a resource.
     pub type_name: &'static str,
-    /// Its property that names the resource with the list.
+    /// The property with which the separate resource names the owner of the list, such as `RoleName`.
     pub parent: &'static str,
-    /// Its properties that an item has.
+    /// The properties of the separate resource that an item has too.
     pub fields: &'static [&'static str],
 }
 
-/// How a resource is split into parts, one for each target.
+/// How a resource is split into parts, one for each target. For example, an `AWS::IAM::Policy` becomes one
+/// `AWS::IAM::RolePolicy` per role.
 #[derive(Debug)]
 pub struct Expansion {
     /// For each list of targets: the property that contains the list, the type of the parts, and the property
@@ -46,7 +52,7 @@ pub struct Expansion {
 /// How a resource gives permissions other than by a policy.
 #[derive(Clone, Copy, Debug)]
 pub enum Grant {
-    /// It stands for the statement that the function makes of its properties.
+    /// The resource adds a policy statement, which this function builds from its properties.
     Statement(fn(&Value) -> Value),
     /// It has the lists of rules of a security group.
     Rules,
@@ -114,7 +120,7 @@ impl Properties {
 pub struct ListedResources {
     pub list: &'static str,
     pub item_type: &'static str,
-    /// The property in which an item names what has the list, alone or among others.
+    /// The property (a value or a list) with which the item's resource names the owner of the list.
     pub owner: &'static str,
     pub item: ListedItem,
 }
@@ -140,8 +146,8 @@ pub enum ToolId {
     Unrelated,
 }
 
-/// An attribute, and the property with the values without which a resource lacks it. `None` stands for an
-/// attribute that is no text.
+/// An attribute that exists only if a property has one of certain values: `(attribute, Some((property, values)))`.
+/// `None` stands for an attribute that is not a string.
 pub type Conditional = (&'static str, Option<(&'static str, &'static [&'static str])>);
 
 /// Takes the physical id and the model, and returns the name and the value of a part of the identifier.
@@ -196,7 +202,7 @@ pub struct Suffix {
 /// How a resource gets through a change that needs several updates.
 #[derive(Clone, Copy, Debug)]
 pub struct IntermediateState {
-    /// The property of whose changes AWS takes only some at once.
+    /// The property of which AWS accepts only some changes at once.
     pub property: &'static str,
     /// Takes the model that AWS has, the properties on record and the desired ones. Returns the properties for the next update,
     /// unless that may be the last one.

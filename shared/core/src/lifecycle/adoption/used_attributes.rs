@@ -71,9 +71,9 @@ impl Deploy<'_> {
             self.engine.resource(address).unwrap_or_else(|| ResourceState::new(&step.type_name, ""));
         state.set_properties(step.desired.clone());
         let describe = |name: String| {
-            let uses = AttributeUses::find(self.tree, address, &name);
+            let analysis = AttributeUses::find(self.tree, address, &name);
             let mut used = UsedAttribute {
-                delimiters: uses.delimiters,
+                delimiters: analysis.delimiters,
                 ..state.used_attribute(address.logical_id(), &name)
             };
 
@@ -81,7 +81,7 @@ impl Deploy<'_> {
             // other pieces may still be secret.
             let is_in_name =
                 used_in_names.contains(&Reason::Pending { address: address.clone(), attribute: Some(name) });
-            if uses.names_secret || is_in_name && used.delimiters.is_empty() {
+            if analysis.names_secret || is_in_name && used.delimiters.is_empty() {
                 used.visibility = Visibility::Plain;
             }
             used

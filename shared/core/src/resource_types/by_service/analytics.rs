@@ -1,4 +1,9 @@
-//! What is special about the types of the services for analytics and search.
+//! Facts that the schemas do not give about the resource types of the services for analytics and search. Other modules
+//! look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use serde_json::Value;
 
@@ -111,7 +116,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::KinesisFirehose::DeliveryStream",
         request: RequestFacts {
-            // It needs a part that only a create may have.
+            // This configuration has a required part that only a create may send.
             not_sent_again: &["IcebergDestinationConfiguration"],
             ..RequestFacts::ORDINARY
         },
@@ -176,6 +181,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
+/// Converts the command line tool's `database|table` to Cloud Control's `catalog|database|table`.
 fn table_identifier(parts: &[&str], properties: Option<&Value>) -> Option<String> {
     let [database, table] = parts else { return None };
     let property = |name: &str| properties?.get(name).and_then(scalar);

@@ -1,4 +1,8 @@
-//! What is special about the types of API Gateway.
+//! Facts that the schemas do not give about the resource types of API Gateway. Other modules look them up with
+//! [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields.
 
 use crate::resource_types::{
     AttributeFacts, IdentifierFacts, NameFacts, Naming, ORDINARY, RequestFacts, ServedStage, TimingFacts,

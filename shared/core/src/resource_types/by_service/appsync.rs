@@ -1,4 +1,9 @@
-//! What is special about the types of AppSync.
+//! Facts that the schemas do not give about the resource types of AppSync. Other modules look them up with
+//! [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use crate::resource_types::{
     AttributeFacts, DeleteFacts, IdentifierFacts, MigrationFacts, ORDINARY, ServiceDelete, ToolId, TypeFacts,
@@ -29,7 +34,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::AppSync::DataSource",
         migration: MigrationFacts {
-            // The command line tool has identifiers of parents.
+            // The command line tool builds its id from the ids of the parents.
             tool_id: Some(ToolId::Unrelated),
             unrecorded_arn: Some(data_source_arn),
             ..MigrationFacts::ORDINARY
@@ -58,7 +63,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::AppSync::Resolver",
         migration: MigrationFacts {
-            // The command line tool has identifiers of parents.
+            // The command line tool builds its id from the ids of the parents.
             tool_id: Some(ToolId::Unrelated),
             unrecorded_arn: Some(resolver_arn),
             ..MigrationFacts::ORDINARY
@@ -67,9 +72,12 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// How ARNs of `AppSync` begin that early versions of the command line tool have recorded, without region and account.
+/// The prefix of the ARNs that early versions of the command line tool have recorded, with `*` for the region and the
+/// account.
 pub(crate) const UNLOCATED_APPSYNC: &str = "arn:aws:appsync:*:*:";
 
+/// Takes the parts of the tool's physical id, and returns the name of the ARN attribute and the ARN. So do the next two
+/// functions.
 fn api_arn(parts: &[&str]) -> Option<(&'static str, String)> {
     let [api] = parts else { return None };
     Some(("Arn", format!("{UNLOCATED_APPSYNC}apis/{api}")))

@@ -1,11 +1,16 @@
-//! What is special about the types of CloudFormation, of its macros and of CDK.
+//! Facts that the schemas do not give about the resource types of CloudFormation, of its macros and of CDK. Other
+//! modules look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields.
 
 use crate::resource_types::{
     CloudFormationFacts, DeleteFacts, MigrationFacts, ORDINARY, PlanFacts, RequestFacts, ServiceDelete,
     TypeFacts, UpdateFacts,
 };
 
-/// The custom resource of CDK's `CfnJson`. Its attribute `Value` is the parsed property, an object that no probe could tell.
+/// The custom resource of CDK's `CfnJson`. Its attribute `Value` is its parsed property. That is an object, which no
+/// stack output can return.
 pub(crate) const CFN_JSON: &str = "Custom::AWSCDKCfnJson";
 
 pub(crate) const TYPES: &[TypeFacts] = &[
@@ -58,7 +63,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
             ..UpdateFacts::ORDINARY
         },
         migration: MigrationFacts {
-            // The handler of CDK refuses to create a provider of identities that exists, and makes a new one for another URL.
+            // CDK's handler refuses to create an identity provider that exists, and creates a new one if the URL
+            // changes.
             is_created_once: true,
             ..MigrationFacts::ORDINARY
         },

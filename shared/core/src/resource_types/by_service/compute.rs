@@ -1,4 +1,9 @@
-//! What is special about the types of the services that run and scale instances and jobs.
+//! Facts that the schemas do not give about the resource types of the services that run and scale instances and jobs.
+//! Other modules look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use crate::resource_types::{
     AttributeFacts, CloudFormationFacts, DriftFacts, IdentifierFacts, MigrationFacts, NameFacts, Naming,
@@ -76,7 +81,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         },
         attributes: AttributeFacts { versions: &["JobDefinitionArn", "Ref"], ..AttributeFacts::ORDINARY },
         migration: MigrationFacts {
-            // The command line tool has identifiers of parents.
+            // The command line tool builds its id from the ids of the parents.
             tool_id: Some(ToolId::Unrelated),
             ..MigrationFacts::ORDINARY
         },

@@ -1,4 +1,8 @@
-//! What is special about the types of DynamoDB, of caches and of ledgers.
+//! Facts that the schemas do not give about the resource types of DynamoDB, of caches and of ledgers. Other modules
+//! look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields.
 
 use serde_json::Value;
 
@@ -94,19 +98,26 @@ pub(crate) fn decides_stream(property: &str) -> bool {
 /// Returns the property by which a table gets another primary key, or another type for it. DynamoDB can change neither (AWS
 /// CloudFormation Template Reference, `AWS::DynamoDB::Table`).
 fn changed_key(before: &Value, desired: &Value) -> Option<&'static str> {
+    /// Returns the member `wanted` of the item whose `field` has this `value`.
     fn look_up<'t>(list: &'t Value, field: &str, value: &Value, wanted: &str) -> &'t Value {
         let found = list.as_array().into_iter().flatten().find(|item| item[field] == *value);
         found.map_or(&Value::Null, |item| &item[wanted])
     }
-    ["HASH", "RANGE"].map(Value::from).iter().find_map(|kind| {
-        let names =
-            [before, desired].map(|model| look_up(&model["KeySchema"], "KeyType", kind, "AttributeName"));
-        let types = [before, desired]
-            .map(|model| look_up(&model["AttributeDefinitions"], "AttributeName", names[0], "AttributeType"));
-        let has_other_type =
-            types[0] != types[1] && types.iter().all(|attribute_type| attribute_type.is_string());
-        (names[0] != names[1]).then_some("KeySchema").or(has_other_type.then_some("AttributeDefinitions"))
-    })
+
+    for key_type in ["HASH", "RANGE"].map(Value::from) {
+        let old_name = look_up(&before["KeySchema"], "KeyType", &key_type, "AttributeName");
+        let new_name = look_up(&desired["KeySchema"], "KeyType", &key_type, "AttributeName");
+        if old_name != new_name {
+            return Some("KeySchema");
+        }
+
+        let old_type = look_up(&before["AttributeDefinitions"], "AttributeName", old_name, "AttributeType");
+        let new_type = look_up(&desired["AttributeDefinitions"], "AttributeName", old_name, "AttributeType");
+        if old_type != new_type && old_type.is_string() && new_type.is_string() {
+            return Some("AttributeDefinitions");
+        }
+    }
+    None
 }
 
 const CACHE: DeleteAction = DeleteAction {

@@ -1,4 +1,9 @@
-//! What is special about the types of the services that keep, build and deploy code.
+//! Facts that the schemas do not give about the resource types of the services that keep, build and deploy code. Other
+//! modules look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use serde_json::Value;
 
@@ -14,7 +19,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::CodeCommit::Repository",
         migration: MigrationFacts {
-            // The command line tool has the name of a repository.
+            // The command line tool records the repository's name, not its id.
             tool_id: Some(ToolId::Unrelated),
             ..MigrationFacts::ORDINARY
         },

@@ -1,4 +1,9 @@
-//! What is special about the types of EC2.
+//! Facts that the schemas do not give about the resource types of EC2. Other modules look them up with
+//! [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use serde_json::Value;
 
@@ -188,6 +193,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
+/// Converts the command line tool's `igw-1|vpc-1` to Cloud Control's `IGW|vpc-1`.
 fn attachment_identifier(parts: &[&str], _: Option<&Value>) -> Option<String> {
     let [gateway, vpc] = parts else { return None };
     let kind = [("igw-", "IGW"), ("vgw-", "VGW")].into_iter().find(|(start, _)| gateway.starts_with(start));

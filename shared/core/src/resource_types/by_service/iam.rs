@@ -1,4 +1,8 @@
-//! What is special about the types of IAM.
+//! Facts that the schemas do not give about the resource types of IAM. Other modules look them up with
+//! [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields.
 
 use serde_json::Value;
 
@@ -191,6 +195,7 @@ pub(crate) fn is_of_iam(type_name: &str) -> bool {
     type_name.starts_with("AWS::IAM::")
 }
 
+/// Returns `{group}|{user}` for each membership that the delete of a `UserToGroupAddition` has to remove.
 fn memberships(_: &str, properties: &Value) -> Option<Vec<String>> {
     let group = properties["GroupName"].as_str()?;
     let users = properties["Users"].as_array()?.iter().filter_map(Value::as_str);

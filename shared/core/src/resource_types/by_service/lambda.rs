@@ -1,4 +1,8 @@
-//! What is special about the types of Lambda.
+//! Facts that the schemas do not give about the resource types of Lambda. Other modules look them up with
+//! [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields.
 
 use serde_json::{Value, json};
 
@@ -85,7 +89,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// Whether a resource is an event source mapping, and one that its properties refer to is its queue.
+/// Whether a resource is an event source mapping, and the resource of `referred_type` to which it refers is the queue
+/// that it polls.
 pub(crate) fn polls_queue(type_name: &str, properties: &Value, referred_type: &str) -> bool {
     // The mapping of a stream may name a queue as the destination of its failures.
     type_name == "AWS::Lambda::EventSourceMapping"
@@ -93,7 +98,8 @@ pub(crate) fn polls_queue(type_name: &str, properties: &Value, referred_type: &s
         && properties.get("DestinationConfig").is_none()
 }
 
-/// Functions on managed instances and durable ones may have other defaults.
+/// Returns the defaults of a function. Durable functions and those on managed instances may have others, so they get
+/// none.
 fn defaults_of_function(function: &Value) -> Value {
     let is_ordinary = function["CapacityProviderConfig"].is_null() && function["DurableConfig"].is_null();
     if is_ordinary { json!({ "MemorySize": 128, "Timeout": 3 }) } else { json!({}) }

@@ -1,4 +1,8 @@
-//! What is special about the types of the services that configure and manage an account.
+//! Facts that the schemas do not give about the resource types of the services that configure and manage an account.
+//! Other modules look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields.
 
 use serde_json::Value;
 
@@ -65,8 +69,9 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// Whether an association adds the stack of CloudFormation to an application.
+/// Whether an association adds its own stack to an application. That cannot work, because a cdkd stack is no
+/// CloudFormation stack.
 fn adds_own_stack(properties: &Value) -> bool {
-    // A text names another stack, which CloudFormation may have.
+    // A literal string names another stack, which may be a real CloudFormation stack.
     properties["ResourceType"] == "CFN_STACK" && !properties["Resource"].is_string()
 }

@@ -1,4 +1,8 @@
-//! What is special about the types of the services for video.
+//! Facts that the schemas do not give about the resource types of the services for video. Other modules look them up
+//! with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields.
 
 use crate::resource_types::{AttributeFacts, ORDINARY, TypeFacts};
 

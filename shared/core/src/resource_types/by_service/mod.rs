@@ -1,6 +1,7 @@
-//! The facts of each resource type, in one file for each service or group of services.
+//! The table of [`TypeFacts`](super::TypeFacts), in one file for each service or group of services. Start with
+//! `lambda`.
 //!
-//! A question that many services answer alike, such as whether a type holds data, has its own file in the folder above. Start with `lambda`.
+//! A question that concerns many services, such as whether a type holds data, has its own file in the parent folder.
 
 pub(super) mod analytics;
 pub(super) mod api_gateway;

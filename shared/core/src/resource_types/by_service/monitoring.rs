@@ -1,4 +1,9 @@
-//! What is special about the types of the services for metrics, logs and trails.
+//! Facts that the schemas do not give about the resource types of the services for metrics, logs and trails. Other
+//! modules look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use crate::resource_types::{
     AttributeFacts, DriftFacts, MigrationFacts, NameFacts, Naming, ORDINARY, PlanFacts, Properties,

@@ -1,4 +1,9 @@
-//! What is special about the types of the services that name and route traffic.
+//! Facts that the schemas do not give about the resource types of the services that name and route traffic. Other
+//! modules look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use serde_json::Value;
 
@@ -117,6 +122,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
+/// Converts the command line tool's `zone|name|type` to Cloud Control's `name|zone|type|set`.
 fn record_set_identifier(parts: &[&str], properties: Option<&Value>) -> Option<String> {
     let [zone, name, kind] = parts else { return None };
     let set = properties?.get("SetIdentifier").and_then(scalar).unwrap_or_default();

@@ -1,4 +1,8 @@
-//! What is special about the types of RDS, and of the databases that have its API.
+//! Facts that the schemas do not give about the resource types of RDS, and of the databases that have its API. Other
+//! modules look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields.
 
 use serde_json::{Value, json};
 
@@ -101,7 +105,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         timing: TimingFacts { typical_seconds: 339, update_minutes: 2160, ..TimingFacts::ORDINARY },
         update: UpdateFacts { only_grows: ONLY_GROWS, ..UpdateFacts::ORDINARY },
         delete: DeleteFacts {
-            // Only a stand-alone instance does.
+            // Only a stand-alone instance leaves a final snapshot by default.
             leaves_snapshot: Some(|properties| properties["DBClusterIdentifier"].is_null()),
             // RDS takes no last snapshot of such an instance, and neither does CloudFormation.
             no_snapshot_with: &[
@@ -158,7 +162,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// The handlers of AWS leave these as they are in a rollback (aws-cloudformation-resource-providers-rds, `Translator`).
+/// The properties that cannot be lowered. AWS's handlers also leave them alone in a rollback
+/// (aws-cloudformation-resource-providers-rds, `Translator`).
 const ONLY_GROWS: &[&str] = &["AllocatedStorage", "EngineVersion"];
 
 const PROXY_TARGETS: DeleteAction = DeleteAction {
@@ -200,8 +205,9 @@ const INSTANCE: DeleteAction = DeleteAction {
     ..CLUSTER
 };
 
-/// Cloud Control would delete the backups of a database, and would take a last snapshot whatever its deletion policy says
-/// (`decideSnapshotIdentifier` in `DeleteHandler.java` of aws-cloudformation-resource-providers-rds).
+/// Returns the parameters for a direct delete, if Cloud Control would do the wrong thing. It always deletes the
+/// automated backups, and takes a final snapshot whatever the deletion policy says (`decideSnapshotIdentifier` in
+/// `DeleteHandler.java` of aws-cloudformation-resource-providers-rds).
 fn options_of_database(properties: &Value, takes_snapshot: bool) -> Option<Value> {
     let mut options = serde_json::Map::new();
     if properties["DeleteAutomatedBackups"] == false {
@@ -218,8 +224,9 @@ fn options_of_instance(properties: &Value, takes_snapshot: bool) -> Option<Value
     options_of_database(properties, takes_snapshot).filter(|_| properties["DBClusterIdentifier"].is_null())
 }
 
-/// Neptune deletes no member of a global database, and no update can take a cluster out of it. Only the delete handler does that
-/// (`rds:RemoveFromGlobalCluster` in its permissions), so the service does not delete such a cluster.
+/// Returns no parameters for a member of a global database, so that it is not deleted directly. Neptune refuses that,
+/// and no update can take the cluster out. Only CloudFormation's delete handler does (`rds:RemoveFromGlobalCluster` in
+/// its permissions).
 fn options_of_neptune_cluster(properties: &Value, takes_snapshot: bool) -> Option<Value> {
     if properties["GlobalClusterIdentifier"].as_str().is_some_and(|database| !database.is_empty()) {
         return None;

@@ -1,4 +1,9 @@
-//! What is special about the types of the services for keys, secrets, directories and protection.
+//! Facts that the schemas do not give about the resource types of the services for keys, secrets, directories and
+//! protection. Other modules look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use serde_json::Value;
 
@@ -121,7 +126,8 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     },
 ];
 
-/// The types of CDK write `name` in these two places. CloudFormation warns, and deploys it (aws-cdk issues 27993 and 28074).
+/// Renames `name` to `Name` in the two places where CDK writes it in lower case. CloudFormation only warns about that
+/// (aws-cdk issues 27993 and 28074).
 fn capitalize_field_names(value: &mut Value) {
     value.as_array_mut().into_iter().flatten().for_each(capitalize_field_names);
 

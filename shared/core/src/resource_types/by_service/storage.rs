@@ -1,4 +1,9 @@
-//! What is special about the types of S3, of file systems and of backups.
+//! Facts that the schemas do not give about the resource types of S3, of file systems and of backups. Other modules
+//! look them up with [`facts`](crate::resource_types::facts).
+//!
+//! Each entry sets only the fields in which its type differs from the defaults (`ORDINARY`). [`TypeFacts`] explains the
+//! fields. The `migration` facts translate the physical ids of the command line tool go-to-k/cdkd, whose state records
+//! cdkd takes over.
 
 use crate::resource_types::Service;
 use crate::resource_types::{
@@ -90,7 +95,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::S3Tables::Table",
         attributes: AttributeFacts { reference: Some("TableName"), ..AttributeFacts::ORDINARY },
         migration: MigrationFacts {
-            // The command line tool has identifiers of parents.
+            // The command line tool builds its id from the ids of the parents.
             tool_id: Some(ToolId::Unrelated),
             ..MigrationFacts::ORDINARY
         },
