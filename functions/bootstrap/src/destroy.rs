@@ -64,7 +64,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         if created_by_cdkd.repository {
             to_delete.push(format!("the repository {} with its images", storage.repository));
         }
-        to_delete.push(format!("the marker that switches asset storage on for {region}"));
+        to_delete.push(format!("the setting that makes deploys in {region} use that storage"));
     }
 
     let kept = storage.map(|storage| kept(created_by_cdkd, storage)).unwrap_or_default();

@@ -176,10 +176,18 @@ async fn collect(
 
         let deletion = delete(invocation, region, storage, &batch);
         undeleted_images.extend(system::timeout(DELETE_TIMEOUT, deletion).await.map_err(|_| {
-            Error::new(Code::ServiceUnavailable, format!("the deletion of {} unused assets in {region} did not finish \
-                in time", batch.len()))
-                .hint("nothing has to be done: the next garbage collection marks the remaining assets again, and they \
-                    are deleted a day later")
+            Error::new(
+                Code::ServiceUnavailable,
+                format!(
+                    "the deletion of {} unused assets in {region} did not finish \
+                in time",
+                    batch.len()
+                ),
+            )
+            .hint(
+                "no action is needed: the next garbage collection marks the remaining assets again, and \
+                 they are deleted a day later",
+            )
         })??);
     }
 }

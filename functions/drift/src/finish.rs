@@ -29,7 +29,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     let drifted = report.drifted();
     if drifted > 0 {
         // `infra/template.yaml` makes a metric of this number.
-        tracing::warn!(drifted, "resources are not as they were deployed");
+        tracing::warn!(drifted, "resources have drifted from their templates");
     }
 
     let [document, text] = ["report.json", "report.txt"].map(|name| run.document(&format!("drift/{name}")));

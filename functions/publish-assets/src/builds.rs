@@ -168,11 +168,14 @@ fn no_builder(image: &Image) -> Error {
 }
 
 fn failed(image: &Image, build: &Build, why: &str, lines: &[String]) -> Error {
-    Error::new(Code::ImageBuildFailed, format!("the image `{}` could not be built: {why}", image.title))
-        .hint(format!(
-            "find the cause in the log of the CodeBuild build `{}`, correct it, and deploy again",
-            build.id
-        ))
-        .detail("build", build.id.as_str())
-        .detail("log", lines.to_vec())
+    Error::new(
+        Code::ImageBuildFailed,
+        format!("the container image `{}` could not be built: {why}", image.title),
+    )
+    .hint(format!(
+        "find the cause in the log of the CodeBuild build `{}`, correct it, and deploy again",
+        build.id
+    ))
+    .detail("build", build.id.as_str())
+    .detail("log", lines.to_vec())
 }

@@ -65,7 +65,11 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "publish-assets")?;
     let run = &payload.run;
     if run.dry_run {
-        return Err(Error::new(Code::InvalidInput, "a dry run does not publish assets").hint(
+        return Err(Error::new(
+            Code::InvalidInput,
+            "the function that publishes assets was invoked by a dry run, which must not publish any",
+        )
+        .hint(
             "start the state machine `cdkd-deploy` \
             without `dryRun` to publish them",
         ));

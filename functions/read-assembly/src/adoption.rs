@@ -335,8 +335,9 @@ async fn outputs_to_keep(
 fn proxy_warning(key: &RecordKey, kept_outputs: &BTreeSet<String>) -> Option<String> {
     (!kept_outputs.is_empty()).then(|| {
         format!(
-            "CloudFormation keeps a proxy stack of {key}, a small stack that cdkd maintains for you, because other stacks use its \
-             outputs {}. Do not delete the proxy stack",
+            "after the adoption, a small stack with the name of {key} stays in CloudFormation (a proxy \
+             stack), because other stacks use its outputs {}. cdkd keeps it up to date. Do not delete \
+             the proxy stack",
             kept_outputs.iter().cloned().collect::<Vec<_>>().join(", ")
         )
     })

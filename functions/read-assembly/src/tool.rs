@@ -41,8 +41,8 @@ pub(crate) async fn to_convert(
             let is_on_record = invocation.state.records().read(key).await?.is_some();
             if !is_on_record || invocation.cloudformation.has_resources(region, key.stack.as_str()).await? {
                 let message = format!(
-                    "{key} cannot be adopted with the other stacks that you named: they were deployed by the separate tool `cdkd` \
-                     (npm), and {key} was not"
+                    "{key} cannot be adopted with the other stacks that you named: they were deployed \
+                     by the npm package `cdkd` (a different tool from `cdkdctl`), and {key} was not"
                 );
                 return Err(Error::new(Code::CannotAdopt, message).hint(format!(
                     "adopt it with a separate command: \
@@ -58,7 +58,8 @@ pub(crate) async fn to_convert(
 /// Returns the notice that tells the user about the conversion of a stack.
 pub(crate) fn notice(stack: &StackRef) -> String {
     format!(
-        "{} is adopted from the separate tool `cdkd` (npm), which must not deploy it any more; its resources do not change",
+        "{} is adopted from the npm package `cdkd` (a different tool from `cdkdctl`), which must not \
+         deploy it any more; its resources do not change",
         stack.key()
     )
 }

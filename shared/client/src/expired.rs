@@ -86,7 +86,7 @@ impl Client {
             "it is not destroyed yet, because cdkd must first send the expiry warning. If this persists, check that cdkd may \
              publish to the stack's SNS topics".to_owned()
         } else {
-            "it is not destroyed until cdkd's next scheduled check".to_owned()
+            "it is not destroyed until cdkd's next scheduled check, so no action is needed".to_owned()
         })
     }
 }

@@ -350,8 +350,8 @@ impl<'s> StackProvider<'s> {
                     tracing::warn!(
                         stack,
                         error = refused.message,
-                        "a retained resource is still in the CloudFormation stack that \
-                        cdkd created for it; deleting that stack may delete the resource"
+                        "a retained resource is still in the CloudFormation stack that cdkd created for \
+                         it; deleting that stack may delete the resource, so leave the stack as it is"
                     );
                     return true;
                 }
@@ -375,7 +375,8 @@ impl<'s> StackProvider<'s> {
                 tracing::warn!(
                     %type_name,
                     error = refused.message,
-                    "CloudFormation did not describe this resource type, so `Fn::GetAtt` may not find the attributes of its resources"
+                    "CloudFormation did not describe this resource type, so `Fn::GetAtt` may not find \
+                     the attributes of its resources; deploy again if a reference fails"
                 );
                 Ok(None)
             }

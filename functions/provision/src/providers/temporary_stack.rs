@@ -85,8 +85,8 @@ impl Provider for TemporaryStackProvider<'_> {
         Box::pin(async {
             Err(Error::new(
                 Code::InternalError,
-                "cdkd has lost track of the temporary CloudFormation stack with which it \
-                provisions this resource",
+                "cdkd has lost track of the temporary CloudFormation stack with which it provisions \
+                 this resource; deploy again",
             ))
         })
     }

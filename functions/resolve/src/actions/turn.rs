@@ -92,7 +92,8 @@ async fn judge_alone(reader: &Reader, plan: RunPlan<'_>) -> Result<(Deployment, 
     let mut verdict = survey_and_judge(reader, &reader.view(), &plan, Timing::BeforeHandshake).await?;
     verdict.check()?;
 
-    let no_stack = || Error::new(Code::InternalError, "the plan of this deploy has no stack");
+    let no_stack =
+        || Error::new(Code::InternalError, "cdkd found no stack in the plan that it saved for this deploy");
     let deployment = plan.into_deployments().next().ok_or_else(no_stack)?;
     let prepared = verdict.stacks.remove(&id_in_run(deployment.stack.key())).unwrap_or_default();
     Ok((deployment, prepared))

@@ -78,8 +78,9 @@ pub(crate) async fn with_way_back(
 
     let mut clauses = Vec::from_iter(error.hint_text().map(str::to_owned));
     if let Some(name) = found.incomplete_run {
-        clauses
-            .push(format!("the earlier run `{name}` did not finish, and some of its changes are still live"));
+        clauses.push(format!(
+            "the earlier deploy `{name}` did not finish, and some of its changes are still live"
+        ));
         error = error.detail("incompleteRun", name);
     } else if cancelled.is_empty() {
         return error;

@@ -226,10 +226,8 @@ impl EmptyStack<'_> {
                 return Err(refused(expansion, &reason));
             }
             ChangeSetState::Pending => {
-                let message = format!(
-                    "CloudFormation has not yet finished running the macros of stack `{}`",
-                    expansion.stack
-                );
+                let message =
+                    format!("CloudFormation is still running the macros of stack `{}`", expansion.stack);
                 return Err(Error::new(Code::ServiceUnavailable, message).hint("cdkd retries automatically"));
             }
         };

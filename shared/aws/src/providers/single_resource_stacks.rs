@@ -228,7 +228,8 @@ impl SingleResourceStacks<'_> {
         if let Err(failure) = http::send(&self.invocation.aws.config, None, request, http::json_error).await {
             tracing::warn!(
                 error = failure.message,
-                "a wait condition could not be signalled to stop, so it waits until its timeout"
+                "a wait condition could not be signalled to stop, so it waits until its timeout; no \
+                 action is needed"
             );
         }
     }

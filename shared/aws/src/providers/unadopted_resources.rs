@@ -123,7 +123,12 @@ impl UnadoptedResource<'_> {
             let Some(mut stack) =
                 self.wait_for_proxy().await?.filter(|stack| stack.unadopted.has(logical_id))
             else {
-                return self.refuse(404, "NotFound", "the resource is no longer in that stack");
+                return self.refuse(
+                    404,
+                    "NotFound",
+                    "cdkd changes this resource through the CloudFormation stack from which your stack was \
+                 adopted, but somebody has removed the resource from that stack, or deleted the stack",
+                );
             };
             if stack.unadopted.is_written_by(logical_id, call) {
                 return Ok(());
@@ -169,7 +174,9 @@ impl UnadoptedResource<'_> {
             return self.refuse(
                 400,
                 "MadeByMacro",
-                "the resource cannot be retained, because CloudFormation would delete a Lambda function that a transform created for it",
+                "the resource cannot be retained, because CloudFormation would delete a Lambda function \
+                 that a transform created for it; remove `RemovalPolicy.RETAIN`, or keep the resource \
+                 in the app",
             );
         }
         self.take_out("Retain").await?;

@@ -101,7 +101,11 @@ impl EffectHandler for CatalogEffects<'_> {
 
 /// Adds to the error for a missing export or output why CloudFormation could not be asked for it (requirement E14).
 fn with_cloudformation_refusal(error: Error, why: &str) -> Error {
-    tracing::warn!(why, "a missing export or output could not be looked up in CloudFormation");
+    tracing::warn!(
+        why,
+        "no stack of cdkd has the export or output that the template needs, and CloudFormation could not be \
+     searched for it"
+    );
     error.detail("cloudFormation", why)
 }
 

@@ -495,7 +495,10 @@ fn not_known(reason: impl std::fmt::Display) -> Error {
 fn masked(secret: &Secret) -> Error {
     Error::new(
         Code::IntrinsicResolutionRefusalError,
-        format!("a resource needs the value of a secret, but the state of the stack has only the mask `{}` in its place", secret.token),
+        format!(
+            "a resource needs a secret value, but cdkd does not store secrets, and saved only `{}` for it",
+            secret.token
+        ),
     )
     .hint("store the value in Secrets Manager, and refer to that secret in the app")
 }

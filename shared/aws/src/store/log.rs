@@ -27,7 +27,7 @@ impl StateBucket {
     pub async fn summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
         let Some(object) = self.aws.store.get(&self.settings.state_bucket, &run.object_key).await? else {
             let message = format!(
-                "the run `{}` was removed from the history of deploys while cdkd was reading it",
+                "the old deploy `{}` was removed from the history of deploys while cdkd was reading it",
                 run.name
             );
             return Err(Error::new(Code::PlanOutdated, message).hint("run the command again"));

@@ -65,7 +65,8 @@ impl Target<'_> {
         }
 
         let error = refused(format!(
-            "the stack cannot be released, because CloudFormation already has another stack {stack}"
+            "the stack cannot go back to CloudFormation, because CloudFormation already has another \
+             stack {stack}"
         ));
         if is_being_adopted(&self.template) {
             let adopt = NextCommand::adopt([&plan.key]);

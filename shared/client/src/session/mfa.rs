@@ -50,7 +50,10 @@ impl ProvideCredentials for RolesWithMfa {
                 config = config.into_builder().credentials_provider(provider).build();
             }
             last.ok_or_else(|| {
-                CredentialsError::not_loaded("the AWS profile asks for MFA, but has no `role_arn`")
+                CredentialsError::not_loaded(
+                    "the AWS profile asks for MFA, but has no `role_arn`; add the role to assume to the \
+                 profile",
+                )
             })
         })
     }

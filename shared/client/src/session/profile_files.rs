@@ -127,7 +127,7 @@ impl ProfileFile {
                 is_in_section = section.is_some();
                 if section.as_deref().is_some_and(|section| lacks_prefix(kind, section)) {
                     file.warnings.push(format!(
-                        "{} begins no profile: in this file, write `[profile NAME]`",
+                        "{} is not a valid heading of a profile: in this file, write `[profile NAME]`",
                         location()
                     ));
                 }
@@ -299,7 +299,7 @@ mod tests {
         assert_eq!(
             config("[dev]\nregion = r\n[default]\nexport AWS_REGION=r\n[sso-session a]").warnings,
             [
-                "config, line 1 begins no profile: in this file, write `[profile NAME]`",
+                "config, line 1 is not a valid heading of a profile: in this file, write `[profile NAME]`",
                 "config, line 4 is ignored, because it is not a setting of a profile",
             ]
         );

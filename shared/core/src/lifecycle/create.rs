@@ -359,8 +359,9 @@ impl Engine<'_> {
                     // If no name collides, the delete can wait for the clean-up.
                     if wanted.is_some() {
                         return Err(error.hint(
-                            "an earlier deploy left a resource with this name, and cdkd could not delete \
-                             it: delete it yourself, or choose another name",
+                            "this resource is a leftover of an earlier deploy, and has the name that \
+                             the new resource needs. Delete the leftover yourself, or choose another \
+                             name in the app; then deploy again",
                         ));
                     }
                 }

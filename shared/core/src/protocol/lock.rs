@@ -387,9 +387,12 @@ impl Machine for ForceUnlock {
                 self.wait_in(ForceUnlocking::RemovingOldVersions, Effect::ForgetLocks)
             }
             (ForceUnlocking::Deleting, Reply::Written(None)) => {
-                let message = format!("the lock of {} changed just now, so it was not removed", self.key);
+                let message = format!(
+                    "the lock of {} was not removed, because another run has just renewed or taken it",
+                    self.key
+                );
                 let hint = format!(
-                    "see with {} whether a new deploy has locked the stack, before you try again",
+                    "run {} to see whether a new deploy has locked the stack, before you try again",
                     NextCommand::status()
                 );
                 Next::failed(Error::new(Code::StateConflict, message).hint(hint))

@@ -41,11 +41,7 @@ pub fn status_without_response(deadline: Timestamp, now: Timestamp) -> Status {
     } else if now < earliest_response + RESPONSE_LIFE {
         failed(HANDLER_SILENT, "the custom resource's handler did not respond in time (`ServiceTimeout`)")
     } else {
-        failed(
-            RESPONSE_EXPIRED,
-            "the response of the custom resource's handler expired before cdkd read it; deploy again to \
-             repeat the request",
-        )
+        failed(RESPONSE_EXPIRED, "the response of the custom resource's handler expired before cdkd read it")
     }
 }
 

@@ -229,7 +229,8 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hi
         _ => "the current value, or a reference to a secret that contains it,".to_owned(),
     };
     let hint = format!(
-        "write {literal} into the app in the place of `{expression}`, and deploy that first; or {alternative_hint}"
+        "in the app, replace `{expression}` with {literal}, and deploy that first; or \
+         {alternative_hint}"
     );
     Some(Error::new(Code::CannotRelease, message).hint(hint))
 }

@@ -430,7 +430,8 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor move it from another stack, because of its type {type_name}"
             ),
-            "the stack has to stay with cdkd as long as the app has this resource",
+            "keep the stack with cdkd, or remove this resource from the app and deploy before you \
+             release it",
         );
     }
 

@@ -498,9 +498,15 @@ impl Planner<'_> {
 
         // It may fit once all values are known.
         if holds_data(state.type_name()) {
+            let otherwise = if earlier.is_dispensable() {
+                "the app gets a new resource, and the old one stays in AWS"
+            } else {
+                "the deploy stops, and changes neither resource"
+            };
             self.warnings.borrow_mut().push(format!(
-                "`{address}` used `{}` in an earlier deploy. That resource and its data are reused only if \
-                 {} has the same value as then. The value is known only during the deploy",
+                "`{address}` used `{}` in an earlier deploy. That resource and its data are reused only \
+                 if {} has the same value as then. The value is known only during the deploy. If it \
+                 differs, {otherwise}. No action is needed now",
                 state.id(),
                 because.join(", ")
             ));

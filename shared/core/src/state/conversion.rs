@@ -21,9 +21,9 @@ struct Problem {
 }
 
 const MASKED: Problem = Problem {
-    reason: "stored some of its values masked",
-    hint: "pass these values as dynamic references to secrets, deploy once with that tool, and adopt the \
-     stack again",
+    reason: "saved `***` instead of the secret values in its properties",
+    hint: "find the properties with `***` in that tool's state of the stack, and set them by dynamic \
+     references to secrets. Then deploy once with that tool, and adopt the stack again",
 };
 
 const UNFINISHED: Problem = Problem {
@@ -123,7 +123,10 @@ fn fields(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
 fn obstacle(location: &str, field: &str, Problem { reason, hint }: Problem) -> Error {
     Error::new(
         Code::CannotAdopt,
-        format!("{location} cannot be adopted: the separate tool `cdkd` (npm), which deployed it, {reason}"),
+        format!(
+            "{location} cannot be adopted: the npm package `cdkd` (a different tool from `cdkdctl`), which \
+         deployed it, {reason}"
+        ),
     )
     .hint(hint)
     .detail("field", field)

@@ -336,8 +336,8 @@ impl Record {
                 )
             } else {
                 format!(
-                    "the separate tool `cdkd` (npm) has deployed this stack; to manage it with `cdkdctl` \
-                     instead, adopt it with {}",
+                    "the npm package `cdkd` (a different tool from `cdkdctl`) has deployed this stack; \
+                     to manage it with `cdkdctl` instead, adopt it with {}",
                     NextCommand::adopt([key])
                 )
             };

@@ -81,7 +81,7 @@ fn the_commands_that_need_the_app_keep_it() {
     let app = App::from([holding("NeverInCfn", "one"), holding("NeverMeant", "two")]);
     let app = folder(&world, "never-in-cloudformation", &app);
 
-    let refusal = run(api, &["destroy", "--app", text(&app), "--yes"]).refuses("specify which stacks");
+    let refusal = run(api, &["destroy", "--app", text(&app), "--yes"]).refuses("does not say which of them");
     run_as_printed(api, &refusal, "cdkdctl list").shows("NeverMeant");
 
     let refusal = run(api, &["adopt", text(&app), "*InCfn", "--yes"]).refuses("CannotAdopt");

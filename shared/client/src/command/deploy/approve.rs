@@ -36,7 +36,8 @@ const LOST_PLACE: &str =
 const OTHER_PLAN: &str = "the plan changed after you approved it";
 
 /// A reason to ask: the plan offers to move resources instead of recreating them, but the move is impossible.
-const CANNOT_MOVE: &str = "it cannot move the identical resources";
+const CANNOT_MOVE: &str =
+    "some resources look renamed, but cannot be moved, so it would delete and recreate them";
 
 pub fn level(text: &str) -> std::result::Result<Approval, String> {
     serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))

@@ -230,8 +230,11 @@ impl Destroy {
     async fn print(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.dry_run && client.plans_destroys().await == Ok(false) {
             let message = "the installed version of cdkd has no dry run for a destroy, so the printed command would really destroy the stacks";
-            return Err(Error::with_code(Code::InvalidInput, message)
-                .hint(format!("upgrade it with {}, or leave out `--print`", NextCommand::upgrade())));
+            return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
+                "upgrade it with {}; or leave out `--print`, and cdkdctl lists the resources itself \
+                 without destroying any",
+                NextCommand::upgrade()
+            )));
         }
         print::start(config, terminal, client, Machine::Destroy, &json!(self.input(client)));
         Ok(())

@@ -126,8 +126,8 @@ impl Deploy {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.force {
             terminal.note(&format!(
-                "`--force` changes nothing, because cdkd never skips a stack. `--recreate` replaces a resource, and {} undoes \
-                 manual changes.",
+                "`--force` has no effect, because cdkd always compares every selected stack with the \
+                 app. `--recreate` replaces a resource, and {} undoes manual changes.",
                 NextCommand::revert_drift([])
             ));
         }

@@ -106,7 +106,7 @@ impl Plan {
             && !shown.is_empty()
         {
             let cannot_save_plans = || {
-                Error::with_code(Code::InvalidInput, "the installed version of cdkd cannot save plans")
+                Error::with_code(Code::InvalidInput, "the installed version of cdkd is too old to save plans")
                     .hint(format!("upgrade the installation with {}", NextCommand::upgrade()))
             };
             write(&file, &format!("{}\n", ended.plan_id().ok_or_else(cannot_save_plans)?))?;

@@ -184,12 +184,14 @@ fn named_or_only(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<
 
     let top_level = patterns::top_level(assembly);
     if top_level.len() != 1 || app.is_whole_stage {
-        return Err(Error::with_code(Code::InvalidInput, "specify which stacks of the app to use").hint(
-            format!(
-                "name them in the command, or add `--all`; {} shows their names",
-                config.with_same_app(NextCommand::list())
-            ),
-        ));
+        return Err(Error::with_code(
+            Code::InvalidInput,
+            "the app has several stacks, and the command does not say which of them to use",
+        )
+        .hint(format!(
+            "name them in the command, or add `--all`; {} shows their names",
+            config.with_same_app(NextCommand::list())
+        )));
     }
     Ok(patterns::stacks_at(assembly, &top_level).map(|stack| stack.artifact.display_name.clone()).collect())
 }

@@ -217,7 +217,7 @@ impl Drift {
             run_check(client, Machine::Drift, &json!(accept), config, terminal).await?;
 
             let confirmation = Confirmation {
-                question: "The plan has more changes than you have confirmed. Deploy it?",
+                question: "Reverting the drift also makes the other changes that are shown above. Deploy them?",
                 has_yes_flag: self.yes,
                 // With `--json`, nobody has seen the report.
                 confirmed_drift: (!config.json).then_some(checked.as_slice()),

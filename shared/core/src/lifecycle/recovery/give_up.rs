@@ -149,7 +149,8 @@ impl Engine<'_> {
                      yourself",
                 );
             }
-            Operation::Update => warning.push_str("; the next deploy sends its properties again"),
+            Operation::Update => warning
+                .push_str("; the next deploy sends this update to the handler again, so no action is needed"),
             Operation::Delete => {}
         }
         self.log.warn(address, warning);

@@ -186,17 +186,18 @@ impl Engine<'_> {
         let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
         let key = self.key();
         let left_alone = if is_custom(leftover.state.type_name()) {
-            "later deploys do not try again, and stop tracking it once the custom resource's provider is \
-             removed from the stack"
+            "later deploys do not try the delete again, and stop tracking it once the custom resource's \
+             provider is removed from the stack"
         } else {
-            "later deploys do not try again"
+            "later deploys do not try the delete again"
         };
         let what_follows = match (is_stateless(leftover.state.type_name()), can_release) {
             (true, true) => format!(
-                "later deploys try again, and only warn; to leave it in AWS, run {}",
+                "later deploys try the delete again, and only warn if it fails; to leave it in AWS, run \
+                 {}",
                 release_command(key, &leftover.state)
             ),
-            (true, false) => "later deploys try again, and only warn".to_owned(),
+            (true, false) => "later deploys try the delete again, and only warn if it fails".to_owned(),
             (false, true) => {
                 format!("{left_alone}; {}", ways_on(key, &leftover.address, &leftover.state))
             }

@@ -81,8 +81,9 @@ impl Deploy<'_> {
             engine.log.warn(
                 id,
                 format!(
-                    "`{id}` used `{physical_id}` in an earlier deploy, but that resource has been deleted. \
-                     The deploy continues without that resource and its data"
+                    "`{id}` used `{physical_id}` in an earlier deploy, but that resource has been \
+                     deleted. The deploy continues without that resource and its data; restore a backup \
+                     if you need the data"
                 ),
             );
             return Ok(None);
@@ -99,9 +100,10 @@ impl Deploy<'_> {
                 engine.log.warn(
                     id,
                     format!(
-                        "`{id}` used `{physical_id}` in an earlier deploy, but cannot reuse it, because the \
-                         template now has a different {because}. The deploy continues without that \
-                         resource and its data"
+                        "`{id}` used `{physical_id}` in an earlier deploy, but cannot reuse it, because \
+                         the template now has a different {because}. The deploy continues without that \
+                         resource and its data. The old resource stays in AWS; delete it yourself if \
+                         you do not need it"
                     ),
                 );
                 Ok(None)

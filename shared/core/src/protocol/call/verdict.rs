@@ -11,6 +11,7 @@ use crate::address::ResourceAddress;
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::next_command::NextCommand;
+use crate::provider::custom::RESPONSE_EXPIRED;
 use crate::provider::temporary_stack::CANNOT_IMPORT;
 use crate::provider::{CANCELLED, Intent};
 use crate::resource_types::facts;
@@ -258,6 +259,7 @@ pub(crate) fn failed_call(
     message: &str,
 ) -> Error {
     let (path, logical_id) = address.parts();
+    let stack = key.stack.root();
     let retain = NextCommand::destroy([key]).retaining(&logical_id);
 
     let hint: &str = match code {
@@ -272,12 +274,12 @@ pub(crate) fn failed_call(
             "Lambda publishes a version only after a change. Change anything in the function, such as its \
              description. If only the logical id of the version changed, deploy with `--moves auto`"
         }
-        "AlreadyExists" => {
+        "AlreadyExists" => &format!(
             "a resource with that name exists: choose another name. If you only renamed the construct, \
              deploy with `--moves auto`. To import the existing resource, deploy with `--adopt \
-             STACK:LOGICAL_ID=ID`. `--import-existing-resources` finds only retained resources with a fixed \
-             name"
-        }
+             {stack}:{address}=ID`. `--import-existing-resources` finds only retained resources with \
+             a fixed name"
+        ),
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
             "give the role `cdkd-exec` the permission, with a policy in the parameter `ExecPolicies` of \
              cdkd's installation"
@@ -301,11 +303,12 @@ pub(crate) fn failed_call(
             "cdkd makes this change in a temporary CloudFormation stack; fix what keeps that stack from \
              importing the resource, or replace the resource with `--recreate`"
         }
+        RESPONSE_EXPIRED => "deploy again, which sends the request to the handler once more",
         CANCELLED => "the request was cancelled; deploy again when you are ready",
         "ServiceLimitExceeded" => {
             "raise the quota in Service Quotas, or delete resources that you do not need; then try again"
         }
-        _ => "the message comes from the AWS service; correct the cause, and try again",
+        _ => "correct the cause that the message above names, and try again",
     };
 
     // The error names a nested stack by its record (requirement E8).

@@ -61,7 +61,8 @@ pub fn conflicts<'r>(
     let Some(TakenName { owner, is_only_claimed, .. }) = taken.first() else { return Ok(()) };
     let hint = if *is_only_claimed {
         format!(
-            "a deploy of `{}` has started, and is about to export that name; rename one of the two exports",
+            "a deploy of `{}` has started, and is about to export that name; rename one of the two \
+             exports",
             owner.stack
         )
     } else {

@@ -46,8 +46,8 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
     let mut text = format!(
         "{}, {}, {}.",
         several(picture.stacks.len(), "stack"),
-        several(count_reads(Kind::Strong), "import"),
-        several(count_reads(Kind::Weak) + count_reads(Kind::Foreign), "Fn::GetStackOutput reference")
+        several(count_reads(Kind::Strong) + count_reads(Kind::Foreign), "import"),
+        several(count_reads(Kind::Weak), "Fn::GetStackOutput reference")
     );
     for (word, phrase) in [("old value", "still using an old value"), ("missing", "missing")] {
         let count = count_problems(word);
@@ -276,7 +276,7 @@ mod tests {
     fn a_page_shows_everything_and_fetches_nothing() {
         let page = html(&sample());
         for part in [
-            "6 stacks, 5 imports, 2 Fn::GetStackOutput references. 1 still using an old value. 1 missing.",
+            "6 stacks, 6 imports, 1 Fn::GetStackOutput reference. 1 still using an old value. 1 missing.",
             "class=\"box going\"",
             "class=\"box absent\"",
             "<td>Jobs (us-east-1)</td><td><div title=\"Net:VpcId\">Net:VpcId</div></td><td>Net (us-east-1)</td><td>import</td><td><span class=\"old\">old value</span></td>",

@@ -154,11 +154,7 @@ pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
         .chain(departures.iter().map(|(stack, count)| format!("> {count} resources move to {stack}")));
 
     let offered = plan.offered_moves.iter().map(|offer| {
-        format!(
-            "! ! {} is equal to {}: `--moves auto` keeps the resource",
-            offer.from.name(),
-            offer.to.name()
-        )
+        format!("! {} is equal to {}: `--moves auto` keeps the resource", offer.from.name(), offer.to.name())
     });
 
     let ambiguous = plan.ambiguous_moves.iter().map(|equal| {

@@ -68,7 +68,9 @@ pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r Returning>) 
             && holds_data(&change.type_name)
     });
     has_lost_data.then(|| {
-        "resources that later deploys have deleted are recreated, but their data is not restored".to_owned()
+        "resources that later deploys have deleted are recreated, but their data is not restored; \
+         restore it from your backups"
+            .to_owned()
     })
 }
 
@@ -86,12 +88,12 @@ pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String>
         parameters.any(is_lookup) || json::strings(template).any(|text| text.contains("{{resolve:ssm:"))
     };
 
-    revision
-        .templates
-        .values()
-        .any(looks_up)
-        .then(|| format!(
-            "{key} looks up SSM parameters, and gets their current values: the rollback does not restore their earlier ones"))
+    revision.templates.values().any(looks_up).then(|| {
+        format!(
+            "{key} looks up SSM parameters, and gets their current values: the rollback does not \
+             restore their earlier ones. If you need those, set the parameters back first"
+        )
+    })
 }
 
 impl RollbackPoint {

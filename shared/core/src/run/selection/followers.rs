@@ -108,7 +108,7 @@ impl RunStacks {
             None => {
                 return Err(Error::new(
                     Code::InternalError,
-                    format!("the saved template of {key} was not read"),
+                    format!("cdkd needed the saved template of {key} before it had read it"),
                 ));
             }
         };

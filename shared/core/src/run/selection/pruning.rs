@@ -144,7 +144,8 @@ impl<'p> Pruning<'p> {
             format!("the stack is removed once its resources have moved to `{new}`")
         } else if let Some((new, _)) = successor {
             format!(
-                "the stack is kept, because its resources may belong to the new stack {new}, which is not selected"
+                "the stack is kept, because its resources may belong to the new stack {new}, which is \
+                 not selected; add that stack to the deploy"
             )
         } else if stacks_of_stage.is_empty() {
             format!(

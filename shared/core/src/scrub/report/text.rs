@@ -44,11 +44,12 @@ impl Report {
                 &mut out,
                 0,
                 &format!(
-                    "Rotate those not rotated since, and give the resources the new values with {command}."
+                    "Rotate each secret that has not been rotated yet, and give the resources the new \
+                     values with {command}."
                 ),
             );
         } else if !secrets.is_empty() {
-            wrap(&mut out, 0, "Rotate those not rotated since.");
+            wrap(&mut out, 0, "Rotate each secret that has not been rotated yet.");
         }
 
         for secret in &secrets {

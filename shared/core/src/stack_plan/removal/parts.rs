@@ -43,7 +43,8 @@ pub(crate) fn warnings<'s>(steps: impl Iterator<Item = &'s Step>) -> Vec<String>
     let warning = |(part, whole): (&Step, &Step)| {
         let condition = if whole.may_replace { ", if the latter is replaced" } else { "" };
         format!(
-            "`{}` is retained, but AWS deletes it together with `{}`{condition}; to keep it, retain both",
+            "`{}` is retained, but AWS deletes it together with `{}`{condition}; to keep it, retain \
+             both",
             part.address, whole.address
         )
     };

@@ -185,8 +185,9 @@ impl Plan {
         if is_uncertain {
             let physical_id = state.id();
             self.warnings.push(format!(
-                "an earlier deploy retained `{physical_id}`. `{address}` reuses that resource if the name \
-                 is still the same. The name is known only during the deploy"
+                "an earlier deploy retained `{physical_id}`. `{address}` reuses that resource if the \
+                 name is still the same. The name is known only during the deploy. If it differs, the \
+                 app gets a new, empty resource, and the retained one stays in AWS"
             ));
         } else {
             step.restores = Some(state.id().to_owned());

@@ -51,14 +51,14 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "stopped",
         app: "webapp",
         stacks: &["WebApp"],
-        about: "the same app; its first deploy is stopped half way, and the next one finishes it",
+        about: "checks that a deploy finishes one that was stopped half way",
         scenario_kind: ScenarioKind::Stopped,
     },
     Scenario {
         name: "compared",
         app: "webapp",
         stacks: &["WebApp"],
-        about: "the same app; direct service calls and Cloud Control must create equal resources",
+        about: "checks that direct service calls and Cloud Control create equal resources",
         scenario_kind: ScenarioKind::Compared,
     },
     Scenario {

@@ -68,7 +68,11 @@ impl Verdict {
     pub fn check(&self) -> Result<()> {
         let Some(first) = self.refusals.first() else {
             return match &self.reviewer {
-                Some(_) => Err(Error::new(Code::InternalError, "the review function was not asked")),
+                Some(_) => Err(Error::new(
+                    Code::InternalError,
+                    "the review function, which your administrators have set up to check deploys, was not \
+                 asked",
+                )),
                 None => Ok(()),
             };
         };

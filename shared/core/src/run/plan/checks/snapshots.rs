@@ -42,15 +42,15 @@ impl StrandedSnapshot<'_> {
     fn message(&self) -> String {
         let Self { snapshot, source, deleting_stack: owner, deleted_id: id } = self;
         format!(
-            "{owner} would delete `{id}`, but `{}` of {} still refers to it. That Lambda version or API deployment is a snapshot \
-             of an earlier configuration of `{}`",
+            "{owner} would delete `{id}`, but `{}` of {} still refers to it. That is a Lambda version \
+             or API deployment, which still has an earlier configuration of `{}`",
             snapshot.id, snapshot.key, source.id
         )
     }
 
     fn hint(&self) -> String {
         format!(
-            "add `--recreate {}.{}` to take a new snapshot of the current configuration",
+            "add `--recreate {}.{}` to publish a new one with the current configuration",
             self.snapshot.key.stack, self.snapshot.id
         )
     }
