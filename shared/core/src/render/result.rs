@@ -43,7 +43,8 @@ impl ResultView {
             let retained = retained_by_rollback(stack);
             if !retained.is_empty() {
                 warnings.push(format!(
-                    "the rollback of {} has retained {}. Retained resources stay in AWS, and the next deploy uses them again",
+                    "the rollback of {} has retained {}. Retained resources stay in AWS. The next \
+                     deploy reuses one if it needs the same name; you can delete the others",
                     stack.summary.stack,
                     listed(&retained)
                 ));

@@ -92,7 +92,7 @@ pub fn loosely_equal(a: &Value, b: &Value) -> bool {
             a.len() == b.len() && a.iter().all(|(key, a)| b.get(key).is_some_and(|b| loosely_equal(a, b)))
         }
         (Value::Number(a), Value::Number(b)) => {
-            a == b || (!(a.is_i64() && b.is_i64()) && equal_as_floats(a, b))
+            a == b || ((a.is_f64() || b.is_f64()) && equal_as_floats(a, b))
         }
         _ => a == b || scalar(a).is_some_and(|text| Some(text) == scalar(b)),
     }
@@ -203,6 +203,13 @@ mod tests {
 
     fn path(text: &str) -> PropertyPath {
         PropertyPath::new(text.split('/'))
+    }
+
+    #[test]
+    fn large_integers_are_compared_with_all_their_digits() {
+        assert!(!loosely_equal(&json!(u64::MAX), &json!(u64::MAX - 1)));
+        assert!(!loosely_equal(&json!(i64::MIN), &json!(i64::MIN + 1)));
+        assert!(loosely_equal(&json!(7), &json!(7.0)));
     }
 
     #[test]

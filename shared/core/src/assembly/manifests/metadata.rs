@@ -98,7 +98,9 @@ impl Metadata {
         }
         self.stack_tags.extend(other.stack_tags);
         self.legacy_assets.extend(other.legacy_assets);
-        self.paths.extend(other.paths);
+        for (logical_id, paths) in other.paths {
+            self.paths.entry(logical_id).or_default().extend(paths);
+        }
         self.sources.extend(other.sources);
         self.do_not_refactor.extend(other.do_not_refactor);
     }
@@ -148,6 +150,18 @@ mod tests {
         let texts: Vec<_> =
             metadata.annotations.iter().map(|note| (note.level, note.text.as_str())).collect();
         assert_eq!(texts, [(Level::Error, "no"), (Level::Warning, "{\"why\":1}")]);
+    }
+
+    #[test]
+    fn a_logical_id_keeps_its_paths_from_both_documents() {
+        let with_path = |path: &str| {
+            let file = json!({ path: [{"type": "aws:cdk:logicalId", "data": "Queue"}] });
+            Metadata::parse(file.to_string().as_bytes(), "S.metadata.json").unwrap()
+        };
+
+        let mut metadata = with_path("/S/Queue");
+        metadata.merge(with_path("/S/Inner/Queue"));
+        assert_eq!(Vec::from_iter(&metadata.paths["Queue"]), ["S/Inner/Queue", "S/Queue"]);
     }
 
     #[test]

@@ -277,8 +277,8 @@ pub(crate) fn failed_call(
         "AlreadyExists" => &format!(
             "a resource with that name exists: choose another name. If you only renamed the construct, \
              deploy with `--moves auto`. To import the existing resource, deploy with `--adopt \
-             {stack}:{address}=ID`. `--import-existing-resources` finds only retained resources with \
-             a fixed name"
+             {stack}:{address}=ID`, where ID is its physical id. If it has a fixed name and \
+             `RemovalPolicy.RETAIN`, `--import-existing-resources` is enough"
         ),
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
             "give the role `cdkd-exec` the permission, with a policy in the parameter `ExecPolicies` of \

@@ -163,7 +163,7 @@ pub fn from_records<'r>(
         for Import { export_name, source_stack, source_region } in &reads.imports {
             let source = VertexId::parse(source_stack, source_region);
             let producer = record_of(&source);
-            stack_reads.push(Read::for_import(export_name, source, record, producer));
+            stack_reads.push(Read::for_import(ExportName::borrowed(export_name), source, record, producer));
         }
 
         for read @ OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
@@ -305,23 +305,23 @@ impl VertexId {
 impl Read {
     /// Describes an import of the stack `consumer`. `producer` is the record of the exporting stack, if it has one.
     fn for_import(
-        export_name: &str,
+        export_name: &ExportName,
         source: VertexId,
         consumer: &RecordReferences,
         producer: Option<&RecordReferences>,
     ) -> Self {
-        let read = Self::new(Kind::Strong, export_name, source);
+        let read = Self::new(Kind::Strong, export_name.as_str(), source);
         let Some(producer) = producer else { return Self { missing: true, ..read } };
 
-        let value = producer.exports.get(export_name);
-        let stale = value.is_some_and(|value| match consumer.built_on.get(export_name) {
+        let value = producer.exports.get(export_name.as_str());
+        let stale = value.is_some_and(|value| match consumer.built_on.get(export_name.as_str()) {
             Some(used_digest) => digest(value) != *used_digest,
             // Older deploys did not record the value that they used. Then the import is stale if any consumer may still have
             // an earlier value of the export.
-            None => producer.superseded.contains(ExportName::borrowed(export_name)),
+            None => producer.superseded.contains(export_name),
         });
 
-        let is_withdrawn = producer.withdrawing.contains(ExportName::borrowed(export_name));
+        let is_withdrawn = producer.withdrawing.contains(export_name);
         Self {
             stale,
             missing: value.is_none() && !is_withdrawn,

@@ -46,7 +46,7 @@ struct Scale {
 
 impl Scale {
     /// Returns a duration as a share of the whole, in percent.
-    #[expect(clippy::cast_precision_loss, blocking_step = "no run takes 2^53 milliseconds")]
+    #[expect(clippy::cast_precision_loss, reason = "no run takes 2^53 milliseconds")]
     fn share(&self, milliseconds: i64) -> f64 {
         milliseconds as f64 * 100.0 / self.length as f64
     }

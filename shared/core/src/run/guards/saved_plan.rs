@@ -171,7 +171,7 @@ pub(crate) fn outdated(why: &str) -> Error {
 
 /// The hint has no command: a saved plan knows neither the folder nor the context of its app, and a command without
 /// them would plan something else.
-const MAKE_NEW_PLAN: &str = "make a new plan by repeating the command or the job that made this one";
+const MAKE_NEW_PLAN: &str = "make a new plan from the version of the app that you want to deploy";
 
 /// Notes in a `PlanOutdated` that another run has changed a stack.
 pub(crate) fn with_changed_stack(error: Error, key: &RecordKey) -> Error {

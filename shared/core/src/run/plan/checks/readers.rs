@@ -403,7 +403,7 @@ impl RunPlan<'_> {
         let warning = |reader: view::Reader| {
             let view::Reader { stack: name, region, output, effect, .. } = reader;
             let consequence = match effect {
-                ReaderEffect::Outdated => "keeps the old value until you deploy it again",
+                ReaderEffect::Outdated => "if that value changes, keeps the old one until you deploy it again",
                 ReaderEffect::Loses => {
                     "may then refer to a resource that no longer exists; deploy that stack too"
                 }
