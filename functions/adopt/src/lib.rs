@@ -162,7 +162,7 @@ async fn until_done(
                 .hint("run the adoption again, and name the importing stacks too"));
         }
         were_all_refused = are_all_refused;
-        if invocation.left(MARGIN) < INTERVAL {
+        if invocation.time_left(MARGIN) < INTERVAL {
             return Ok(Status::More);
         }
         system::sleep(INTERVAL).await;

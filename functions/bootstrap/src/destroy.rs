@@ -85,7 +85,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     }
 
     // Emptying a large bucket may take several invocations.
-    let has_time = || !invocation.left(MARGIN).is_zero();
+    let has_time = || !invocation.time_left(MARGIN).is_zero();
     let unfinished_response = || {
         Ok(
             json!({ "message": "Not done yet: invoke the function again with the same payload.", "done": false, "would": to_delete }),

@@ -74,7 +74,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let region: Region = payload.region.parse()?;
     let older_than = parse_age(&payload.older_than)?;
     let now = settings::now();
-    let margin = MARGIN.min(invocation.left(Duration::ZERO) / 2);
+    let margin = MARGIN.min(invocation.time_left(Duration::ZERO) / 2);
     let Some(marker) = invocation.assets.read_marker(&region).await? else {
         return Ok(json!({
             "message": format!("Nothing to do: {region} has no asset storage of cdkd's own."), "done": true,
@@ -150,7 +150,7 @@ async fn collect(
     let names = names(unused);
     let mut undeleted_images = BTreeSet::new();
     loop {
-        let batch_limit = if invocation.left(margin).is_zero() { 0 } else { BATCH };
+        let batch_limit = if invocation.time_left(margin).is_zero() { 0 } else { BATCH };
         let until = settings::now() + DELETE_TIMEOUT + GRACE_PERIOD;
         let mut verdicts = Vec::new();
         let mut batch = Vec::new();

@@ -49,28 +49,28 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     let Batch { execution, accept: accepts_drift, reads_per_second, stacks } =
         documents.read_part(&part, &batch.digest).await?;
     // An invocation that ran out of time has checked the first stacks.
-    let earlier = documents.own_part::<BatchResult>(&part).await?;
+    let earlier = documents.read_own_part::<BatchResult>(&part).await?;
     let mut checked = earlier.map(|earlier| earlier.checked).unwrap_or_default();
-    let rates = CallRates::with_most(reads_per_second);
+    let rates = CallRates::with_limit(reads_per_second);
     let values = SecretValues::new(invocation);
     let first_unchecked = checked.len();
     let others = OtherStacks::new(invocation);
 
     // The time that is kept to write what was found.
-    let reserve = (invocation.left(Duration::ZERO) / 5).min(Duration::from_secs(5));
+    let reserve = (invocation.time_left(Duration::ZERO) / 5).min(Duration::from_secs(5));
     for (number, key) in stacks.iter().enumerate().skip(first_unchecked) {
         // Each invocation checks at least one stack, so that the batch finishes even with a short time limit.
-        if number > first_unchecked && invocation.left(MARGIN).is_zero() {
+        if number > first_unchecked && invocation.time_left(MARGIN).is_zero() {
             break;
         }
 
-        let checker = Checker { invocation, run: &batch.run, key, rates: &rates, values: &values };
+        let stack_check = Checker { invocation, run: &batch.run, key, rates: &rates, values: &values };
         let begun = system::now();
         let lock_deadline = settings::now() + if accepts_drift { LOCK_TIMEOUT } else { Duration::ZERO };
 
         // To accept drift, wait for a stack that another run is changing. A mere check reports it as busy.
         let mut stack = loop {
-            let result = system::timeout(invocation.left(reserve), checker.stack(&others)).await;
+            let result = system::timeout(invocation.time_left(reserve), stack_check.stack(&others)).await;
             let stack = match result {
                 Ok(Ok(stack)) => stack,
                 Ok(Err(error)) => CheckedStack::failed(key.clone(), &error),
@@ -88,8 +88,8 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
 
         // Accepting reads all resources again, so it needs about as long as the check did.
         let is_too_late =
-            invocation.left(reserve) < if accepts_drift { system::since(begun) } else { Duration::ZERO };
-        if number > first_unchecked && (is_too_late || invocation.left(reserve).is_zero()) {
+            invocation.time_left(reserve) < if accepts_drift { system::since(begun) } else { Duration::ZERO };
+        if number > first_unchecked && (is_too_late || invocation.time_left(reserve).is_zero()) {
             // The next invocation has more time.
             break;
         }

@@ -46,8 +46,8 @@ async fn checked_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
     let mut checked =
-        documents.own_part::<BatchResult>(&part).await?.map(|result| result.checked).unwrap_or_default();
-    let stacks = documents.own_part::<Batch>(&part).await?.map(|batch| batch.stacks).unwrap_or_default();
+        documents.read_own_part::<BatchResult>(&part).await?.map(|result| result.checked).unwrap_or_default();
+    let stacks = documents.read_own_part::<Batch>(&part).await?.map(|batch| batch.stacks).unwrap_or_default();
     let unchecked = stacks.into_iter().skip(checked.len()).map(|key| {
         let error = Error::new(Code::InternalError, "the Lambda function that checked this stack failed")
             .hint("check the drift again; if that fails too, see the CloudWatch logs of the function `cdkd-drift`");

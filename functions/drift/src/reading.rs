@@ -93,7 +93,7 @@ impl<'r> StackReading<'r> {
             observations,
             secrets: StackSecrets::new(record, redactor),
             current_secrets: SecretReader::new(invocation, checker.run, region, record),
-            downloads_until: settings::now() + invocation.left(Duration::ZERO) / 3,
+            downloads_until: settings::now() + invocation.time_left(Duration::ZERO) / 3,
             listed: listed_in(record),
         }
     }
@@ -155,7 +155,7 @@ impl<'r> StackReading<'r> {
         }
 
         let Some(mut model) = live_model else { return Ok(Seen::Deleted) };
-        if services::is_only_way(&resource.type_name) {
+        if services::lacks_cloud_control(&resource.type_name) {
             let reason = "AWS only reports that it exists";
             return Ok(Seen::NotCompared(NotCompared::new(
                 resource.name(),

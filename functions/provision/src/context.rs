@@ -96,7 +96,7 @@ impl<'s> Context<'s> {
 
     /// Waits until the rate limiter allows another request.
     pub async fn wait_for_turn(&self, rate: &str) {
-        self.call_rates.wait_for_turn(rate, self.session.invocation.left(self.margin)).await;
+        self.call_rates.wait_for_turn(rate, self.session.invocation.time_left(self.margin)).await;
     }
 
     /// Tells the rate limiter whether the request sent at `sent` was throttled. Cloud Control reports throttling by the
@@ -182,7 +182,7 @@ impl<'s> Context<'s> {
         if let Some(address) = address {
             match self.secrets.gated(self.read_unmasked(address).await, |model| model) {
                 Ok(found) => model = found.unwrap_or_default(),
-                Err(refused) if refused.may_pass() => return Err(refused.error),
+                Err(refused) if refused.is_retryable() => return Err(refused.error),
                 // A role may be allowed to update a resource that it cannot read. The comparison then uses only the
                 // secrets.
                 Err(_) => {}
@@ -203,7 +203,7 @@ impl<'s> Context<'s> {
     async fn read_unmasked(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let type_name = address.type_name;
         let schedule = schedule(address);
-        if schedule.is_none() && !services::is_only_way(type_name) {
+        if schedule.is_none() && !services::lacks_cloud_control(type_name) {
             self.wait_for_turn(READS).await;
         }
 

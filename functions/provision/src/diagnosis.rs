@@ -22,7 +22,7 @@ impl Context<'_> {
     /// Returns lines that explain a failure, or none if the time runs out.
     pub fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {
         Box::pin(async move {
-            let time = self.session.invocation.left(self.margin).min(TIMEOUT);
+            let time = self.session.invocation.time_left(self.margin).min(TIMEOUT);
             system::timeout(time, diagnose(self, &self.session.key.region, intent, failure))
                 .await
                 .unwrap_or_default()

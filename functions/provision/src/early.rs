@@ -67,7 +67,7 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
         round.next.set(Some(NextStep::Turn));
     }
     if is_done && round.next.get().is_none() {
-        let _in_time = system::timeout(invocation.left(margin), round.watch()).await;
+        let _in_time = system::timeout(invocation.time_left(margin), round.watch()).await;
     }
 
     let status = match round.next.get() {

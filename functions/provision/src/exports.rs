@@ -39,7 +39,7 @@ impl Exports<'_> {
     pub async fn withdraw_held(&self, stack: &StackRef, held: &[ExportName]) -> Result<()> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
-        if held.is_empty() || documents.own_of::<HeldExportsWithdrawn>(key).await?.is_some() {
+        if held.is_empty() || documents.read_own_for_stack::<HeldExportsWithdrawn>(key).await?.is_some() {
             return Ok(());
         }
         self.withdraw(held, clean_up::withdrawal_of_held(key, held), Vec::new()).await?;

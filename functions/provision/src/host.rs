@@ -19,7 +19,7 @@ use cdkd_core::protocol::call::{End, Request};
 use cdkd_core::protocol::journal::Entry;
 use cdkd_core::provider::custom_attributes::Response;
 use cdkd_core::provider::{Address, Intent, Provider, ProviderKind};
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::references::exports::Published;
 use cdkd_core::repair::exposed_credentials::uses_of_exposed;
 use cdkd_core::run::RunOperation;
@@ -293,7 +293,7 @@ impl Host for AwsHost<'_> {
             let is_other =
                 |root: RecordKey| root != *own && !(skips_neighbours && self.neighbours.contains(&root));
             let keys = invocation.catalog.list().await?.into_keys();
-            let keys: Vec<_> = keys.filter(|key| is_other(lock_of(key))).collect();
+            let keys: Vec<_> = keys.filter(|key| is_other(root_stack_of(key))).collect();
             for keys in keys.chunks(IN_MEMORY) {
                 for (key, record) in invocation.state.records().read_all(keys.to_vec()).await {
                     match record {

@@ -30,7 +30,9 @@ impl ConfirmedMacros {
 
         let outcome = match macros::confirm(invocation, run, key, confirmation, context.margin).await {
             Ok(()) => Ok(End::Done),
-            Err(error) if error.kind() == Kind::Retryable && invocation.left(context.margin).is_zero() => {
+            Err(error)
+                if error.kind() == Kind::Retryable && invocation.time_left(context.margin).is_zero() =>
+            {
                 Ok(End::Unfinished)
             }
             Err(error) => Err(error),

@@ -25,7 +25,7 @@ impl OfferedValues {
         // After a failed write, the document is read again.
         let current = match stored.take() {
             Some(current) => Some(current),
-            None => documents.own_of(key).await?,
+            None => documents.read_own_for_stack(key).await?,
         };
 
         let mut document = current.unwrap_or_else(|| EarlyValues {

@@ -85,7 +85,8 @@ impl<'r> Reporter<'r> {
         let Session { invocation, run, key, .. } = self.session;
         let documents = invocation.runs.documents(run);
         self.is_written.set(true);
-        let earlier = self.earlier.get_or_init(|| async { documents.own_of(key).await.ok().flatten() });
+        let earlier =
+            self.earlier.get_or_init(|| async { documents.read_own_for_stack(key).await.ok().flatten() });
         if let Some(earlier) = earlier.await {
             progress.keep_steps_of(earlier);
         }

@@ -28,7 +28,7 @@ use crate::progress::Reporter;
 
 /// Returns the time that is kept free to save the records and to answer: a fifth, but 1.5 to 15 seconds.
 pub(crate) fn time_margin(invocation: &Invocation) -> Duration {
-    (invocation.left(Duration::ZERO) / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15))
+    (invocation.time_left(Duration::ZERO) / 5).clamp(Duration::from_millis(1500), Duration::from_secs(15))
 }
 
 /// Runs a job under the stack's lock. Returns its outcome, and the stack reference to pass to the next step.

@@ -232,7 +232,7 @@ impl<'a> Publishing<'a> {
         index: PublishedIndex<'a>,
         being_deleted: PublishAgain,
     ) -> Self {
-        let limit = invocation.left(Duration::ZERO);
+        let limit = invocation.time_left(Duration::ZERO);
         Self {
             invocation,
             source,
@@ -266,14 +266,14 @@ impl<'a> Publishing<'a> {
     }
 
     fn is_out_of_time(&self) -> bool {
-        self.invocation.left(self.margin).is_zero()
+        self.invocation.time_left(self.margin).is_zero()
     }
 
     /// Waits until `collect-garbage` has finished deleting the assets that have to be published again. This is very
     /// rare, and takes little more than a minute.
     async fn wait_for_deletions(&self) {
         let left = self.being_deleted.after.since(settings::now());
-        system::sleep(left.min(self.invocation.left(self.margin))).await;
+        system::sleep(left.min(self.invocation.time_left(self.margin))).await;
     }
 
     fn fail(&self, address: Address, error: Error) {

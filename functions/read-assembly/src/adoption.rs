@@ -69,7 +69,7 @@ pub(crate) async fn read_stacks(
     let adopted: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
     let search = if found.iter().any(|(_, found)| found.has_outputs()) {
         // The other half of the time is for the rest of this step.
-        let limit = invocation.left(Duration::ZERO) / 2;
+        let limit = invocation.time_left(Duration::ZERO) / 2;
         invocation.cloudformation.search_readers(region, &all_ids, limit).await
     } else {
         ReaderSearch::default()

@@ -49,7 +49,7 @@ async fn read_revisions(
             if let Ok(revision) = &revision
                 && revision.obstacle_to_following(&key, &source.selection).is_none()
             {
-                search.go_on_behind(key.clone());
+                search.include_consumers_of(key.clone());
             }
             deployed.revisions.insert(key, revision);
         }

@@ -63,7 +63,7 @@ pub(crate) async fn write(
 
     let selection = &stacks.selection;
     let keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
-    if rules.concern(&keys) {
+    if rules.apply_to(&keys) {
         task.guards.rules = rules.clone();
     }
 

@@ -13,7 +13,7 @@ use cdkd_core::assembly::templates::macros::KnownValues;
 use cdkd_core::assembly::{SelectedStack, Selection};
 use cdkd_core::error::TemplateLocation;
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::export_state::{DroppedExports, lock_of};
+use cdkd_core::references::export_state::{DroppedExports, root_stack_of};
 use cdkd_core::references::imported::Imported;
 use cdkd_core::references::planned_stacks::PlannedStacks;
 use cdkd_core::run::Run;
@@ -173,7 +173,7 @@ async fn expand_stack(
         if !missing.reads.is_empty() {
             reads.extend(missing.reads);
             imported = Box::pin(import(invocation, run, input, &key, &reads)).await?;
-            expanded.producers.extend(imported.exports.values().map(|found| lock_of(&found.producer)));
+            expanded.producers.extend(imported.exports.values().map(|found| root_stack_of(&found.producer)));
             expanded.producers.extend(imported.outputs.keys().map(|read| read.source.clone()));
         }
     }

@@ -21,7 +21,9 @@ use cdkd_core::run::rollback::request::Target;
 use cdkd_core::run::rollback::resources::{Given, resources_by_stack};
 use cdkd_core::run::rollback::selection::{RollbackScope, check_named, revision_is_gone};
 use cdkd_core::run::rollback::target::{LastDeploy, NamedStacks};
-use cdkd_core::run::rollback::{PREVIOUS, Returning, RollbackStacks, notice_of_lookups, notice_of_lost_data};
+use cdkd_core::run::rollback::{
+    PREVIOUS, RollbackStacks, StackToRestore, notice_of_lookups, notice_of_lost_data,
+};
 use cdkd_core::run::selection::{Member, Members, Records};
 use cdkd_core::run::stack::redeploy::named_revision;
 use cdkd_core::run::steps::alarm_monitoring::RollbackReport;
@@ -48,7 +50,7 @@ pub(crate) async fn report(invocation: &Invocation, run: &Run) -> Result<Option<
     if !run.name.starts_with(RollbackReport::PREFIX) {
         return Ok(None);
     }
-    match invocation.runs.documents(run).own::<RollbackReport>().await? {
+    match invocation.runs.documents(run).read_own::<RollbackReport>().await? {
         Some(RollbackReport { error: Some(cause), .. }) => Err(cause.to_error()),
         report => Ok(report.as_ref().map(RollbackReport::hint)),
     }
@@ -125,13 +127,13 @@ pub(crate) async fn read_stacks(
 /// Describes the stacks that existed at the rollback point. The others are added to `rollback` as stacks to destroy.
 fn describe(
     scope: &RollbackScope<'_>,
-    stacks: BTreeMap<RecordKey, Returning>,
+    stacks: BTreeMap<RecordKey, StackToRestore>,
     rollback: &mut RollbackStacks,
 ) -> (Descriptions, Members) {
     let mut descriptions = Descriptions::new();
     let mut members = Members::new();
 
-    for (key, Returning { record, revision, rolled_back }) in stacks {
+    for (key, StackToRestore { record, revision, rolled_back }) in stacks {
         let Some(revision) = revision else {
             rollback.notices.push(format!(
                 "{key} did not exist yet at the point that the rollback returns to, so the \
@@ -172,7 +174,7 @@ fn describe(
 async fn select(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
-) -> Result<(BTreeMap<RecordKey, Returning>, Vec<String>)> {
+) -> Result<(BTreeMap<RecordKey, StackToRestore>, Vec<String>)> {
     let joining = scope.creators().into_iter().map(|(key, run)| async move {
         let has_joined = scope.has_joined(key, &invocation.state.summary(run).await?);
         Ok::<_, Error>(has_joined.then(|| key.clone()))
@@ -202,7 +204,7 @@ async fn select(
 
 /// What a rollback does with a stack.
 enum StackRole {
-    GoesBack(Box<Returning>),
+    GoesBack(Box<StackToRestore>),
     /// The stack is left out, with this warning.
     Excluded(String),
     /// The stack is already as it was at the point: unchanged since, or absent both then and now.
@@ -264,7 +266,7 @@ async fn role_of_stack(
         let why = "an earlier stack had the same name, and cdkd cannot tell whether it still existed before that deploy";
         return Ok(StackRole::Excluded(scope.left_behind(key, why)));
     }
-    Ok(StackRole::GoesBack(Box::new(Returning { record, revision, rolled_back })))
+    Ok(StackRole::GoesBack(Box::new(StackToRestore { record, revision, rolled_back })))
 }
 
 /// Returns the last deploy before `first` whose preceding revision is still stored.
@@ -305,7 +307,7 @@ async fn had_predecessor(
 /// If a resource move between stacks is unfinished, adds the other stack of the move, with its current revision.
 async fn add_partners(
     invocation: &Invocation,
-    stacks: &mut BTreeMap<RecordKey, Returning>,
+    stacks: &mut BTreeMap<RecordKey, StackToRestore>,
     scope: &RollbackScope<'_>,
 ) -> Result<()> {
     for key in scope.missing_partners(stacks) {
@@ -314,7 +316,7 @@ async fn add_partners(
     for (key, ids) in scope.missing_sources(stacks) {
         // The source stack joins only if its template declares all resources that move back. Otherwise they would be
         // deleted.
-        let declares_all = |stack: &Returning| ids.iter().all(|id| stack.earlier_type(id).is_some());
+        let declares_all = |stack: &StackToRestore| ids.iter().all(|id| stack.earlier_type(id).is_some());
         stacks.extend(
             with_current_revision(invocation, &key).await?.filter(declares_all).map(|stack| (key, stack)),
         );
@@ -323,12 +325,12 @@ async fn add_partners(
 }
 
 /// Reads a stack that takes part in the rollback with its present revision.
-async fn with_current_revision(invocation: &Invocation, key: &RecordKey) -> Result<Option<Returning>> {
+async fn with_current_revision(invocation: &Invocation, key: &RecordKey) -> Result<Option<StackToRestore>> {
     let tree = invocation.state.records().tree(key, &[]).await?;
     let revisions = invocation.state.revisions(key);
     let Some(record) = tree.merged() else { return Ok(None) };
     let revision = revisions.read_if_any(&revisions.source(tree.all()), Fetched::new()).await?;
-    Ok((revision.is_some() || record.is_new()).then_some(Returning {
+    Ok((revision.is_some() || record.is_new()).then_some(StackToRestore {
         record,
         revision,
         rolled_back: Vec::new(),
@@ -338,7 +340,7 @@ async fn with_current_revision(invocation: &Invocation, key: &RecordKey) -> Resu
 /// Refuses to bring back a stack whose name CloudFormation has by now, or a retained resource that another stack has taken over.
 async fn check_owners(
     invocation: &Invocation,
-    stacks: &BTreeMap<RecordKey, Returning>,
+    stacks: &BTreeMap<RecordKey, StackToRestore>,
     resources_by_stack: &BTreeMap<RecordKey, RollbackResources>,
 ) -> Result<()> {
     let gone = stacks.iter().filter(|(_, stack)| stack.revision.is_some() && stack.record.is_new());

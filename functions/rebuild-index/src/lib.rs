@@ -17,7 +17,7 @@ use cdkd_aws::clients::topics::publish;
 use cdkd_aws::store::catalog::{DeletedRecords, Read};
 use cdkd_core::input::{check_fields, forms, with_warnings};
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::references::extract::UnindexedRecord;
 use cdkd_core::references::index::Index;
 use cdkd_core::render::notice::Notice;
@@ -87,7 +87,7 @@ async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation)
     let replaced = read.iter().filter(|(_, etag, extract)| etag.is_none() && extract.is_ok());
     let possibly_lost = gone(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
 
-    for root in possibly_lost.map(|key| lock_of(&key)).collect::<BTreeSet<_>>() {
+    for root in possibly_lost.map(|key| root_stack_of(&key)).collect::<BTreeSet<_>>() {
         let sent = match invocation.state.lost_records().in_stack(&root).await.as_deref() {
             Ok([]) => Ok(()),
             Ok([lost, ..]) => publish(invocation, topic, &Notice::for_lost_record(lost)).await,

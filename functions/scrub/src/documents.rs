@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use cdkd_aws::Invocation;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::run::Run;
 use cdkd_core::scrub::backlog::Division;
 use cdkd_core::scrub::clean::SecretVersions;
@@ -58,7 +58,7 @@ impl Mentions {
         match Kind::classify(&object.key, prefix) {
             Some(Kind::Record(key)) => {
                 self.add_record(&parsed(object, record::parse(body))?, region);
-                self.producers.remove(&lock_of(&key));
+                self.producers.remove(&root_stack_of(&key));
             }
             Some(Kind::OldRecord(_)) => self.add_record(&parsed(object, record::parse(body))?, region),
             Some(_) if template::may_have_secrets(body) => self.secrets.extend(template::references(body)),
@@ -69,7 +69,7 @@ impl Mentions {
 
     fn add_record(&mut self, fields: &Map<String, Value>, region: &Region) {
         self.secrets.extend(record::references(fields));
-        self.producers.extend(record::producers(fields, region).iter().map(lock_of));
+        self.producers.extend(record::producers(fields, region).iter().map(root_stack_of));
         for generated in record::generated_secrets(fields) {
             self.add_generated(generated);
         }

@@ -34,7 +34,7 @@ pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<
     let units = documents.read_part::<Batch>(&part, &batch.digest).await?.units;
 
     // An invocation that ran out of time has examined some of the units.
-    let earlier = documents.own_part::<BatchResult>(&part).await?;
+    let earlier = documents.read_own_part::<BatchResult>(&part).await?;
     let mut result = earlier.unwrap_or_else(|| BatchResult::new(batch.run.execution.clone()));
 
     let examiner = Examiner::new(invocation, &batch, &units, result.examined.len()).await?;
@@ -82,7 +82,7 @@ impl<'e> Examiner<'e> {
     }
 
     pub fn has_time(&self) -> bool {
-        !self.invocation.left(MARGIN).is_zero()
+        !self.invocation.time_left(MARGIN).is_zero()
     }
 
     /// Whether an earlier try has begun to remove secrets from a unit. `part` is the unit's name in the scrub's

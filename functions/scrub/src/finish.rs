@@ -54,9 +54,12 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
 async fn examined_in(invocation: &Invocation, run: &Run, batch: usize) -> Result<Vec<Examined>> {
     let documents = invocation.runs.documents(run);
     let part = batch.to_string();
-    let mut examined =
-        documents.own_part::<BatchResult>(&part).await?.map(|result| result.examined).unwrap_or_default();
-    let units = documents.own_part::<Batch>(&part).await?.map(|batch| batch.units).unwrap_or_default();
+    let mut examined = documents
+        .read_own_part::<BatchResult>(&part)
+        .await?
+        .map(|result| result.examined)
+        .unwrap_or_default();
+    let units = documents.read_own_part::<Batch>(&part).await?.map(|batch| batch.units).unwrap_or_default();
     let unexamined = units.into_iter().skip(examined.len()).map(|Unit { owner, .. }| {
         let error = Error::new(Code::InternalError, "the Lambda function that scanned this stack failed")
             .hint(

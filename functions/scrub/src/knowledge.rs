@@ -8,7 +8,7 @@ use cdkd_aws::secrets::secret_values::{SearchedSecrets, SecretValues};
 use cdkd_aws::settings::Settings;
 use cdkd_core::address::StackPath;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::revision::Revision;
 use cdkd_core::scrub::cleaner::Finding;
 use cdkd_core::scrub::evidence::Evidence;
@@ -155,7 +155,7 @@ fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, (Record
 
         // A template that is stored beside the record takes precedence over the one in the revision.
         let of_revision =
-            || revision.templates.get(&StackPath::below(&lock_of(&key), &key).unwrap_or_default());
+            || revision.templates.get(&StackPath::below(&root_stack_of(&key), &key).unwrap_or_default());
         let template = kept_template.map(|(_, _, template)| template.to_vec());
         let Some(template) = template.or_else(|| Some(of_revision()?.to_string().into_bytes())) else {
             continue;

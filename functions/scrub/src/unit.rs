@@ -78,7 +78,7 @@ impl<'s> UnitSearch<'s> {
     pub async fn run(&mut self) -> Result<Status> {
         let Examiner { invocation, run, documents, values, .. } = self.examiner;
         if !self.division.backlog.is_empty()
-            && let Some(progress) = invocation.runs.documents(run).own_part(&self.part).await?
+            && let Some(progress) = invocation.runs.documents(run).read_own_part(&self.part).await?
         {
             self.progress = progress;
         }
@@ -222,7 +222,7 @@ impl<'s> UnitSearch<'s> {
         // An earlier try may have removed secrets, and then died.
         let documents = invocation.runs.documents(run);
         if self.examiner.has_removed_before(&self.part)
-            && let Some(earlier) = documents.own_part::<BeforeRemoval>(&self.part).await?
+            && let Some(earlier) = documents.read_own_part::<BeforeRemoval>(&self.part).await?
         {
             examined.add_earlier_try(earlier.examined);
         }

@@ -10,7 +10,7 @@ use cdkd_aws::references::View;
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::dependents::Dependents;
 use cdkd_core::references::edges::Extract;
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::references::readers::Downstream;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::plan::PlanDocument;
@@ -113,7 +113,7 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
     if run.operation == RunOperation::Destroy && !found.dependents.is_empty() {
         // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a cycle.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
-        found.take(|dependent| destroyed.contains(&lock_of(&dependent.consumer.key)));
+        found.take(|dependent| destroyed.contains(&root_stack_of(&dependent.consumer.key)));
     }
 
     let Err(error) = found.refuse(key) else { return Ok(()) };
@@ -127,7 +127,7 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
 /// that resource may be the only one with the old value.
 async fn with_hint_of_leftovers(invocation: &Invocation, error: Error, found: &Dependents) -> Error {
     let Some(first) = found.dependents.first() else { return error };
-    let consumer = lock_of(&first.consumer.key);
+    let consumer = root_stack_of(&first.consumer.key);
     let Ok(tree) = invocation.state.records().tree(&consumer, &[]).await else { return error };
     let Some(record) = tree.merged() else { return error };
 

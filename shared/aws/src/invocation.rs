@@ -85,7 +85,7 @@ impl Invocation {
     }
 
     /// Returns the time until the deadline, minus a `margin` that the handler needs to finish cleanly.
-    pub fn left(&self, margin: Duration) -> Duration {
+    pub fn time_left(&self, margin: Duration) -> Duration {
         time_left(self.deadline, margin)
     }
 }

@@ -12,7 +12,6 @@ use aws_smithy_runtime_api::client::result::SdkError;
 use aws_smithy_types::error::metadata::ProvideErrorMetadata;
 use cdkd_core::Code;
 use cdkd_core::error::{Cause, DIAGNOSIS};
-use cdkd_core::name::RecordKey;
 use cdkd_core::run::documents::result::StackResult;
 use cdkd_http::{Failure, chain};
 use serde_json::{Map, Value};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use cdkd_core::address::{ResourceAddress, StackPath};
 use cdkd_core::arn::Arn;
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::resource_types::console_link;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::{Code, NextCommand};
@@ -104,7 +104,7 @@ impl Client {
             else {
                 return;
             };
-            let root = lock_of(&key);
+            let root = root_stack_of(&key);
             let all = resources_in_record(
                 &root,
                 &StackPath::below(&root, &key).unwrap_or_default(),

@@ -9,7 +9,7 @@ use cdkd_core::address::StackPath;
 use cdkd_core::assets::marker::{self, Marker};
 use cdkd_core::assets::own_storage;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::revision::lost::without_state_bucket;
 use cdkd_core::revision::{Revision, RevisionSource, history};
 use cdkd_core::state::Record;
@@ -188,7 +188,7 @@ impl Client {
     /// # Errors
     /// Fails if the state bucket refuses it.
     pub async fn deployed_template(&self, key: &RecordKey) -> Result<Option<Vec<u8>>> {
-        let root = lock_of(key);
+        let root = root_stack_of(key);
         let records = match self.records(&root).await {
             Err(error) if error.is(Code::UnsupportedStateVersion) => return Ok(None),
             records => records?,
@@ -282,7 +282,7 @@ impl Client {
             found.expiring.extend(
                 record.deploy().and_then(|deploy| deploy.expires_at).map(|at| (key.clone(), at / 1000)),
             );
-            let root = lock_of(&key);
+            let root = root_stack_of(&key);
             let with_root_stack = |logical_id: &str| {
                 (root.clone(), StackPath::below(&root, &key).unwrap_or_default().join(logical_id))
             };

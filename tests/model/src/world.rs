@@ -10,7 +10,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::{Entry, Journal};
 use cdkd_core::protocol::step::{Effect, FoundLock, Reply};
 use cdkd_core::provider::Open;
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::services::Operation;
 use cdkd_core::state::lock::{Liveness, Lock};
 use cdkd_core::state::{Change, Record, ResourceState};
@@ -304,7 +304,7 @@ impl World {
                 || record.pending_deletes().iter().any(|pending| is_it(&pending.state))
         });
         recorded || {
-            let journal = self.journal(&lock_of(&identity.stack));
+            let journal = self.journal(&root_stack_of(&identity.stack));
             let made =
                 |open: &Open| self.tokens.get(&open.intent.client_token).is_some_and(|known| known == id);
             journal.open.iter().any(made)

@@ -345,7 +345,7 @@ impl<'s> StackProvider<'s> {
 
             match response {
                 Ok(is_done) => return is_done,
-                Err(refused) if refused.may_pass() => {}
+                Err(refused) if refused.is_retryable() => {}
                 Err(refused) => {
                     tracing::warn!(
                         stack,
@@ -357,7 +357,7 @@ impl<'s> StackProvider<'s> {
                 }
             }
 
-            if self.context.session.invocation.left(self.context.margin).is_zero() {
+            if self.context.session.invocation.time_left(self.context.margin).is_zero() {
                 return false;
             }
             system::sleep(settings::jitter(Duration::from_secs(1))).await;
@@ -371,7 +371,7 @@ impl<'s> StackProvider<'s> {
         }
         let Session { invocation, key, .. } = self.context.session;
         match invocation.cloudformation.registered_type(&key.region, type_name).await {
-            Err(refused) if !refused.may_pass() => {
+            Err(refused) if !refused.is_retryable() => {
                 tracing::warn!(
                     %type_name,
                     error = refused.message,
@@ -398,7 +398,7 @@ impl<'s> StackProvider<'s> {
             // The identifier of these types is what `Ref` returns.
             self.context.wait_for_turn(READS).await;
             let model = match self.context.cloud.read(type_name, PhysicalId::borrowed(&reference)).await {
-                Err(refused) if refused.may_pass() => return Err(refused),
+                Err(refused) if refused.is_retryable() => return Err(refused),
                 response => response.ok().flatten().unwrap_or_default(),
             };
 

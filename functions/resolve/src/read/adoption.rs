@@ -37,7 +37,7 @@ impl<'r> AdoptedResources<'r> {
     /// Returns the response for each read, or `None` if the time has run out.
     pub async fn read(&self, key: &RecordKey, reads: &[ResourceRead]) -> Vec<Option<ProviderResult<Models>>> {
         each(reads, |read| async move {
-            system::timeout(self.invocation.left(self.reserve), self.resource(key, read)).await.ok()
+            system::timeout(self.invocation.time_left(self.reserve), self.resource(key, read)).await.ok()
         })
         .await
     }
@@ -58,11 +58,11 @@ impl<'r> AdoptedResources<'r> {
         let mut models = Vec::new();
         for (type_name, identifier) in &read.addresses {
             for attempt in 1..=TRIES {
-                self.rates.wait_for_turn(region, self.invocation.left(Duration::ZERO)).await;
+                self.rates.wait_for_turn(region, self.invocation.time_left(Duration::ZERO)).await;
                 let sent = settings::now();
                 let response = live.read(type_name, identifier, schedule.as_ref()).await;
                 self.rates.note(region, sent, response.as_ref().is_err_and(|refused| refused.throttled));
-                if attempt == TRIES || !response.as_ref().is_err_and(|refused| refused.may_pass()) {
+                if attempt == TRIES || !response.as_ref().is_err_and(|refused| refused.is_retryable()) {
                     models.push(response?);
                     break;
                 }

@@ -54,7 +54,7 @@ impl Reader {
 
     /// Returns what earlier invocations have surveyed for an adoption.
     pub async fn adoption_survey_so_far(&self, run: &Run) -> Result<Option<Survey>> {
-        self.documents(run).own().await
+        self.documents(run).read_own().await
     }
 
     /// Returns the locks that this invocation has seen, which `prepared.json` passes on to later steps.
@@ -101,7 +101,8 @@ impl Reader {
     async fn staged_outputs(&self, run: &Run, config: &RunConfig, stack: &StackRef) -> Result<PlannedStacks> {
         let documents = self.documents(run);
         let earlier_stacks = config.before(&stack.key());
-        let found = Error::collect(each(&earlier_stacks, |key| documents.own_of::<Staged>(key)).await)?;
+        let found =
+            Error::collect(each(&earlier_stacks, |key| documents.read_own_for_stack::<Staged>(key)).await)?;
 
         let mut stacks = PlannedStacks::default();
         for staged in found.into_iter().flatten() {

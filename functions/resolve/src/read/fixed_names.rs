@@ -35,7 +35,7 @@ impl Reader {
             let cloud_control = self.invocation.aws.cloud_control.for_region(&stack.key().region);
             match cloud_control.read(&name.step.type_name, &name.identifier).await {
                 Ok(model) => Ok(model),
-                Err(refused) if refused.may_pass() => Err(refused.error),
+                Err(refused) if refused.is_retryable() => Err(refused.error),
                 Err(refused) => Err(name.unreadable(stack.key(), &refused.message)),
             }
         });
@@ -64,7 +64,7 @@ impl Reader {
     pub(super) async fn taken_names(&self, key: &RecordKey, names: &[FixedName<'_>]) -> Vec<Error> {
         let cloud_control = &self.invocation.aws.cloud_control.for_region(&key.region);
         let begun = system::now();
-        let limit = self.invocation.left(TIMEOUT).min(TIMEOUT);
+        let limit = self.invocation.time_left(TIMEOUT).min(TIMEOUT);
         let found = each(names, |wanted| async move {
             let read = cloud_control.read(&wanted.step.type_name, &wanted.identifier);
             let found = system::timeout(limit.saturating_sub(system::since(begun)), read).await;

@@ -43,7 +43,7 @@ impl Reader {
         }
 
         // The plan needs the rest of the function's time.
-        let limit = TIMEOUT.min(self.invocation.left(Duration::ZERO) / 3);
+        let limit = TIMEOUT.min(self.invocation.time_left(Duration::ZERO) / 3);
         let begun = system::now();
         let rates = &CallRates::default();
         let models = each(&updates, |(key, update)| async move {

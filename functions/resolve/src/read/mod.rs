@@ -41,6 +41,6 @@ impl Reader {
 
     /// Returns the time until Lambda ends the invocation.
     pub fn time_left(&self) -> Duration {
-        self.invocation.left(Duration::ZERO)
+        self.invocation.time_left(Duration::ZERO)
     }
 }

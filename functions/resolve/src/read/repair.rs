@@ -41,7 +41,7 @@ impl Reader {
 
         match self.invocation.aws.cloud_control.for_region(region).read(&type_name, &identifier).await {
             Ok(model) => Ok(model),
-            Err(refused) if refused.may_pass() => Err(refused.error),
+            Err(refused) if refused.is_retryable() => Err(refused.error),
             // The stack's own role may be the only one allowed to read the resource. The apply then compares the
             // values.
             Err(_) => Ok(None),

@@ -42,7 +42,7 @@ pub(super) async fn search(
     // Partners are stacks outside the run that take part in a move.
     for key in mover.partners() {
         if let Some(record) = reader.records(run, &key, None).await?.root {
-            mover.know(key, record);
+            mover.add_partner(key, record);
         }
     }
 

@@ -184,7 +184,7 @@ pub(crate) async fn destroy<'c>(reader: &Reader, config: &'c RunConfig) -> Resul
     let settings = reader.settings();
     let keys = config.stacks();
     let needs_paths = config.run.dry_run
-        || settings.rules.concern(&keys)
+        || settings.rules.apply_to(&keys)
         || !config.destroy()?.conditions.allow_data_loss.is_empty();
     let found = each(&keys, |key| reader.stack_to_destroy(key, needs_paths)).await;
     RunPlan::for_destroy(config, &settings.rules, &settings.account, Error::collect(found)?)

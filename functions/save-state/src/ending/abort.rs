@@ -157,7 +157,7 @@ pub(crate) async fn abort_all(
     error: &Error,
     cause: Cause,
 ) -> Result<Vec<StackSummary>> {
-    let unchanged = ignore_if_changed(invocation.runs.documents(run).own::<UnchangedStacks>().await)?
+    let unchanged = ignore_if_changed(invocation.runs.documents(run).read_own::<UnchangedStacks>().await)?
         .flatten()
         .unwrap_or_default();
 
@@ -193,12 +193,12 @@ async fn read_progress(
 ) -> Result<(StackProgress, Option<StackReport>)> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
-    let ended = ignore_if_changed(documents.own_of::<Ended>(&key).await)?.flatten();
+    let ended = ignore_if_changed(documents.read_own_for_stack::<Ended>(&key).await)?.flatten();
     let ended =
         ended.map(|ended| (ended.summary, ended.report)).or_else(|| unchanged.result_for(&key).cloned());
 
     let started = ended.is_some()
-        || ignore_if_changed(documents.own_of::<PlanDocument>(&key).await)?.flatten().is_some()
+        || ignore_if_changed(documents.read_own_for_stack::<PlanDocument>(&key).await)?.flatten().is_some()
         || ignore_if_changed(documents.has_started_early(&key).await)? == Some(true);
 
     let (summary, report) = ended.unzip();
@@ -211,7 +211,7 @@ pub(crate) async fn config(invocation: &Invocation, run: &Run) -> Result<Option<
     if run.documents.contains_key(RunConfig::NAME) {
         return ignore_if_changed(documents.read().await);
     }
-    Ok(ignore_if_changed(documents.own().await)?.flatten().map(Rc::new))
+    Ok(ignore_if_changed(documents.read_own().await)?.flatten().map(Rc::new))
 }
 
 /// Unlocks stacks that are unchanged or were not started.

@@ -162,7 +162,7 @@ async fn end_of(
 
     let report = if summary.outcome == Outcome::NotStarted {
         None
-    } else if let Some(ended) = documents.own_of::<Ended>(&key).await? {
+    } else if let Some(ended) = documents.read_own_for_stack::<Ended>(&key).await? {
         Some(ended.report)
     } else {
         Some(steps_to_report(documents, &key).await?)

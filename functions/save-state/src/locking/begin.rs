@@ -346,7 +346,7 @@ async fn load(
                 Some(_) if new_expiry == records.record.expiry() => invocation
                     .runs
                     .documents(run)
-                    .own_of::<Begun>(key)
+                    .read_own_for_stack::<Begun>(key)
                     .await?
                     .and_then(|begun| begun.earlier_expiry),
                 Some(_) => records.record.expiry(),

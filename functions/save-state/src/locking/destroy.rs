@@ -16,7 +16,7 @@ use cdkd_core::error::Cause;
 use cdkd_core::name::{LogicalId, RecordKey, Region, StackName};
 use cdkd_core::protocol::handshake::StackIntent;
 use cdkd_core::protocol::journal::Journal;
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::references::{proxy, scan};
 use cdkd_core::run::documents::config::{DestroyTask, RunConfig, StackOfLevel, Task};
 use cdkd_core::run::plan::{ExternalState, check_destroy, warning_of_destroy, warning_of_proxy_readers};
@@ -40,7 +40,7 @@ pub(super) async fn write_run_documents(
     let documents = invocation.runs.documents(run);
     // If an earlier try of this step holds locks, continue with the stacks that it found, even if some have been
     // deleted since. A queued run holds no locks, and others may change the stacks, so it looks them up again.
-    if let Ok(Some(earlier)) = documents.own::<RunConfig>().await
+    if let Ok(Some(earlier)) = documents.read_own::<RunConfig>().await
         && is_asked_for(&earlier, &input)
         && holds_any(invocation, run, &earlier.stacks()).await?
     {
@@ -256,7 +256,7 @@ async fn read_own(
     keys: &[RecordKey],
 ) -> BTreeMap<RecordKey, Result<Record>> {
     let listed =
-        catalog.records.iter().map(|(key, _)| key).filter(|key| keys.contains(&lock_of(key))).cloned();
+        catalog.records.iter().map(|(key, _)| key).filter(|key| keys.contains(&root_stack_of(key))).cloned();
     let all: BTreeSet<RecordKey> = listed.chain(keys.iter().cloned()).collect();
     invocation.state.records().read_all(all.into_iter().collect()).await.into_iter().collect()
 }
@@ -311,7 +311,8 @@ fn producers(
 
         let mut readable = BTreeMap::new();
         let mut are_all_readable = true;
-        for (record_key, record) in records.iter().filter(|(record_key, _)| lock_of(record_key) == *key) {
+        for (record_key, record) in records.iter().filter(|(record_key, _)| root_stack_of(record_key) == *key)
+        {
             are_all_readable &= record.is_ok();
             let path = StackPath::below(key, record_key).unwrap_or_default().clone();
             readable.extend(record.iter().map(|record| (path.clone(), record.clone())));
@@ -336,7 +337,7 @@ async fn refuse_for_importers(
     for key in keys {
         let tree = records
             .iter()
-            .filter(|(record_key, _)| lock_of(record_key) == *key)
+            .filter(|(record_key, _)| root_stack_of(record_key) == *key)
             .filter_map(|(_, record)| record.as_ref().ok());
         let importers = invocation.cloudformation.importers(key, proxy::exports_of(tree)).await?;
         refusals
@@ -359,7 +360,7 @@ async fn check_retain(
     let mut known_ids = BTreeSet::new();
     for (key, record) in records {
         if let Ok(record) = record
-            && keys.contains(&lock_of(key))
+            && keys.contains(&root_stack_of(key))
         {
             known_ids.extend(record.resource_states().map(|(id, _)| id.to_owned()));
             known_ids.extend(record.pending_deletes().into_iter().map(|pending| pending.address().clone()));

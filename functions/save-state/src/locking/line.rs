@@ -379,7 +379,7 @@ async fn lock(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Tak
             other => return other,
         };
 
-        if !is_soon_free(&refused) || invocation.left(Duration::from_secs(10)) == Duration::ZERO {
+        if !is_soon_free(&refused) || invocation.time_left(Duration::from_secs(10)) == Duration::ZERO {
             return Err(refused);
         }
         system::sleep(settings::jitter(Duration::from_millis(200))).await;

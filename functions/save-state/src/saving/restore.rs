@@ -7,7 +7,7 @@
 use cdkd_aws::store::stack::{take_lock, unlock_stack};
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::name::{RecordKey, Region, StackName};
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::revision::lost::LostRecord;
 use cdkd_core::revision::restore::{RestoreReport, RestoredRecord};
 use cdkd_core::state::lock::LockOwner;
@@ -131,7 +131,7 @@ async fn in_other_stacks(
 
     let catalog = invocation.catalog.list().await?;
     let others: Vec<RecordKey> =
-        catalog.into_keys().filter(|key| key.region == root.region && lock_of(key) != *root).collect();
+        catalog.into_keys().filter(|key| key.region == root.region && root_stack_of(key) != *root).collect();
 
     let mut shared = Vec::new();
     for keys in others.chunks(IN_MEMORY) {
@@ -159,7 +159,13 @@ async fn in_other_stacks(
 }
 
 async fn is_lost(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
-    Ok(invocation.state.lost_records().in_stack(&lock_of(key)).await?.iter().any(|lost| lost.key == *key))
+    Ok(invocation
+        .state
+        .lost_records()
+        .in_stack(&root_stack_of(key))
+        .await?
+        .iter()
+        .any(|lost| lost.key == *key))
 }
 
 /// Writes the records, those of nested stacks first.

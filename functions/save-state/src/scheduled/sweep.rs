@@ -180,7 +180,7 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
 
 /// Whether this very execution has written its result.
 async fn has_result(invocation: &Invocation, run: &Run) -> Result<bool> {
-    let result = ignore_if_changed(invocation.runs.documents(run).own::<RunResult>().await)?;
+    let result = ignore_if_changed(invocation.runs.documents(run).read_own::<RunResult>().await)?;
     Ok(result.flatten().is_some())
 }
 

@@ -31,14 +31,14 @@ struct Queue {
 
 impl CallRates {
     /// Limits the calls to each service, to leave some of its quota to other callers.
-    pub fn with_most(max_per_second: Option<f64>) -> Self {
+    pub fn with_limit(max_per_second: Option<f64>) -> Self {
         Self { max_per_second, by_service: RefCell::default() }
     }
 
     fn queue(&self, service: &str) -> Rc<Queue> {
         let new = || {
             Rc::new(Queue {
-                rate: RefCell::new(CallRate::with_most(self.max_per_second)),
+                rate: RefCell::new(CallRate::with_limit(self.max_per_second)),
                 head: Mutex::default(),
             })
         };

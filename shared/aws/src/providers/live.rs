@@ -42,7 +42,7 @@ impl LiveResources<'_> {
     ) -> ProviderResult<Option<Value>> {
         match schedule {
             Some(schedule) => self.cloud.read_schedule(schedule).await,
-            None if services::is_only_way(type_name) => {
+            None if services::lacks_cloud_control(type_name) => {
                 self.services.find(self.account, self.region, type_name, identifier).await
             }
             None => self.cloud.read(type_name, identifier).await,
@@ -60,7 +60,7 @@ impl LiveResources<'_> {
         let region = self.region.as_str();
         let mut tries = 0;
         loop {
-            rates.wait_for_turn(region, invocation.left(Duration::ZERO)).await;
+            rates.wait_for_turn(region, invocation.time_left(Duration::ZERO)).await;
             let sent = settings::now();
             let response = self.read(&resource.type_name, &resource.identifier, schedule).await;
             let throttled = response.as_ref().is_err_and(|refused| refused.throttled);

@@ -219,7 +219,7 @@ impl EmptyStack<'_> {
             _ => {}
         }
 
-        let has_time = || !self.invocation.left(margin).is_zero();
+        let has_time = || !self.invocation.time_left(margin).is_zero();
         let change_set = match self.driver().wait_for_change_set("expand", has_time).await.map_err(failed)? {
             ChangeSetState::Created(description) => description,
             ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {

@@ -156,7 +156,7 @@ impl SingleResourceStacks<'_> {
         let fail = |status: u16, message: String| {
             Err(refused(&Failure::new(status, "CannotImport", message), &doing))
         };
-        let has_time = || !self.invocation.left(self.margin).is_zero();
+        let has_time = || !self.invocation.time_left(self.margin).is_zero();
 
         while has_time() {
             let description = self.find(name).await?;
@@ -251,7 +251,7 @@ impl SingleResourceStacks<'_> {
     pub async fn leave_resource(&self, stack: &str) -> ProviderResult<bool> {
         let doing =
             format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
-        let has_time = || !self.invocation.left(self.margin).is_zero();
+        let has_time = || !self.invocation.time_left(self.margin).is_zero();
         let mut is_updated = false;
 
         // Each step can be repeated.
@@ -410,7 +410,7 @@ impl SingleResourceStacks<'_> {
     /// Waits for the end of a change that Cloud Control makes to a resource in such a stack.
     pub async fn wait(&self, cloud: &CloudControl, mut progress: Progress) -> ProviderResult<Status> {
         while progress.status == Status::InProgress {
-            if self.invocation.left(self.margin).is_zero() {
+            if self.invocation.time_left(self.margin).is_zero() {
                 // The next invocation sends the same request again.
                 let failure = Failure::new(503, "InProgress", "the change is still in progress");
                 return Err(refused(&failure, "revert a change that was made outside of cdkd"));

@@ -28,7 +28,7 @@ impl StackUpdate<'_> {
     /// Refuses the call if cdkd may not describe the stack, because it could then not follow the progress.
     pub async fn check_access(&self) -> ProviderResult<()> {
         match self.stacks.find(&self.stack.name).await {
-            Err(refused) if !refused.may_pass() => Err(refusal(CANNOT_IMPORT, &refused.message)),
+            Err(refused) if !refused.is_retryable() => Err(refusal(CANNOT_IMPORT, &refused.message)),
             result => result.map(drop),
         }
     }
@@ -56,7 +56,7 @@ impl StackUpdate<'_> {
         };
 
         let Err(refused) = sent else { return Ok(Some(stage.clone())) };
-        if refused.may_pass() {
+        if refused.is_retryable() {
             return Err(refused);
         }
         if StackMessage::parse(&refused.message) == StackMessage::NoUpdates {

@@ -323,7 +323,7 @@ impl UnadoptedResource<'_> {
 
     /// Waits until no operation on the stack is in progress. Returns `None` if the stack does not exist.
     async fn wait_until_idle(&self) -> ProviderResult<Option<HostStack>> {
-        let has_time = || !self.stacks.invocation.left(self.stacks.margin).is_zero();
+        let has_time = || !self.stacks.invocation.time_left(self.stacks.margin).is_zero();
         match self.driver().wait_while(has_time).await.map_err(|failure| refused(&failure, &self.doing()))? {
             StackState::Idle(description) => self.with_template(description).await,
             StackState::Gone => Ok(None),

@@ -69,7 +69,7 @@ impl ProxyStack<'_> {
     /// Waits until CloudFormation does nothing to the stack, and reads it. Returns `None` if there is none.
     async fn find(&self) -> Result<Option<IdleProxy>> {
         let Session { invocation, key, .. } = self.session;
-        let state = self.driver().wait_while(|| !invocation.left(self.margin).is_zero()).await;
+        let state = self.driver().wait_while(|| !invocation.time_left(self.margin).is_zero()).await;
         let description = match state.map_err(|failure| self.failed(failure, "describe"))? {
             StackState::Idle(description) => description,
             StackState::Gone => return Ok(None),

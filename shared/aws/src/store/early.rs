@@ -38,7 +38,8 @@ impl RunDocuments<'_> {
     /// offers.
     async fn producer_status(&self, key: &RecordKey, needs_values: bool) -> Result<ProducerStatus> {
         let name = Phase::Deploy.name::<Signal>();
-        let values = async { if needs_values { self.own_of::<EarlyValues>(key).await } else { Ok(None) } };
+        let values =
+            async { if needs_values { self.read_own_for_stack::<EarlyValues>(key).await } else { Ok(None) } };
         let (signal, offered) = futures::try_join!(self.own_named::<Signal>(key, &name), values)?;
         Ok(match signal {
             Some(signal) if signal.succeeded => ProducerStatus::Succeeded,

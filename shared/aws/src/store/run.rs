@@ -280,16 +280,16 @@ impl RunDocuments<'_> {
     /// steps that look for an earlier try of their own, and for reports to people.
     ///
     /// Fails as [`run::read_own`].
-    pub async fn own<D: Document>(&self) -> Result<Option<D>> {
+    pub async fn read_own<D: Document>(&self) -> Result<Option<D>> {
         self.own_at(&self.run.document(D::NAME)).await
     }
 
-    /// Reads the document about a stack that this execution has written, as [`Self::own`].
-    pub async fn own_of<D: Document>(&self, key: &RecordKey) -> Result<Option<D>> {
+    /// Reads the document about a stack that this execution has written, as [`Self::read_own`].
+    pub async fn read_own_for_stack<D: Document>(&self, key: &RecordKey) -> Result<Option<D>> {
         self.own_named(key, D::NAME).await
     }
 
-    /// Reads a document about a stack by its name, as [`Self::own`], because there may be several of this
+    /// Reads a document about a stack by its name, as [`Self::read_own`], because there may be several of this
     /// type.
     pub async fn own_named<D: Document>(&self, key: &RecordKey, name: &str) -> Result<Option<D>> {
         self.own_at(&self.run.stack_document(key, name)).await
@@ -324,8 +324,8 @@ impl RunDocuments<'_> {
         self.read_at(&self.run.document(&part_name::<D>(&part)), digest).await
     }
 
-    /// Reads one of several documents of a type that this execution has written, as [`Self::own`].
-    pub async fn own_part<D: Document>(&self, part: &str) -> Result<Option<D>> {
+    /// Reads one of several documents of a type that this execution has written, as [`Self::read_own`].
+    pub async fn read_own_part<D: Document>(&self, part: &str) -> Result<Option<D>> {
         self.own_at(&self.run.document(&part_name::<D>(part))).await
     }
 

@@ -233,7 +233,7 @@ mod tests {
         assert!(follows_code(&of_cdk.into(), &version));
         assert!(!follows_code(&"Stable".into(), &version));
 
-        version.change_own(|own| own.source_digest.set(Some("digest".to_owned())));
+        version.change_cdkd_metadata(|own| own.source_digest.set(Some("digest".to_owned())));
         assert!(follows_code(&"Stable".into(), &version));
     }
 }

@@ -23,7 +23,7 @@ pub fn object_key(prefix: &str, key: &RecordKey) -> String {
 
 /// Whether an S3 key is a baseline of this prefix. The folder also contains the baselines of longer prefixes, such as
 /// `cdkd/team`.
-pub fn is_place(prefix: &str, key: &str) -> bool {
+pub fn is_baseline_key(prefix: &str, key: &str) -> bool {
     key.strip_prefix(&folder(prefix)).is_some_and(|rest| rest.split('/').count() == 3)
 }
 
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn documents_of_a_longer_prefix_belong_to_another_installation() {
         let object_key = object_key("cdkd/team", &RecordKey::parse("Web", "eu-west-1").unwrap());
-        assert_eq!(["cdkd", "cdkd/team"].map(|prefix| is_place(prefix, &object_key)), [false, true]);
+        assert_eq!(["cdkd", "cdkd/team"].map(|prefix| is_baseline_key(prefix, &object_key)), [false, true]);
     }
 
     #[test]

@@ -370,11 +370,11 @@ impl Engine<'_> {
             }
             // The remains of a cancelled create stay in the record for the clean-up, so that the rollback does not wait
             // for their delete.
-            Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Is(true)),
+            Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Discarded(true)),
             Effect::Discard(left) => {
                 let end =
                     Box::pin(self.discard(&RecordedResource::pending(left.address(), &left.state))).await?;
-                return Ok(Reply::Is(end.is_some()));
+                return Ok(Reply::Discarded(end.is_some()));
             }
             Effect::Append(entries) => self.write_entries(entries, running).await?,
             Effect::Pause { duration, jitter } => self.pause(duration, jitter).await,
@@ -414,7 +414,10 @@ impl Engine<'_> {
             && *operation == Operation::Create
             && !provider.has_client_tokens()
             && identifier.is_none();
-        if !is_blind_repeat || refused.may_pass() || Fault::from_code(&refused.code) == Fault::AlreadyExists {
+        if !is_blind_repeat
+            || refused.is_retryable()
+            || Fault::from_code(&refused.code) == Fault::AlreadyExists
+        {
             return Ok(Err(refused));
         }
 
@@ -495,7 +498,7 @@ impl Engine<'_> {
         loop {
             tries += 1;
             match read().await {
-                Err(refused) if refused.may_pass() && tries < MAX_READ_TRIES => {
+                Err(refused) if refused.is_retryable() && tries < MAX_READ_TRIES => {
                     self.pause(backoff(tries), true).await;
                 }
                 response => return response.map_err(|refused| refused.error),

@@ -57,7 +57,7 @@ impl Deploy<'_> {
                 // The last deploy has sent the reference itself. A handler got it as text, and any other resource got a
                 // possibly older value of the secret.
                 Comparison::SameToday
-                    if value.drops_reference() && !state.own().references_are_sent.is_absent() =>
+                    if value.drops_reference() && !state.cdkd_metadata().references_are_sent.is_absent() =>
                 {
                     unknown.push(value.pointer);
                 }
@@ -204,7 +204,7 @@ fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<Undecided
 
     // Each response of a custom resource's handler is treated as a new secret. That must not cause a replacement if the
     // value is the same.
-    if let Some(Value::Object(notes)) = &state.own().texts
+    if let Some(Value::Object(notes)) = &state.cdkd_metadata().texts
         && matches!(target.required_change(state), RequiredChange::Replace { .. })
     {
         let has_same_mask =

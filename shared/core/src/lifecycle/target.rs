@@ -156,7 +156,7 @@ impl<'a> Target<'a> {
         let mut state = before.clone();
         state.cancel_departure();
         state.set_failed_delete(None);
-        state.change_own(|own| own.undone_by.set(None));
+        state.change_cdkd_metadata(|own| own.undone_by.set(None));
         state.set_dependencies(&self.dependencies);
         state.set_deletion_policy(self.deletion_policy);
         state.set_update_replace_policy(self.update_replace_policy);
@@ -176,7 +176,7 @@ impl<'a> Target<'a> {
 
         if self.restores.is_none() {
             let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
-            state.change_own(|own| own.references_are_sent.set(has_references.then_some(true)));
+            state.change_cdkd_metadata(|own| own.references_are_sent.set(has_references.then_some(true)));
         }
 
         if state.provisioned_by().is_none() {
@@ -190,12 +190,12 @@ impl<'a> Target<'a> {
         }
 
         // The residue is the properties that a rollback cannot remove from the resource in AWS.
-        state.change_own(|own| own.residue.set(None));
+        state.change_cdkd_metadata(|own| own.residue.set(None));
         if let Some(restored) = self.restores {
             state.set_rank(restored.rank());
             let kept = stack_plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
             if before.stack().is_none() {
-                state.change_own(|own| own.residue.set_items(kept));
+                state.change_cdkd_metadata(|own| own.residue.set_items(kept));
             }
         }
         state

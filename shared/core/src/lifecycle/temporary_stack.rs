@@ -160,7 +160,7 @@ impl Engine<'_> {
         let mut after = update.after.clone();
         if target.restores.is_some() {
             let kept = update_route::irremovable(&target.schema, state.properties(), &target.desired);
-            after.change_own(|own| own.residue.set_items(kept));
+            after.change_cdkd_metadata(|own| own.residue.set_items(kept));
         }
         if schema::changed(target.type_name(), &before, &target.placeholders.stored(&desired)).is_empty() {
             return self.change(vec![put(target.address, after)]).await.map(Attempt::Sent);

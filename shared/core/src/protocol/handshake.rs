@@ -15,7 +15,7 @@ use crate::name::{ExportName, RecordKey};
 use crate::references::deleted::DeletedResources;
 use crate::references::dependents::{Dependents, UntracedValue};
 use crate::references::export_state::{
-    DroppedExports, Producer, check_producer_lock, lock_of, recheck_export,
+    DroppedExports, Producer, check_producer_lock, recheck_export, root_stack_of,
 };
 use crate::references::exports::{Why, Withdrawal};
 use crate::references::imported::ImportSource;
@@ -164,7 +164,7 @@ impl Handshake {
     /// Reads the lock of each producer before its record. Other tools do not write their intent into the
     /// record, so only the lock shows that one of them destroys the stack.
     fn check_locks(self, now: Timestamp) -> Next<Self> {
-        let effects = self.sources().map(|source| Effect::ReadLock(lock_of(&source.key))).collect();
+        let effects = self.sources().map(|source| Effect::ReadLock(root_stack_of(&source.key))).collect();
         self.enter(State::CheckingLocks, effects, now)
     }
 
@@ -334,7 +334,7 @@ impl Handshake {
 
     /// Whether the consumer is one of the stacks of this run.
     fn is_inside(&self, consumer: &Consumer) -> bool {
-        self.run_stacks.contains(&lock_of(&consumer.key))
+        self.run_stacks.contains(&root_stack_of(&consumer.key))
     }
 
     /// Puts every record that has the intent back as it was found. A destroy that failed with a retryable

@@ -263,7 +263,7 @@ impl Journal {
             Entry::Outcome { id, .. } => self.open.retain(|open| open.intent.id != id),
             Entry::Change(change) => self.changes.push(change),
             Entry::Rollback { execution, cause } => {
-                self.run_in_rollback = Some(RunInRollback { execution, cause })
+                self.run_in_rollback = Some(RunInRollback { execution, cause });
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Tracks resources that AWS is still creating when a run ends (requirement P31).
 //!
-//! A run does not wait until a new CloudFront distribution has reached all edge locations. Instead it writes a [`StabilizingStack`]
+//! A run does not wait until a new `CloudFront` distribution has reached all edge locations. Instead it writes a [`StabilizingStack`]
 //! to the state bucket. A scheduled job later polls the Cloud Control requests in it, and [`stabilization_of`] interprets the responses.
 
 use serde::{Deserialize, Serialize};
@@ -81,7 +81,7 @@ pub fn stabilization_of(response: &ProviderResult<Progress>) -> Stabilization {
         Ok(_) => Stabilization::Yes,
         // Cloud Control forgets a request after seven days.
         Err(refused) if refused.code == "RequestTokenNotFoundException" => Stabilization::Yes,
-        Err(refused) if refused.may_pass() => Stabilization::No,
+        Err(refused) if refused.is_retryable() => Stabilization::No,
         Err(_) => Stabilization::Unknown,
     }
 }

@@ -107,7 +107,7 @@ pub enum Effect {
     /// Reads a resource. The response is [`Reply::Model`].
     ReadModel { type_name: ResourceType, identifier: PhysicalId },
     /// Deletes what a failed create has left, if it is proven that the create has made it. The response is
-    /// [`Reply::Is`], and says whether the create may be tried again.
+    /// [`Reply::Discarded`], and says whether the create may be tried again.
     Discard(PendingDelete),
     /// Waits for a time, but not past the end of the time budget. With `jitter` it waits for a random part of
     /// the time. The response is [`Reply::Done`].
@@ -157,7 +157,7 @@ pub enum Reply {
     /// The properties of the resource, or `None` if it does not exist.
     Model(ProviderResult<Option<Value>>),
     /// The answer to a yes-or-no question. See [`Effect::Discard`].
-    Is(bool),
+    Discarded(bool),
     Number(u64),
     /// The effect could not be carried out.
     Failed(Error),

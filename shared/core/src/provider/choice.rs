@@ -96,7 +96,7 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
 
     if needs_stack || is_in_stack {
         ProviderKind::SingleResourceStack
-    } else if services::is_only_way(type_name) {
+    } else if services::lacks_cloud_control(type_name) {
         ProviderKind::Service
     } else {
         usual_provider

@@ -120,12 +120,12 @@ pub fn service_token(properties: &Value) -> Result<&str> {
 impl ResourceState {
     /// Identifies the handler's response from which the attributes of a custom resource come.
     pub fn response(&self) -> Option<&str> {
-        self.own().answered.as_str()
+        self.cdkd_metadata().answered.as_str()
     }
 
     /// Copies the [response](Self::response) of another resource state.
     pub fn set_answered_as(&mut self, other: &ResourceState) {
-        self.change_own(|own| own.answered.clone_from(&other.own().answered));
+        self.change_cdkd_metadata(|own| own.answered.clone_from(&other.cdkd_metadata().answered));
     }
 }
 

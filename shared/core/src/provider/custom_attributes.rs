@@ -201,7 +201,7 @@ impl ResourceState {
     /// Sets the attributes from the concealed data of a response.
     pub(crate) fn set_response_data(&mut self, mut data: Map<String, Value>) {
         if let Some(Value::String(kept_response)) = data.shift_remove(NO_ECHO) {
-            self.change_own(|own| {
+            self.change_cdkd_metadata(|own| {
                 own.attribute_store
                     .set(KeptResponse::parse(&kept_response).map(|kept| kept.store.to_owned()));
                 own.answered.set(Some(kept_response));
@@ -210,16 +210,16 @@ impl ResourceState {
         self.set_own_attributes(data);
 
         // A credential that is still in plain text was left so on purpose, and is marked as public.
-        let earlier = self.own().public_attributes.items().cloned();
+        let earlier = self.cdkd_metadata().public_attributes.items().cloned();
         let public: Vec<String> =
             earlier.chain(self.exposed_credentials().into_iter().map(|(name, _)| name)).collect();
         if !public.is_empty() {
-            self.change_own(|own| own.public_attributes.set_items(public));
+            self.change_cdkd_metadata(|own| own.public_attributes.set_items(public));
         }
     }
 
     fn is_public(&self, attribute: &str) -> bool {
-        self.own().public_attributes.items().any(|name| name == attribute)
+        self.cdkd_metadata().public_attributes.items().any(|name| name == attribute)
     }
 }
 

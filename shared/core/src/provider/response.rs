@@ -53,7 +53,7 @@ pub struct Refused {
 
 impl Refused {
     /// Whether the failure may be temporary, so that the same request is worth sending again.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_retryable(&self) -> bool {
         self.throttled || self.unknown
     }
 }

@@ -75,7 +75,7 @@ pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
     type_name != NESTED
         && !schema::is_custom(type_name)
         && !schema::is_expanded(type_name)
-        && !services::is_only_way(type_name)
+        && !services::lacks_cloud_control(type_name)
         && schema::lookup(type_name).is_some_and(|schema| !schema.provisionable())
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId,
 /// CloudFormation cannot import it, so it could never be given back.
 pub(crate) fn is_unadoptable(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
-        || services::is_only_way(type_name)
+        || services::lacks_cloud_control(type_name)
         || facts(type_name).migration.is_created_once
         || has_macro(properties)
 }
@@ -161,14 +161,14 @@ pub fn name(stack: &StackName, address: &ResourceAddress, mark: &str) -> String 
 
 /// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.
 fn id_in_stack(address: &ResourceAddress, state: &ResourceState) -> String {
-    state.own().id_in_stack.get().cloned().unwrap_or_else(|| address.logical_id().into())
+    state.cdkd_metadata().id_in_stack.get().cloned().unwrap_or_else(|| address.logical_id().into())
 }
 
 /// Records the logical id that a resource has in its single-resource stack, before the resource is renamed in the app.
 pub(crate) fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceState) {
     if state.stack().is_some() {
         let id = id_in_stack(address, state).clone();
-        state.change_own(|own| own.id_in_stack.set(Some(id)));
+        state.change_cdkd_metadata(|own| own.id_in_stack.set(Some(id)));
     }
 }
 

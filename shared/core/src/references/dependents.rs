@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::deleted::DeletedResources;
-use super::export_state::lock_of;
+use super::export_state::root_stack_of;
 use super::extract::{RecordReferences, digest};
 use super::imports::Reads;
 use super::scan::{self, Consumer, Scan};
@@ -174,7 +174,7 @@ impl<'s> Search<'s> {
         for stack in stacks_in_region() {
             for (export, source) in stack.imports(producer.region.as_str()) {
                 for (_, exporter) in search.sources(export, source) {
-                    importers.entry(lock_of(exporter.key)).or_default().push(lock_of(stack.key));
+                    importers.entry(root_stack_of(exporter.key)).or_default().push(root_stack_of(stack.key));
                 }
             }
         }
@@ -191,7 +191,7 @@ impl<'s> Search<'s> {
         // record no longer lists. So its stack is treated as downstream, unless the producer itself imports from that
         // stack.
         for stack in stacks_in_region().filter(|stack| !stack.record.retired.is_empty()) {
-            let root = lock_of(stack.key);
+            let root = root_stack_of(stack.key);
             if !downstream_of(vec![root.clone()]).contains(producer) {
                 origins.push(root);
             }
@@ -203,7 +203,7 @@ impl<'s> Search<'s> {
 
     /// Whether a record is that of the producer, or of a stack that is nested in it.
     fn belongs_to_producer(&self, stack: &StackRecord<'_>) -> bool {
-        lock_of(stack.key) == *self.producer
+        root_stack_of(stack.key) == *self.producer
     }
 
     /// Returns the exports that an import may refer to, each with its stack. `source` is the stack from which the
@@ -347,7 +347,7 @@ impl<'s> Search<'s> {
     }
 
     fn is_downstream(&self, stack: &StackRecord<'_>) -> bool {
-        self.downstream.contains(&lock_of(stack.key))
+        self.downstream.contains(&root_stack_of(stack.key))
     }
 
     /// Returns a deleted resource from which a value comes according to its provenance.

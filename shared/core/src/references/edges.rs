@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::export_state::lock_of;
+use super::export_state::root_stack_of;
 use super::extract::RecordReferences;
 use super::imports::Reads;
 use super::readers::for_moved_resources;
@@ -49,12 +49,12 @@ impl Edge {
             .iter()
             .map(|dependency| (EdgeKind::Order, &dependency.source_stack, &dependency.source_region));
 
-        let consumer = lock_of(key);
+        let consumer = root_stack_of(key);
         let mut edges = BTreeSet::new();
         for (kind, stack, region) in imports.chain(outputs).chain(others) {
             // Another tool may have hidden a name that has a secret in it.
             let Ok(source) = RecordKey::parse(stack, region) else { continue };
-            let producer = lock_of(&source);
+            let producer = root_stack_of(&source);
             if producer != consumer {
                 edges.insert(Self { kind, consumer: consumer.clone(), producer });
             }
@@ -96,7 +96,7 @@ impl Edges {
         for reader in for_moved_resources(records) {
             edges.push(Edge {
                 kind: EdgeKind::Read,
-                consumer: lock_of(reader.key),
+                consumer: root_stack_of(reader.key),
                 producer: reader.producer(),
             });
         }

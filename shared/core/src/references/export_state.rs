@@ -227,7 +227,7 @@ pub(crate) fn unclaim(record: &mut Record) {
 pub type DroppedExports = BTreeSet<(RecordKey, ExportName)>;
 
 /// Returns the stack whose lock covers a record. Nested stacks are covered by the lock of their root.
-pub fn lock_of(key: &RecordKey) -> RecordKey {
+pub fn root_stack_of(key: &RecordKey) -> RecordKey {
     RecordKey::new(key.stack.root(), key.region.clone())
 }
 

@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::export_state::lock_of;
+use super::export_state::root_stack_of;
 use super::extract::digest;
 use super::imports::Reads;
 use super::resolve::FoundValue;
@@ -191,7 +191,7 @@ impl Imported {
     pub fn unread(&self, dependencies: &BTreeSet<RecordKey>) -> BTreeSet<Dependency> {
         let found = self.exports.values().chain(self.outputs.values()).map(|found| &found.producer);
         let later = self.later_exports.values().chain(self.later_outputs.values());
-        let producers: BTreeSet<RecordKey> = found.chain(later).map(lock_of).collect();
+        let producers: BTreeSet<RecordKey> = found.chain(later).map(root_stack_of).collect();
         let entry = |key: &RecordKey| Dependency {
             source_stack: key.stack.to_string(),
             source_region: key.region.to_string(),

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::abridged;
 use super::edges::{Edge, EdgeKind, Edges, Extract, readable};
-use super::export_state::{Producer, lock_of};
+use super::export_state::{Producer, root_stack_of};
 use super::extract::digest;
 use super::imports::Reads;
 use super::read_values::Match;
@@ -51,13 +51,13 @@ impl<'r> Reader<'r> {
         reads.output_reads.iter().filter_map(move |read| {
             let source = RecordKey::parse(&read.source_stack, &read.source_region).ok()?;
             let reader = Self { key, output: &read.output_name, source, new_owner: None, read, reads };
-            (lock_of(&reader.source) != lock_of(key)).then_some(reader)
+            (root_stack_of(&reader.source) != root_stack_of(key)).then_some(reader)
         })
     }
 
     /// Returns the root stack that the reader depends on.
     pub fn producer(&self) -> RecordKey {
-        self.new_owner.clone().unwrap_or_else(|| lock_of(&self.source))
+        self.new_owner.clone().unwrap_or_else(|| root_stack_of(&self.source))
     }
 
     /// Whether the reader may have one of these values.
@@ -90,9 +90,10 @@ pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>
             continue;
         }
 
-        let owner = lock_of(key);
+        let owner = root_stack_of(key);
         for reader in all(records) {
-            let is_between_other_stacks = lock_of(reader.key) != owner && lock_of(&reader.source) != owner;
+            let is_between_other_stacks =
+                root_stack_of(reader.key) != owner && root_stack_of(&reader.source) != owner;
             if is_between_other_stacks && reader.may_have(&record.former_outputs) {
                 found.push(Reader { new_owner: Some(owner.clone()), ..reader });
             }
@@ -166,7 +167,11 @@ impl<'r> Downstream<'r> {
     }
 
     fn has_edge(&self, kind: EdgeKind, consumer: &RecordKey, source: &RecordKey) -> bool {
-        self.edges.contains(&Edge { kind, consumer: lock_of(consumer), producer: lock_of(source) })
+        self.edges.contains(&Edge {
+            kind,
+            consumer: root_stack_of(consumer),
+            producer: root_stack_of(source),
+        })
     }
 
     fn readers(&self) -> impl Iterator<Item = Reader<'r>> {

@@ -6,7 +6,7 @@
 //!
 //! 1. CloudFormation imports what it can, from an *import template* that has the live values.
 //! 2. cdkd deletes its state record. CloudFormation then imports the resources that it had in other stacks so far:
-//! nested stacks, and the resources of *single-resource stacks*, through which cdkd manages one resource each.
+//!    nested stacks, and the resources of *single-resource stacks*, through which cdkd manages one resource each.
 //! 3. An update gives the stack the template that cdkd had deployed, and creates what could not be imported.
 //!
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack", "Nesting an existing
@@ -447,7 +447,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     let has_name =
         facts(type_name).migration.coexists_without.is_none_or(|name| state.properties().get(name).is_some());
     let has_identifiers = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
-    if services::is_only_way(type_name) && has_name
+    if services::lacks_cloud_control(type_name) && has_name
         || facts(type_name).migration.is_created_once
         || !has_identifiers
     {

@@ -10,7 +10,7 @@ use crate::digest::Digest;
 use crate::input::execution::StartDestroy;
 use crate::name::RecordKey;
 use crate::references::edges::{Edges, Extract};
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::{abridged, readers, scan};
 use crate::stack_plan::is_deleted;
 use crate::state::{Deploy, Record};
@@ -59,7 +59,7 @@ pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSe
 
             // A scan that fails cannot exclude an importer, so the stack stays.
             scanned.map_or(true, |scanned| {
-                scanned.consumers.iter().any(|consumer| !group.contains(&lock_of(&consumer.key)))
+                scanned.consumers.iter().any(|consumer| !group.contains(&root_stack_of(&consumer.key)))
             })
         };
         if is_cycle && readers::check_complete(key, records).is_ok() && !group.iter().any(is_imported) {
@@ -95,7 +95,7 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
         .and_then(|()| scan::consumers(key, None, records.iter().copied()));
     let mut dependents = Edges::on_record(records).dependents([key]);
     match scanned {
-        Ok(found) => dependents.extend(found.consumers.iter().map(|consumer| lock_of(&consumer.key))),
+        Ok(found) => dependents.extend(found.consumers.iter().map(|consumer| root_stack_of(&consumer.key))),
         Err(error) => return Some(error.message().to_owned()),
     }
     dependents.remove(key);

@@ -152,7 +152,7 @@ fn change_by(step: &Step, context: StepContext) -> Change {
 
 /// Returns the identity of the resource that a step takes out of the stack, if any, and what becomes of that resource.
 fn removal_by(step: &Step, context: StepContext) -> Option<(String, Removal)> {
-    if !step.removes() && !step.lets_go() {
+    if !step.removes() && !step.has_moved_away() {
         return None;
     }
 

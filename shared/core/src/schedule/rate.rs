@@ -31,7 +31,7 @@ const LOWEST: f64 = 0.5;
 
 impl CallRate {
     /// Creates a rate that never exceeds so many calls a second.
-    pub fn with_most(most: Option<f64>) -> Self {
+    pub fn with_limit(most: Option<f64>) -> Self {
         Self { most, ..Self::default() }
     }
 
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_rate_may_have_a_limit_from_the_beginning() {
-        let mut rate = CallRate::with_most(Some(5.0));
+        let mut rate = CallRate::with_limit(Some(5.0));
         let calls =
             (10_000..12_000).filter(|now| rate.take_turn(Timestamp::from_millis(*now)).is_none()).count();
         assert_eq!(calls, 10);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::clean::{CleanStacks, SecretVersions};
 use crate::input::selection::Selection;
 use crate::name::{RecordKey, Region, StackName};
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::run::Document as _;
 use crate::run::documents::progress::Progress;
 use crate::run::steps::finish::TIMELINE;
@@ -195,7 +195,7 @@ impl Inventory {
     /// Adds a version of an object. Those of one object come one after the other, the newest first, as S3 lists them.
     /// `home` is the region of the functions, where records of version 1 are.
     pub fn add(&mut self, object: StoredObject, prefix: &str, home: &Region) {
-        // The objects of a nested stack belong to its root stack, which `lock_of` returns.
+        // The objects of a nested stack belong to its root stack, which `root_stack_of` returns.
         let root = match Kind::classify(&object.key, prefix) {
             None => return,
             Some(
@@ -204,10 +204,10 @@ impl Inventory {
                 | Kind::Revision(key)
                 | Kind::Journal(key)
                 | Kind::Observed(key),
-            ) => lock_of(&key),
-            Some(Kind::OldRecord(stack)) => lock_of(&RecordKey::new(stack, home.clone())),
+            ) => root_stack_of(&key),
+            Some(Kind::OldRecord(stack)) => root_stack_of(&RecordKey::new(stack, home.clone())),
             Some(Kind::StackOfRun { run, stack }) => {
-                let root = lock_of(&stack);
+                let root = root_stack_of(&stack);
                 self.runs.entry(run).or_default().stacks.insert(root.clone());
                 root
             }

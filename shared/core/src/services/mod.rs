@@ -7,7 +7,7 @@
 //! `docs/contributing/decisions/call-services-that-wait.md` says more.
 //!
 //! Cloud Control does not support some types at all. For these, the service is the only way
-//! ([`is_only_way`]).
+//! ([`lacks_cloud_control`]).
 //!
 //! Each type has a file that makes its calls as plain sequential code, but does no I/O. [`next`] runs that code with
 //! the responses so far. `Calls::call` returns the next of these responses. If none is left, the code stops with the
@@ -316,7 +316,7 @@ pub(crate) fn was_left_to_cloud_control(type_name: &str) -> bool {
 }
 
 /// Whether Cloud Control does not support this type, so that the API of its service is the only way.
-pub fn is_only_way(type_name: &str) -> bool {
+pub fn lacks_cloud_control(type_name: &str) -> bool {
     ONLY.iter().any(|only| only.name == type_name)
 }
 
@@ -388,7 +388,7 @@ fn refuse_misfit(task: &Task<'_>) -> Option<Next> {
         return None;
     }
     let path = schema::find_misfit(&*schema::lookup(task.type_name)?, task.desired)?;
-    if !is_only_way(task.type_name) {
+    if !lacks_cloud_control(task.type_name) {
         return Some(Next::ByCloudControl);
     }
     let message = format!("the value of the property `{path}` has the wrong type");
@@ -505,7 +505,7 @@ impl ServiceType {
         let Some(schema) = schema::lookup(self.name) else {
             return false;
         };
-        if is_only_way(self.name) {
+        if lacks_cloud_control(self.name) {
             return false;
         }
         let mut names = before.as_object().into_iter().flatten().map(|(name, _)| name.as_str());

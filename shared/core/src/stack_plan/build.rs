@@ -54,7 +54,7 @@ pub fn build(
     recreate: &[ResourceAddress],
 ) -> Result<Plan> {
     let is_adoption = false;
-    build_for_rollback(tree, record, imports, recreate, None, is_adoption)
+    build_with_options(tree, record, imports, recreate, None, is_adoption)
 }
 
 /// Like [`build`], but also plans a rollback or an adoption.
@@ -64,7 +64,7 @@ pub fn build(
 ///
 /// # Errors
 /// Returns the errors of [`build`], and `CannotRollBack` if an earlier resource with data still exists but cannot be reused.
-pub(crate) fn build_for_rollback(
+pub(crate) fn build_with_options(
     tree: &StackTree<'_>,
     record: &Record,
     imports: &dyn Imports,

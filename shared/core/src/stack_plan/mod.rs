@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 pub(crate) use adoption::resource_import::{adopt_existing, check_id_of_policy, no_identifier};
 pub use adoption::stack::{adopt, check_adoption, warn_of_unadopted_resources};
 pub use build::{build, is_wanted};
-pub(crate) use build::{build_for_rollback, differs_on_record, is_wanted_in};
+pub(crate) use build::{build_with_options, differs_on_record, is_wanted_in};
 pub(crate) use changes::diff::{changes_shared_list, kept_by_aws, shared_lists, take_spelling};
 pub use changes::diff::{
     comparable, complete_patch, depends_on_model, keep_items_of_others, patch, updatable,
@@ -453,7 +453,7 @@ impl Step {
     }
 
     /// Whether the step only removes the record entry of a resource that has moved to another stack.
-    pub fn lets_go(&self) -> bool {
+    pub fn has_moved_away(&self) -> bool {
         self.phase == Phase::CleanUp
             && self.before.as_ref().is_some_and(|state| state.destination().is_some())
     }

@@ -40,7 +40,7 @@ impl Taint {
     /// Tells whether a pending delete is tainted, which means a resource that a failed create may have left in AWS.
     /// Returns `None` for any other pending delete, such as the old resource of a replacement.
     pub fn from_state(state: &ResourceState) -> Option<Self> {
-        let recorded = &state.own().remnant;
+        let recorded = &state.cdkd_metadata().remnant;
         if let Some(taint) = recorded.get() {
             return Some(*taint);
         }
@@ -52,7 +52,7 @@ impl Taint {
 
     /// Records that a resource is tainted. The app has never used it, so it is deleted whatever its `DeletionPolicy` says.
     pub fn note(self, state: &mut ResourceState) {
-        state.change_own(|own| own.remnant.set(Some(self)));
+        state.change_cdkd_metadata(|own| own.remnant.set(Some(self)));
         state.set_deletion_policy(Some(DeletionPolicy::Delete));
     }
 }

@@ -25,12 +25,12 @@ pub struct RestoredResponse {
 
 impl RestoredResponse {
     pub fn new(state: &ResourceState, attributes: &Node) -> Self {
-        Self { answered: state.own().answered.get().cloned(), attributes: attributes.to_document() }
+        Self { answered: state.cdkd_metadata().answered.get().cloned(), attributes: attributes.to_document() }
     }
 
     /// Returns the attributes, unless the handler has given another response since.
     pub fn attributes_of(&self, state: &ResourceState) -> Option<Node> {
-        let is_latest_response = state.own().answered.get() == self.answered.as_ref();
+        let is_latest_response = state.cdkd_metadata().answered.get() == self.answered.as_ref();
         if !is_latest_response {
             return None;
         }

@@ -5,7 +5,7 @@
 //! `New` gets the resource with an *arrival*. The record of `Old` keeps a *departure*: an entry in its list of pending deletes that
 //! retains the resource. `docs/reference/errors/CannotMove.md` describes the steps of a move.
 //!
-//! Both notes are in the resource's field `metadata.cdkd`, which `own` reads and `change_own` writes.
+//! Both notes are in the resource's field `metadata.cdkd`, which `own` reads and `change_cdkd_metadata` writes.
 
 use std::fmt;
 
@@ -66,20 +66,20 @@ pub(crate) struct Departure {
 impl ResourceState {
     /// Returns the destination of the move, if this is the pending delete of a resource that has left the stack.
     pub fn destination(&self) -> Option<ResourceLocation> {
-        Some(self.own().departure.get()?.to.clone())
+        Some(self.cdkd_metadata().departure.get()?.to.clone())
     }
 
     pub fn arrival(&self) -> Option<Arrival> {
-        self.own().arrival.cloned()
+        self.cdkd_metadata().arrival.cloned()
     }
 
     pub fn former_stack(&self) -> Option<StackName> {
-        self.own().former_stack.get().cloned()
+        self.cdkd_metadata().former_stack.get().cloned()
     }
 
     /// Returns the outputs of the resource's former stacks that referred to it, each with the digests of its values.
     pub fn former_outputs(&self) -> ReadValues {
-        self.own().former_outputs.cloned().unwrap_or_default()
+        self.cdkd_metadata().former_outputs.cloned().unwrap_or_default()
     }
 
     pub fn add_former_outputs(&mut self, outputs: ReadValues) {
@@ -87,11 +87,11 @@ impl ResourceState {
         for (id, digests) in outputs {
             all.entry(id).or_default().extend(digests);
         }
-        self.change_own(|own| own.former_outputs.set((!all.is_empty()).then(|| all.into())));
+        self.change_cdkd_metadata(|own| own.former_outputs.set((!all.is_empty()).then(|| all.into())));
     }
 
     pub(crate) fn set_arrival(&mut self, arrival: Option<Arrival>) {
-        self.change_own(|own| own.arrival.set(arrival.map(Into::into)));
+        self.change_cdkd_metadata(|own| own.arrival.set(arrival.map(Into::into)));
     }
 
     /// Returns the resource state that stays behind as a pending delete. Its policy retains the resource, so
@@ -100,7 +100,7 @@ impl ResourceState {
     pub fn departed(mut self, to: &ResourceLocation) -> Self {
         self.restore_policy();
         let departure = Departure { to: to.clone(), deletion_policy: self.deletion_policy.clone() };
-        self.change_own(|own| own.departure.set(Some(departure.into())));
+        self.change_cdkd_metadata(|own| own.departure.set(Some(departure.into())));
         self.set_arrival(None);
         self.set_deletion_policy(Some(DeletionPolicy::Retain));
         self
@@ -115,14 +115,14 @@ impl ResourceState {
         self.restore_policy();
         self.cancel_departure();
         if from.stack != to.stack {
-            self.change_own(|own| own.former_stack.set(Some(from.stack.clone())));
+            self.change_cdkd_metadata(|own| own.former_stack.set(Some(from.stack.clone())));
         }
         self
     }
 
     /// Restores the deletion policy that [`Self::departed`] has replaced with `Retain`.
     fn restore_policy(&mut self) {
-        if let Some(Departure { deletion_policy: policy, .. }) = self.own().departure.cloned() {
+        if let Some(Departure { deletion_policy: policy, .. }) = self.cdkd_metadata().departure.cloned() {
             // `null` says that the resource state had none.
             self.deletion_policy =
                 if policy.get().is_some() || policy.is_unreadable() { policy } else { Field::Absent };
@@ -130,7 +130,7 @@ impl ResourceState {
     }
 
     pub fn cancel_departure(&mut self) {
-        self.change_own(|own| own.departure.set(None));
+        self.change_cdkd_metadata(|own| own.departure.set(None));
     }
 }
 
@@ -143,7 +143,9 @@ impl Record {
 
     /// Returns the resources that were moved here by a deploy that has not succeeded yet.
     pub fn arrived_resources(&self) -> impl Iterator<Item = &ResourceAddress> {
-        self.resource_states().filter(|(_, state)| !state.own().arrival.is_absent()).map(|(id, _)| id)
+        self.resource_states()
+            .filter(|(_, state)| !state.cdkd_metadata().arrival.is_absent())
+            .map(|(id, _)| id)
     }
 
     /// Returns the stacks at the other end of this stack's unfinished moves.
@@ -165,7 +167,7 @@ impl Record {
     pub fn owns(&self, state: &ResourceState) -> bool {
         let current = self.resource_states().map(|(_, recorded)| recorded);
         let pending = self.pending_resources().map(|(_, recorded)| recorded);
-        let staying = pending.filter(|recorded| recorded.own().departure.is_absent());
+        let staying = pending.filter(|recorded| recorded.cdkd_metadata().departure.is_absent());
 
         current.chain(staying).any(|recorded| recorded.has_same_id(state))
     }

@@ -23,11 +23,11 @@ pub enum Origin {
 impl ResourceState {
     /// Returns `None` for a resource that an earlier version of cdkd or another tool has recorded.
     pub fn origin(&self) -> Option<&Origin> {
-        self.own().origin.get().map(|origin| &**origin)
+        self.cdkd_metadata().origin.get().map(|origin| &**origin)
     }
 
     pub fn set_origin(&mut self, origin: Option<Origin>) {
-        self.change_own(|own| own.origin.set(origin.map(Into::into)));
+        self.change_cdkd_metadata(|own| own.origin.set(origin.map(Into::into)));
     }
 
     pub fn is_imported(&self) -> bool {

@@ -3,7 +3,7 @@
 //! A state record never has a secret in plain text. It has the *stored form*, such as `{{resolve:secretsmanager:db}}` or `***`, and
 //! *notes* that mark secrets which cannot be recognized from that text alone. Planning and provisioning use these methods to convert
 //! between the stored form and a [`Node`], in which secrets are values of their own kind.
-//! The notes are in the resource's field `metadata.cdkd`, which `own` reads and `change_own` writes.
+//! The notes are in the resource's field `metadata.cdkd`, which `own` reads and `change_cdkd_metadata` writes.
 
 use std::collections::BTreeSet;
 
@@ -29,25 +29,25 @@ impl super::Record {
 impl ResourceState {
     /// Returns the properties as a tree in which the references to secrets are parsed.
     pub fn lifted(&self) -> Node {
-        placeholders::lift(self.properties(), self.own().texts.as_ref())
+        placeholders::lift(self.properties(), self.cdkd_metadata().texts.as_ref())
     }
 
     /// Returns the name of the [attribute store](attribute_store), if the resource has ever needed one.
     pub fn attribute_store(&self) -> Option<&str> {
-        self.own().attribute_store.as_str()
+        self.cdkd_metadata().attribute_store.as_str()
     }
 
     /// Sets the attributes. If they refer to an attribute store, records it as the store of this resource.
     pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
         if let Some(store) = attributes.values().flat_map(json::strings).find_map(attribute_store::named_in) {
-            self.change_own(|own| own.attribute_store.set(Some(store.to_owned())));
+            self.change_cdkd_metadata(|own| own.attribute_store.set(Some(store.to_owned())));
         }
         self.set_attributes(attributes);
     }
 
     /// Returns the secrets in the properties that other resources have generated.
     pub fn generated_secrets(&self) -> Vec<GeneratedSecret> {
-        if self.own().texts.is_none() {
+        if self.cdkd_metadata().texts.is_none() {
             return Vec::new();
         }
         self.lifted().secrets().iter().filter_map(|secret| secret.minted.clone()).collect()
@@ -62,7 +62,8 @@ impl ResourceState {
     /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response.
     pub fn use_response(&mut self, earlier: &str, present: &str) {
         let [earlier, present] = [earlier, present].map(|call| Value::from(call).to_string());
-        let notes = self.own().texts.as_ref().map(|notes| notes.to_string().replace(&earlier, &present));
+        let notes =
+            self.cdkd_metadata().texts.as_ref().map(|notes| notes.to_string().replace(&earlier, &present));
         if let Some(Ok(notes)) = notes.map(|notes| notes.parse()) {
             self.set_notes(notes);
         }
@@ -120,7 +121,7 @@ impl ResourceState {
         self.set_marked(&marked, &placeholders);
 
         let all = [self.respelled_by(nonce), pointers.to_vec()].concat();
-        self.change_own(|own| {
+        self.change_cdkd_metadata(|own| {
             own.respelled.set_items(all);
             own.respelled_by.set(Some(nonce.to_owned()));
         });
@@ -137,9 +138,9 @@ impl ResourceState {
 
         let mut state = self.clone();
         state.respell(&earlier.lifted(), &pointers, nonce);
-        state.change_own(|own| {
-            own.respelled.clone_from(&earlier.own().respelled);
-            own.respelled_by.clone_from(&earlier.own().respelled_by);
+        state.change_cdkd_metadata(|own| {
+            own.respelled.clone_from(&earlier.cdkd_metadata().respelled);
+            own.respelled_by.clone_from(&earlier.cdkd_metadata().respelled_by);
         });
         (state.properties() == earlier.properties()).then_some(state)
     }
@@ -160,7 +161,7 @@ impl ResourceState {
 
         let mut state = self.clone();
         state.respell(&earlier.lifted(), &plain, nonce);
-        state.change_own(|own| {
+        state.change_cdkd_metadata(|own| {
             own.respelled_by.set((!hidden.is_empty()).then(|| nonce.to_owned()));
             own.respelled.set_items(hidden);
         });
@@ -169,14 +170,14 @@ impl ResourceState {
 
     /// Returns the JSON pointers that the run with this nonce has [respelled](Self::respell).
     pub(crate) fn respelled_by(&self, nonce: &str) -> Vec<String> {
-        if self.own().respelled_by.as_str() != Some(nonce) {
+        if self.cdkd_metadata().respelled_by.as_str() != Some(nonce) {
             return Vec::new();
         }
-        self.own().respelled.items().cloned().collect()
+        self.cdkd_metadata().respelled.items().cloned().collect()
     }
 
     /// Sets the notes about the secrets in the properties, or removes them if there are none.
     pub fn set_notes(&mut self, notes: SecretNotes) {
-        self.change_own(|own| own.texts = (!notes.is_empty()).then_some(Value::Object(notes)));
+        self.change_cdkd_metadata(|own| own.texts = (!notes.is_empty()).then_some(Value::Object(notes)));
     }
 }

@@ -186,19 +186,19 @@ impl ResourceState {
     }
 
     /// Returns `metadata.cdkd`.
-    pub(crate) fn own(&self) -> &OwnMetadata {
+    pub(crate) fn cdkd_metadata(&self) -> &OwnMetadata {
         static NONE: LazyLock<OwnMetadata> = LazyLock::new(OwnMetadata::default);
         self.metadata.get().and_then(|metadata| metadata.cdkd.get()).unwrap_or(&NONE)
     }
 
     /// Changes `metadata.cdkd`. An absent field is not added if it would be empty, because the record would then look changed.
-    pub(crate) fn change_own(&mut self, change: impl FnOnce(&mut OwnMetadata)) {
+    pub(crate) fn change_cdkd_metadata(&mut self, change: impl FnOnce(&mut OwnMetadata)) {
         if let Some(own) = self.metadata.get_mut().and_then(|metadata| metadata.cdkd.get_mut()) {
             return change(own);
         }
         let mut own = OwnMetadata::default();
         change(&mut own);
-        if own != *self.own() {
+        if own != *self.cdkd_metadata() {
             self.metadata.change(|metadata| metadata.cdkd.set(Some(own)));
         }
     }
@@ -206,61 +206,61 @@ impl ResourceState {
     /// If CloudFormation manages the resource, returns the name of the stack that cdkd has made for this one resource, or the
     /// resource's [address](crate::references::unadopted::Address) in an adopted stack.
     pub fn stack(&self) -> Option<&str> {
-        self.own().stack.as_str()
+        self.cdkd_metadata().stack.as_str()
     }
 
     pub fn set_stack(&mut self, stack: &str) {
-        self.change_own(|own| own.stack.set(Some(stack.to_owned())));
+        self.change_cdkd_metadata(|own| own.stack.set(Some(stack.to_owned())));
     }
 
     pub fn leave_stack(&mut self) {
-        self.change_own(|own| own.stack.set(None));
+        self.change_cdkd_metadata(|own| own.stack.set(None));
     }
 
     /// Whether the stack policy of an adopted stack protected the resource from being replaced or deleted.
     pub fn is_protected(&self) -> bool {
-        !self.own().protected.is_absent()
+        !self.cdkd_metadata().protected.is_absent()
     }
 
     pub fn set_protected(&mut self, is_protected: bool) {
-        self.change_own(|own| own.protected.set(is_protected.then_some(true)));
+        self.change_cdkd_metadata(|own| own.protected.set(is_protected.then_some(true)));
     }
 
     /// Returns the value of the resource's tag `cdkd:token`, which proves which create has made it.
     pub fn token(&self) -> Option<&str> {
-        self.own().token.as_str()
+        self.cdkd_metadata().token.as_str()
     }
 
     pub fn set_token(&mut self, token: &str) {
-        self.change_own(|own| own.token.set(Some(token.to_owned())));
+        self.change_cdkd_metadata(|own| own.token.set(Some(token.to_owned())));
     }
 
     /// Returns the names of the properties that somebody has changed in AWS. The next deploy sets them again, whether or not the
     /// template has changed.
     pub fn changed_by_hand(&self) -> impl Iterator<Item = &str> {
-        self.own().changed_by_hand.items().map(String::as_str)
+        self.cdkd_metadata().changed_by_hand.items().map(String::as_str)
     }
 
     /// Returns the properties that a failed update may have changed, with the values that it tried to set. A property that it tried
     /// to remove is `null`. The next deploy sets these properties, whether or not the template has changed.
     pub fn attempted(&self) -> impl Iterator<Item = (&str, &Value)> {
-        let properties = self.own().attempted.get().and_then(|failed| failed.properties.get());
+        let properties = self.cdkd_metadata().attempted.get().and_then(|failed| failed.properties.get());
         properties.into_iter().flat_map(|fields| fields.iter()).map(|(name, value)| (name.as_str(), value))
     }
 
     /// Returns the client token of the last call that has failed to update the resource, unless a later one has succeeded.
     pub fn failed_call(&self) -> Option<&str> {
-        self.own().attempted.get()?.call.as_str()
+        self.cdkd_metadata().attempted.get()?.call.as_str()
     }
 
     /// Returns the nonce of the last run that could not roll back what a failed update may have changed.
     pub fn failed_rollback(&self) -> Option<&str> {
-        self.own().attempted.get()?.undo.as_str()
+        self.cdkd_metadata().attempted.get()?.undo.as_str()
     }
 
     /// Returns the nonce of the first deploy that has failed to delete the resource.
     pub fn failed_delete(&self) -> Option<&str> {
-        self.own().failed_delete.as_str()
+        self.cdkd_metadata().failed_delete.as_str()
     }
 
     /// Whether this is a custom resource whose handler has refused to delete it. As in CloudFormation, such a resource no longer
@@ -270,16 +270,16 @@ impl ResourceState {
     }
 
     pub fn set_failed_delete(&mut self, nonce: Option<&str>) {
-        self.change_own(|own| own.failed_delete.set(nonce.map(str::to_owned)));
+        self.change_cdkd_metadata(|own| own.failed_delete.set(nonce.map(str::to_owned)));
     }
 
     /// Returns what AWS had for some properties before a template set them.
     pub fn found_values(&self) -> Map<String, Value> {
-        self.own().found_values.to_map()
+        self.cdkd_metadata().found_values.to_map()
     }
 
     pub fn set_found_values(&mut self, found: Map<String, Value>) {
-        self.change_own(|own| own.found_values.set_map(found));
+        self.change_cdkd_metadata(|own| own.found_values.set_map(found));
     }
 
     /// Whether the properties in AWS may differ from the recorded ones.
@@ -289,12 +289,12 @@ impl ResourceState {
 
     /// Whether an attachment (such as a bucket policy) or an expanded resource may be only partly written.
     pub fn is_incomplete(&self) -> bool {
-        !self.own().incomplete.is_absent()
+        !self.cdkd_metadata().incomplete.is_absent()
     }
 
     /// Whether the resource may be gone, because its delete has failed or because it may have been deleted with its parent.
     pub fn is_doubtful(&self) -> bool {
-        !self.own().doubtful.is_absent()
+        !self.cdkd_metadata().doubtful.is_absent()
     }
 
     /// Returns the identifier for Cloud Control. For an expanded type, this is the identifier of the first part. It has none
@@ -303,7 +303,7 @@ impl ResourceState {
         if !self.lists_parts() {
             return Some(self.id());
         }
-        self.own().parts.items().next().map(|part| &part.identifier)
+        self.cdkd_metadata().parts.items().next().map(|part| &part.identifier)
     }
 
     /// Returns properties and attributes as one object. Attributes take precedence, unless they are masked.
@@ -328,28 +328,28 @@ impl ResourceState {
     /// Whether the resource was recorded before its create ended (requirement P30). For a nested stack, this means that not all of its
     /// resources exist yet.
     pub fn is_unfinished(&self) -> bool {
-        !self.own().unfinished.is_absent()
+        !self.cdkd_metadata().unfinished.is_absent()
     }
 
     pub fn set_unfinished(&mut self) {
-        self.change_own(|own| own.unfinished.set(Some(true)));
+        self.change_cdkd_metadata(|own| own.unfinished.set(Some(true)));
     }
 
     /// Returns the token of the Cloud Control request that is still creating the resource, if the run did not wait for it
     /// (requirement P31).
     pub fn stabilizing(&self) -> Option<&str> {
-        self.own().settling.as_str()
+        self.cdkd_metadata().settling.as_str()
     }
 
     pub fn set_stabilizing(&mut self, request_token: Option<&str>) {
-        self.change_own(|own| own.settling.set(request_token.map(str::to_owned)));
+        self.change_cdkd_metadata(|own| own.settling.set(request_token.map(str::to_owned)));
     }
 
     /// Adds to the properties that the next deploy sets again: see [`Self::changed_by_hand`].
     pub fn add_changed_by_hand<'n>(&mut self, names: impl IntoIterator<Item = &'n str>) {
         let mut all: BTreeSet<String> = self.changed_by_hand().map(str::to_owned).collect();
         all.extend(names.into_iter().map(str::to_owned));
-        self.change_own(|own| own.changed_by_hand.set_items(all));
+        self.change_cdkd_metadata(|own| own.changed_by_hand.set_items(all));
     }
 
     /// Notes that a call has failed to update the resource to `attempted`.
@@ -373,7 +373,7 @@ impl ResourceState {
         if !all.is_empty() {
             let call = Field::Known(call.to_owned());
             let properties = Field::Known(Object(all));
-            self.change_own(|own| {
+            self.change_cdkd_metadata(|own| {
                 own.attempted.set(Some(Attempted { call, properties, ..Attempted::default() }));
             });
         }
@@ -381,7 +381,7 @@ impl ResourceState {
 
     /// Notes that the handler of the last failed update may still be at work.
     pub(crate) fn note_unanswered_update(&mut self) {
-        self.change_own(|own| {
+        self.change_cdkd_metadata(|own| {
             if let Some(attempted) = own.attempted.get_mut() {
                 attempted.unanswered.set(Some(true));
             }
@@ -391,14 +391,14 @@ impl ResourceState {
     /// Keeps the properties of a timed-out update across a rollback, because the handler may still apply them. The next deploy then
     /// sends the rolled-back values again.
     pub(crate) fn keep_unanswered_update(&mut self, before_rollback: &ResourceState) {
-        let Some(attempted) = before_rollback.own().attempted.get() else { return };
+        let Some(attempted) = before_rollback.cdkd_metadata().attempted.get() else { return };
         if attempted.unanswered.is_absent() {
             return;
         }
 
         // Dropping the client token keeps this run from rolling back the update again.
         let kept = Attempted { properties: attempted.properties.clone(), ..Attempted::default() };
-        self.change_own(|own| own.attempted.set(Some(kept)));
+        self.change_cdkd_metadata(|own| own.attempted.set(Some(kept)));
     }
 
     /// Returns the state without the properties that [`Self::keep_unanswered_update`] has kept, or `None` if there are none.
@@ -408,13 +408,13 @@ impl ResourceState {
         }
 
         let mut state = self.clone();
-        state.change_own(|own| own.attempted.set(None));
+        state.change_cdkd_metadata(|own| own.attempted.set(None));
         Some(state)
     }
 
     /// Notes that the run with this nonce could not roll back what a failed update may have changed.
     pub fn note_failed_rollback(&mut self, nonce: &str) {
-        self.change_own(|own| {
+        self.change_cdkd_metadata(|own| {
             if let Some(attempted) = own.attempted.get_mut() {
                 attempted.undo.set(Some(nonce.to_owned()));
             }
@@ -423,7 +423,7 @@ impl ResourceState {
 
     /// Notes that the resource matches its recorded properties again.
     pub fn clear_deviations(&mut self) {
-        self.change_own(|own| {
+        self.change_cdkd_metadata(|own| {
             own.changed_by_hand.set(None);
             own.attempted.set(None);
             own.incomplete.set(None);
@@ -434,21 +434,21 @@ impl ResourceState {
 
     /// See [`Self::is_incomplete`].
     pub fn set_incomplete(&mut self, is_incomplete: bool) {
-        self.change_own(|own| own.incomplete.set(is_incomplete.then_some(true)));
+        self.change_cdkd_metadata(|own| own.incomplete.set(is_incomplete.then_some(true)));
     }
 
     /// See [`Self::is_doubtful`].
     pub fn set_doubtful(&mut self, is_doubtful: bool) {
-        self.change_own(|own| own.doubtful.set(is_doubtful.then_some(true)));
+        self.change_cdkd_metadata(|own| own.doubtful.set(is_doubtful.then_some(true)));
     }
 
     /// If several resource states share a physical resource, the one with the highest rank has written it last.
     pub fn rank(&self) -> u64 {
-        self.own().rank.get().copied().unwrap_or(0)
+        self.cdkd_metadata().rank.get().copied().unwrap_or(0)
     }
 
     pub fn set_rank(&mut self, rank: u64) {
-        self.change_own(|own| own.rank.set((rank > 0).then_some(rank)));
+        self.change_cdkd_metadata(|own| own.rank.set((rank > 0).then_some(rank)));
     }
 
     /// Returns the name of a resource whose template gives none.
@@ -472,11 +472,11 @@ impl ResourceState {
 
     /// Returns 0 for the first physical resource of a logical id, and one more after each replacement.
     pub fn generation(&self) -> u64 {
-        self.own().generation.get().copied().unwrap_or(0)
+        self.cdkd_metadata().generation.get().copied().unwrap_or(0)
     }
 
     pub fn set_generation(&mut self, generation: u64) {
-        self.change_own(|own| own.generation.set(Some(generation)));
+        self.change_cdkd_metadata(|own| own.generation.set(Some(generation)));
     }
 
     /// Returns the resources of Cloud Control behind this resource state, each with type and identifier: the
@@ -485,19 +485,23 @@ impl ResourceState {
         if !self.lists_parts() {
             return vec![(self.type_name().to_owned(), self.id().to_owned())];
         }
-        self.own().parts.items().map(|part| (part.type_name.clone(), part.identifier.clone())).collect()
+        self.cdkd_metadata()
+            .parts
+            .items()
+            .map(|part| (part.type_name.clone(), part.identifier.clone()))
+            .collect()
     }
 
     /// Whether the resource state lists the parts that exist. It does not if another tool has created the
     /// resource.
     pub fn lists_parts(&self) -> bool {
-        self.own().parts.get().is_some()
+        self.cdkd_metadata().parts.get().is_some()
     }
 
     /// Returns the parts that exist.
     fn parts(&self) -> Vec<Part> {
         if self.lists_parts() {
-            return self.own().parts.items().cloned().collect();
+            return self.cdkd_metadata().parts.items().cloned().collect();
         }
         let all = schema::expand(self.type_name(), self.properties()).into_iter().flatten();
         all.filter_map(|part| Some(Part::new(&part.key, &part.type_name.into(), &part.identifier?.into())))
@@ -506,7 +510,7 @@ impl ResourceState {
 
     /// Lists the parts that exist. An empty list says that there are none.
     pub(crate) fn set_parts(&mut self, parts: Vec<Part>) {
-        self.change_own(|own| own.parts.set(Some(parts.into_iter().map(Field::Known).collect())));
+        self.change_cdkd_metadata(|own| own.parts.set(Some(parts.into_iter().map(Field::Known).collect())));
     }
 
     /// Adds a part that exists.
@@ -546,7 +550,7 @@ impl ResourceState {
             return self.may_deviate();
         }
         let is_stale = |part: &Part| part.identifier == identifier && part.stale.get() == Some(&true);
-        self.changed_by_hand().next().is_some() || self.own().parts.items().any(is_stale)
+        self.changed_by_hand().next().is_some() || self.cdkd_metadata().parts.items().any(is_stale)
     }
 
     /// Whether two resource states of one logical id are versions of the same resource. An expanded resource stays

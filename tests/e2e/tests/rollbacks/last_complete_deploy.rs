@@ -273,10 +273,7 @@ fn a_rollback_of_too_few_stacks_names_the_command_with_the_others() {
     let together = "`cdkdctl rollback FewApi FewData FewWeb --region us-east-1 --to ";
     run(api, &["rollback", "FewWeb", "--dry-run"]).refuses(together);
     let guarded = run(api, &["rollback", "FewData", "--yes", "--refuse-data-loss"]).refuses(together);
-    assert!(
-        command_in(&guarded, "cdkdctl rollback").iter().any(|word| *word == "--refuse-data-loss"),
-        "{guarded}"
-    );
+    assert!(command_in(&guarded, "cdkdctl rollback").contains(&"--refuse-data-loss"), "{guarded}");
     let refusal = run(api, &["rollback", "FewApi", "--yes"]).refuses("OutputNotFound");
 
     run(api, &command_in(&refusal, "cdkdctl rollback")).shows("deployed");

@@ -10,7 +10,7 @@ use cdkd_core::protocol::step::{Effect, Reply};
 use cdkd_core::provider::ProviderKind;
 use cdkd_core::references::deleted::DeletedResources;
 use cdkd_core::references::dependents::UntracedValue;
-use cdkd_core::references::export_state::{forget_superseded, lock_of};
+use cdkd_core::references::export_state::{forget_superseded, root_stack_of};
 use cdkd_core::references::exports::{OutputEntries, OutputEntry, Published};
 use cdkd_core::references::extract::{RecordReferences, digest};
 use cdkd_core::references::imported::Imported;
@@ -254,7 +254,7 @@ impl Run {
             let records = records.iter().map(|(key, record)| (*key, Ok(record)));
             let found = scan::consumers(self.key(), None, records).unwrap_or_default();
             self.part_mut().held =
-                held(&difference, &found, |consumer| inside.contains(&lock_of(&consumer.key)));
+                held(&difference, &found, |consumer| inside.contains(&root_stack_of(&consumer.key)));
         }
     }
 

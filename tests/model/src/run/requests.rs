@@ -157,7 +157,7 @@ impl Run {
             }
             Effect::ReadModel { identifier, .. } => Reply::Model(Ok(world.model(&identifier))),
             // No create fails in this model.
-            Effect::Discard(_) => Reply::Is(false),
+            Effect::Discard(_) => Reply::Discarded(false),
             // The requests about the journal are carried out above, and a separate machine carries out `Append`.
             other => panic!("not of this world: {other:?}"),
         })

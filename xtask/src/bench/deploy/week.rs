@@ -146,7 +146,7 @@ pub fn measure(against: Option<&str>) -> Result<Vec<Row>, String> {
                 Row::new("  compared with that", seconds / of_baseline, "times").below(SLOWDOWN),
             ]),
             (Bound::InDeploysOfCode(deploys), _) => {
-                rows.push(row.below((deploys * code).max(work + AROUND_ROUTE)))
+                rows.push(row.below((deploys * code).max(work + AROUND_ROUTE)));
             }
             (Bound::NoSlower, None) => rows.push(row.below(work + AROUND)),
             (Bound::None, _) => rows.push(row),

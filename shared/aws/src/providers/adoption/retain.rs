@@ -50,7 +50,7 @@ impl<'r> Retention<'r> {
     /// # Errors
     /// Fails if their document cannot be read.
     pub async fn new(cloudformation: &'r CloudFormation, run: &'r Run, survey: &'r Survey) -> Result<Self> {
-        let earlier = cloudformation.runs.documents(run).own().await?;
+        let earlier = cloudformation.runs.documents(run).read_own().await?;
         let nothing_probed =
             || ProbedAttributes { execution: run.execution.clone(), ..ProbedAttributes::default() };
         Ok(Self {

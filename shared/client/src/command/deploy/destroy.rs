@@ -12,7 +12,7 @@ use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::manifests::constructs::Construct;
 use cdkd_core::input::execution::StartDestroy;
 use cdkd_core::name::{RecordKey, StackName};
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::render::plan::security;
 use cdkd_core::resource_types::holds_data;
 use cdkd_core::run::documents::constructs::Constructs;
@@ -665,7 +665,7 @@ async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
 fn remaining_readers(reads: &OutputReads, key: &RecordKey, all: &[RecordKey]) -> Vec<String> {
     let mut outputs: BTreeMap<RecordKey, usize> = BTreeMap::new();
     for (reader, _) in reads.for_producer(key) {
-        *outputs.entry(lock_of(reader)).or_default() += 1;
+        *outputs.entry(root_stack_of(reader)).or_default() += 1;
     }
     outputs.retain(|reader, _| !all.contains(reader));
     let sentence = |(reader, count)| {

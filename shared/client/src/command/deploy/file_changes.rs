@@ -14,7 +14,7 @@ use notify::{ErrorKind, Event, RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::app::settings::unusable;
-use crate::deploy::watched_files::{FileState, Snapshot, WatchedFiles};
+use crate::deploy::watched_files::{Snapshot, WatchedFiles};
 
 /// How long the files have to stay unchanged before a snapshot is sent, because an editor may save several files at once.
 const SETTLE_TIME: Duration = Duration::from_millis(100);

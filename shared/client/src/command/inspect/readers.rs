@@ -5,7 +5,7 @@
 
 use cdkd_client::{Client, Result};
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use serde::{Deserialize, Serialize};
 
 /// The reads of outputs between the stacks of all regions.
@@ -70,18 +70,18 @@ impl OutputReads {
         &'r self,
         producer: &'r RecordKey,
     ) -> impl Iterator<Item = (&'r RecordKey, &'r OutputRead)> {
-        // `lock_of` returns the root stack, which holds the lock for its nested stacks.
+        // `root_stack_of` returns the root stack, which holds the lock for its nested stacks.
         self.all().filter(move |(reader, read)| {
             let source = RecordKey::parse(&read.stack, &read.region);
             let reads_from_producer =
-                source.is_ok_and(|source| source == *producer || lock_of(&source) == *producer);
-            reads_from_producer && lock_of(reader) != lock_of(producer)
+                source.is_ok_and(|source| source == *producer || root_stack_of(&source) == *producer);
+            reads_from_producer && root_stack_of(reader) != root_stack_of(producer)
         })
     }
 
     /// Returns the reads by a stack and its nested stacks whose values are stale or missing.
     pub fn outdated_in(&self, root: &RecordKey) -> Vec<&OutputRead> {
-        let reads_by_stack = self.all().filter(|(reader, _)| lock_of(reader) == *root);
+        let reads_by_stack = self.all().filter(|(reader, _)| root_stack_of(reader) == *root);
         reads_by_stack.map(|(_, read)| read).filter(|read| read.problem().is_some()).collect()
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use cdkd_client::{Client, DeployedStack, Endings, ExpiredStack, LiveDeploys, Result, StackState};
 use cdkd_core::name::RecordKey;
 use cdkd_core::references::abridged;
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::render::graph::PictureView;
 use cdkd_core::revision::lost::Loss;
 use cdkd_core::revision::restore::LossReport;
@@ -64,8 +64,10 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     }
 
     if config.json {
-        let unlisted =
-            details.lost.iter().filter(|lost| stacks.iter().all(|stack| stack.key != lock_of(&lost.key)));
+        let unlisted = details
+            .lost
+            .iter()
+            .filter(|lost| stacks.iter().all(|stack| stack.key != root_stack_of(&lost.key)));
         let rows: Value = stacks
             .iter()
             .map(|stack| details.json_row(stack))
@@ -148,15 +150,15 @@ impl Details {
             endings,
             deploys,
             expired,
-            // `lock_of` returns the root stack, which holds the lock for its nested stacks.
-            lost_roots: lost.iter().map(|lost| lock_of(&lost.key)).collect(),
+            // `root_stack_of` returns the root stack, which holds the lock for its nested stacks.
+            lost_roots: lost.iter().map(|lost| root_stack_of(&lost.key)).collect(),
             lost,
         }
     }
 
     /// Leaves out the remarks that are about other stacks.
     fn keep_only(&mut self, filter: &StackFilter) {
-        self.lost.retain(|lost| filter.has(&lock_of(&lost.key)));
+        self.lost.retain(|lost| filter.has(&root_stack_of(&lost.key)));
         self.deploys
             .partial
             .retain(|deploy| deploy.finished.union(&deploy.unfinished).any(|key| filter.has(key)));
@@ -167,7 +169,7 @@ impl Details {
         let mut roots = BTreeSet::new();
         let mut sentences = Vec::new();
         for lost in &self.lost {
-            if roots.insert(lock_of(&lost.key)) || terminal.is_verbose() {
+            if roots.insert(root_stack_of(&lost.key)) || terminal.is_verbose() {
                 sentences.push(lost.text());
             }
         }
@@ -200,7 +202,7 @@ impl Details {
 
     /// Returns what is wrong with the record of a stack, or with that of one of its nested stacks.
     fn loss(&self, key: &RecordKey) -> Option<Loss> {
-        self.lost.iter().find(|lost| lock_of(&lost.key) == *key).map(|lost| lost.problem)
+        self.lost.iter().find(|lost| root_stack_of(&lost.key) == *key).map(|lost| lost.problem)
     }
 
     fn expired(&self, key: &RecordKey) -> Option<&ExpiredStack> {
@@ -286,7 +288,7 @@ impl Details {
         if stack.state != StackState::Locked {
             for read in self.reads.outdated_in(key) {
                 // Without its record, a producer seems to have no outputs.
-                let producer = RecordKey::parse(&read.stack, &read.region).map(|key| lock_of(&key));
+                let producer = RecordKey::parse(&read.stack, &read.region).map(|key| root_stack_of(&key));
                 if producer.is_ok_and(|producer| self.lost_roots.contains(&producer)) {
                     continue;
                 }

@@ -15,7 +15,7 @@ use cdkd_core::address::StackPath;
 use cdkd_core::input::execution::{StartDeploy, StartDestroy};
 use cdkd_core::input::options::Options;
 use cdkd_core::name::RecordKey;
-use cdkd_core::references::export_state::lock_of;
+use cdkd_core::references::export_state::root_stack_of;
 use cdkd_core::release::{ACCEPTED_BY, Deployed, HandBack};
 use cdkd_core::run::guards::rules::saved_plan_rule_in_words;
 use cdkd_core::{Code, NextCommand};
@@ -303,7 +303,7 @@ async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> 
 async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
     // An earlier installation cannot report lost records. The run that forgets the stacks checks again.
     let lost = client.lost_records().await.unwrap_or_default();
-    if let Some(lost) = lost.iter().find(|lost| keys.contains(&lock_of(&lost.key))) {
+    if let Some(lost) = lost.iter().find(|lost| keys.contains(&root_stack_of(&lost.key))) {
         return Err(
             Error::with_code(Code::StateRecordLost, lost.problem.describe(&lost.key)).hint(lost.hint())
         );

@@ -607,7 +607,7 @@ impl RunView {
                 Work::Replace => drop(self.replaced.insert(resource_key)),
                 // This is the old resource, or the new one in a rollback.
                 Work::Delete if self.replaced.contains(&resource_key) => {
-                    resource.push_str(" (the unused copy)")
+                    resource.push_str(" (the unused copy)");
                 }
                 _ => {}
             }

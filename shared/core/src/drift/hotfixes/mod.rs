@@ -137,7 +137,7 @@ impl<'p> PlannedUpdate<'p> {
             return;
         };
         // AWS only reports that such a resource exists.
-        if services::is_only_way(&self.resource.type_name) {
+        if services::lacks_cloud_control(&self.resource.type_name) {
             return;
         }
 

@@ -90,7 +90,7 @@ impl Engine<'_> {
             current.stack().is_some()
                 && current.type_name() == before.type_name()
                 && current.id() != before.id()
-                && current.own().undone_by.is_absent()
+                && current.cdkd_metadata().undone_by.is_absent()
         };
         let Some(mut current) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
 

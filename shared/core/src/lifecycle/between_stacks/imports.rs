@@ -1,7 +1,7 @@
 //! Makes a stack wait until AWS has finished the resources whose exports it imports (requirement P31).
 //!
 //! The deploy of the exporting stack (the *producer*) may end while AWS still works on a slow resource, such as a new
-//! CloudFront distribution. An importer must not build on that resource yet: if the create fails, the producer's next
+//! `CloudFront` distribution. An importer must not build on that resource yet: if the create fails, the producer's next
 //! deploy deletes it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,7 @@ use crate::lifecycle::engine::Engine;
 use crate::name::RecordKey;
 use crate::protocol::call::End;
 use crate::protocol::stabilization::Stabilization;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::imported::Imported;
 use crate::stack_plan::values::provenance::fingerprint;
 
@@ -22,7 +22,7 @@ impl Engine<'_> {
             if import.provenance.as_ref().is_some_and(|provenance| provenance.has_failed) {
                 let problem =
                     format!("AWS could not finish provisioning the resource behind the export `{export}`");
-                return Err(self.unusable_import(&problem, &lock_of(&import.producer)));
+                return Err(self.unusable_import(&problem, &root_stack_of(&import.producer)));
             }
         }
 
@@ -69,7 +69,7 @@ fn unsure_resources(imported: &Imported) -> BTreeMap<RecordKey, BTreeSet<&String
     let mut resources = BTreeMap::<_, BTreeSet<_>>::new();
     for import in imported.exports.values().filter(|import| import.may_be_stabilizing) {
         for fingerprint in import.provenance.iter().flat_map(|provenance| provenance.resources.keys()) {
-            resources.entry(lock_of(&import.producer)).or_default().insert(fingerprint);
+            resources.entry(root_stack_of(&import.producer)).or_default().insert(fingerprint);
         }
     }
     resources

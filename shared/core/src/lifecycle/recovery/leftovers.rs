@@ -16,7 +16,7 @@ use crate::resource_types::is_stateless;
 use crate::schema::is_custom;
 use crate::stack_plan::identity::PhysicalResource;
 use crate::stack_plan::ownership::{Ownership, is_provably_same};
-use crate::stack_plan::removal::leftovers::{needs_consent, release_command, ways_on};
+use crate::stack_plan::removal::leftovers::{needs_consent, release_command, removal_hint};
 use crate::stack_plan::{Operation, Plan, Step};
 use crate::template::DeletionPolicy;
 
@@ -199,7 +199,7 @@ impl Engine<'_> {
             ),
             (true, false) => "later deploys try the delete again, and only warn if it fails".to_owned(),
             (false, true) => {
-                format!("{left_alone}; {}", ways_on(key, &leftover.address, &leftover.state))
+                format!("{left_alone}; {}", removal_hint(key, &leftover.address, &leftover.state))
             }
             (false, false) => left_alone.to_owned(),
         };

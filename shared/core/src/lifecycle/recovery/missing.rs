@@ -10,7 +10,7 @@ use crate::lifecycle::engine::Engine;
 use crate::lifecycle::host::Reach;
 use crate::name::RecordKey;
 use crate::next_command::NextCommand;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::stack_plan::rollback::resources::Earlier;
 use crate::stack_plan::{Plan, Step};
 use crate::state::{Record, ResourceState};
@@ -65,7 +65,11 @@ impl Engine<'_> {
                 .filter(|(_, state)| key.region == self.key().region && is_named(state))
             {
                 if Earlier::Retained(state).can_be_read() && !state.is_doubtful() {
-                    suspects.push(Suspect { stack: lock_of(key), id: id.to_owned(), state: state.clone() });
+                    suspects.push(Suspect {
+                        stack: root_stack_of(key),
+                        id: id.to_owned(),
+                        state: state.clone(),
+                    });
                 }
             }
         };

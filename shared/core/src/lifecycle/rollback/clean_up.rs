@@ -86,7 +86,9 @@ impl Rollback<'_> {
                 created.put_resource(&step.id, with_needs(state));
             }
             for added in self.added_deletes(&step.id) {
-                if added.taint().is_some() || added.state.own().undone_by.as_str() == Some(self.nonce()) {
+                if added.taint().is_some()
+                    || added.state.cdkd_metadata().undone_by.as_str() == Some(self.nonce())
+                {
                     created.add_pending_delete(&pending(&step.id, &with_needs(added.state)));
                 }
             }
@@ -167,7 +169,7 @@ impl Rollback<'_> {
         // create of the same name may delete it if this delete fails. A resource that can hold data gets no such mark,
         // because it may have received data by now. A later deploy reuses it.
         if !holds_data(&step.type_name) {
-            recorded.state.change_own(|fields| fields.remnant.set(Some(Taint::Proven)));
+            recorded.state.change_cdkd_metadata(|fields| fields.remnant.set(Some(Taint::Proven)));
             engine.change(recorded.becomes(recorded.state.clone())).await?;
         }
         engine.dispose(&recorded, stack_plan::policy_of(&recorded.state)).await

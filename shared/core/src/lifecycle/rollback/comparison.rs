@@ -61,8 +61,8 @@ impl Rollback<'_> {
         };
 
         // The residue is the properties that the run has set, and that AWS cannot remove again.
-        if let Some(kept) = current.own().residue.get()
-            && before.own().residue.get() != Some(kept)
+        if let Some(kept) = current.cdkd_metadata().residue.get()
+            && before.cdkd_metadata().residue.get() != Some(kept)
         {
             return Some(format!(
                 "keeps the values of {}, which no update can remove",

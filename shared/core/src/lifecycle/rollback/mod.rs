@@ -49,7 +49,7 @@ pub(super) struct Rollback<'r> {
     engine: &'r Engine<'r>,
     plan: &'r Plan,
     /// What the run was to go back to, if it is a rollback itself.
-    rollback_resources: Option<&'r RollbackResources>,
+    earlier_resources: Option<&'r RollbackResources>,
     scope: RollbackExtent,
     /// The errors of rollback calls that an earlier invocation has begun. These calls are not repeated.
     failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
@@ -77,13 +77,13 @@ impl<'r> Rollback<'r> {
     pub fn new(
         engine: &'r Engine<'r>,
         plan: &'r Plan,
-        rollback_resources: Option<&'r RollbackResources>,
+        earlier_resources: Option<&'r RollbackResources>,
         scope: RollbackExtent,
     ) -> Self {
         Self {
             engine,
             plan,
-            rollback_resources,
+            earlier_resources,
             scope,
             failed_calls: RefCell::default(),
             unrestored: RefCell::default(),

@@ -87,7 +87,7 @@ impl Rollback<'_> {
                 // An earlier invocation of the rollback may have created it again, or got another id from its handler.
                 let is_created_again =
                     current.token() != state.token() && !schema::is_expanded(state.type_name());
-                if is_created_again || current.own().undone_by.as_str() == Some(self.nonce()) {
+                if is_created_again || current.cdkd_metadata().undone_by.as_str() == Some(self.nonce()) {
                     state = current;
                 }
             }
@@ -191,7 +191,7 @@ impl Rollback<'_> {
     pub(super) async fn restore_retained(&self, address: &ResourceAddress) -> Result<End> {
         let Some(now) = self.engine.resource(address) else { return Ok(End::Done) };
         let retained =
-            self.plan.reused.get(address).or_else(|| self.rollback_resources?.retained.get(address));
+            self.plan.reused.get(address).or_else(|| self.earlier_resources?.retained.get(address));
         let retained =
             retained.filter(|state| state.has_same_id(&now) && Earlier::Retained(state).has_properties());
 
@@ -282,7 +282,7 @@ impl Rollback<'_> {
 
         let snapshot = state.update_replace_policy().filter(|policy| *policy == DeletionPolicy::Snapshot);
         state.set_deletion_policy(snapshot.or(Some(DeletionPolicy::Delete)));
-        state.change_own(|own| own.undone_by.set(Some(self.nonce().to_owned())));
+        state.change_cdkd_metadata(|own| own.undone_by.set(Some(self.nonce().to_owned())));
         changes.push(Change::Later(pending(&logical_id, &state)));
         self.engine.change(changes).await?;
 
@@ -335,13 +335,13 @@ impl Rollback<'_> {
                 state.set_answered_as(&current);
             }
 
-            state.change_own(|own| {
-                own.parts.clone_from(&current.own().parts);
-                own.residue.clone_from(&current.own().residue);
-                own.attribute_store.clone_from(&current.own().attribute_store);
-                own.stack.clone_from(&current.own().stack);
+            state.change_cdkd_metadata(|own| {
+                own.parts.clone_from(&current.cdkd_metadata().parts);
+                own.residue.clone_from(&current.cdkd_metadata().residue);
+                own.attribute_store.clone_from(&current.cdkd_metadata().attribute_store);
+                own.stack.clone_from(&current.cdkd_metadata().stack);
                 if current.failed_call().is_none() {
-                    own.attempted.clone_from(&current.own().attempted);
+                    own.attempted.clone_from(&current.cdkd_metadata().attempted);
                 }
             });
 
@@ -350,7 +350,7 @@ impl Rollback<'_> {
                 state.set_physical_id(current.id());
             }
             if schema::is_custom(current.type_name()) && before.id() != current.id() {
-                state.change_own(|own| own.undone_by.set(Some(self.nonce().to_owned())));
+                state.change_cdkd_metadata(|own| own.undone_by.set(Some(self.nonce().to_owned())));
             }
         }
         self.engine.change(vec![put(address, state)]).await

@@ -211,7 +211,7 @@ impl Carry {
 
         // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
         let is_worth_retrying =
-            refused.may_pass() || refused.code.contains("AccessDenied") && tries < MAX_DENIALS;
+            refused.is_retryable() || refused.code.contains("AccessDenied") && tries < MAX_DENIALS;
         if !(self.may_have_arrived && is_worth_retrying) {
             let may_have_changed = self.may_have_arrived;
             return self.fail(None, &refused.code, &refused.message, may_have_changed);
@@ -274,7 +274,7 @@ impl Carry {
             Err(refused) => refused,
         };
 
-        if refused.may_pass() {
+        if refused.is_retryable() {
             request.failed_polls += 1;
             request.wait = backoff(request.failed_polls);
             let pause = Effect::Pause { duration: request.wait, jitter: true };
@@ -502,7 +502,7 @@ impl Carry {
     ) -> Next<Self> {
         let is_transient = match &response {
             Ok(model) => model.is_none(),
-            Err(refused) => refused.may_pass(),
+            Err(refused) => refused.is_retryable(),
         };
 
         if let Some((tries, pause)) = self.retry_read(now, is_transient, tries) {
@@ -665,7 +665,7 @@ impl Machine for Carry {
             // resource itself can tell.
             (CarryState::FindingDelete { .. }, Reply::Found(Ok(_))) => self.check_existence(0),
             (CarryState::FindingDelete { tries }, Reply::Found(Err(refused))) => {
-                match self.retry_read(now, refused.may_pass(), tries) {
+                match self.retry_read(now, refused.is_retryable(), tries) {
                     Some((tries, pause)) => self.wait_in(CarryState::PausingToFind { tries }, pause),
                     None => Next::failed(refused.error),
                 }
@@ -675,9 +675,9 @@ impl Machine for Carry {
                 self.decide_from_model(model.as_ref())
             }
             (CarryState::CheckingExistence { tries }, Reply::Model(Err(refused))) => {
-                match self.retry_read(now, refused.may_pass(), tries) {
+                match self.retry_read(now, refused.is_retryable(), tries) {
                     Some((tries, pause)) => self.wait_in(CarryState::PausingToCheck { tries }, pause),
-                    None if refused.may_pass() => Next::failed(refused.error),
+                    None if refused.is_retryable() => Next::failed(refused.error),
                     None if self.intent.operation == Operation::Delete => self.not_sent(),
                     None => Next::failed(unknown(&self.intent)),
                 }
@@ -688,7 +688,7 @@ impl Machine for Carry {
             }
             (CarryState::Failing { error, .. } | CarryState::Discarding(error), reply) => {
                 // `Effect::Discard` replies with `false` if the leftover could not be deleted.
-                let is_on_record = self.is_on_record || reply == Reply::Is(false);
+                let is_on_record = self.is_on_record || reply == Reply::Discarded(false);
                 let carried = if is_on_record { Carried::FailedOnRecord } else { Carried::Failed };
                 Next::End(Ok(carried(error)))
             }

@@ -258,7 +258,7 @@ impl Call {
         if request.provider.responds_by_callback() {
             // This records which call the attributes come from.
             for state in put_states(&mut then) {
-                state.change_own(|own| own.answered.set(Some(token.clone())));
+                state.change_cdkd_metadata(|own| own.answered.set(Some(token.clone())));
             }
         }
 

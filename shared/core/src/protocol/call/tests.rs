@@ -342,7 +342,8 @@ fn p18_a_function_in_a_vpc_is_made_again_if_lambda_has_not_seen_its_permissions(
     let (request, pending) = pending_function(ProviderKind::Service, json!({ "VpcConfig": {} }));
     let failed =
         Status::Failed { code: "NotStabilized".into(), message: "(InsufficientRolePermissions)".into() };
-    let script = vec![pending, progress(failed, None), Reply::Is(true), progress(event_failed("X"), None)];
+    let script =
+        vec![pending, progress(failed, None), Reply::Discarded(true), progress(event_failed("X"), None)];
 
     let (said, _) = play(Call::new(budget(), request), script);
     assert_eq!(said[2..7], ["accepted", "poll token", "failed NotStabilized+later", "discard", "intent 2"]);
@@ -416,11 +417,11 @@ fn p31_a_call_may_end_before_aws_has_finished_the_resource() {
 #[test]
 fn p2_a_create_is_tried_again_only_if_its_tainted_resource_is_out_of_the_way() {
     let throttled = || progress(event_failed("Throttling"), Some("url"));
-    let (said, end) = call(Operation::Create, vec![throttled(), Reply::Is(false)]);
+    let (said, end) = call(Operation::Create, vec![throttled(), Reply::Discarded(false)]);
     assert_eq!(said[2..], ["failed Throttling+later", "discard"]);
     assert_eq!(end.unwrap_err().details()["awsCode"], "Throttling");
     let (said, _) =
-        call(Operation::Create, vec![throttled(), Reply::Is(true), progress(event_failed("X"), None)]);
+        call(Operation::Create, vec![throttled(), Reply::Discarded(true), progress(event_failed("X"), None)]);
     assert_eq!(said[3..], ["discard", "intent 2", "create under token 1", "failed X"]);
 }
 

@@ -55,7 +55,7 @@ pub(crate) fn recheck_export(
     Err(being_destroyed(key, &[name], why))
 }
 
-/// Checks whether another tool is destroying the producer. `lock` is the one that covers its record ([`lock_of`](super::lock_of)).
+/// Checks whether another tool is destroying the producer. `lock` is the one that covers its record ([`root_stack_of`](super::root_stack_of)).
 ///
 /// Another tool writes no intent into the record, so the lock has to be read *before* the record. In the
 /// other order, a destroy could end between the two reads and go unnoticed. An expired lock still counts,
@@ -87,7 +87,7 @@ fn being_destroyed(key: &RecordKey, names: &[&ExportName], why: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::references::export_state::{lock_of, withdraw};
+    use crate::references::export_state::{root_stack_of, withdraw};
     use crate::references::testing::{key, producer, record, record_of};
     use crate::state::lock::HOLDS_FOR;
     use serde_json::json;
@@ -143,7 +143,7 @@ mod tests {
         assert!(
             error.message().contains("`X`, `Y` of P (us-east-1)") && error.message().contains("ann@host:12")
         );
-        assert_eq!(lock_of(&key("P~C~G")), key("P"));
-        assert_eq!(lock_of(&key("P")), key("P"));
+        assert_eq!(root_stack_of(&key("P~C~G")), key("P"));
+        assert_eq!(root_stack_of(&key("P")), key("P"));
     }
 }

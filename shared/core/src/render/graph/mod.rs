@@ -17,7 +17,7 @@ use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Code, Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::references::edges::Extract;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::extract::{RecordReferences, digest};
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Outputs};
@@ -97,7 +97,7 @@ struct StackView {
 impl PictureView {
     /// Returns the retired exports of a stack and of its nested stacks.
     pub fn retired(&self, root: &RecordKey) -> Vec<&Retired> {
-        let tree = self.stacks.iter().filter(|stack| lock_of(&stack.key) == *root);
+        let tree = self.stacks.iter().filter(|stack| root_stack_of(&stack.key) == *root);
         tree.flat_map(|stack| &stack.retired).collect()
     }
 }
@@ -195,7 +195,7 @@ pub fn from_records<'r>(
                 export: export.clone(),
                 resources: resources.clone(),
                 importers: importers.map(|(key, _)| (*key).clone()).collect(),
-                is_in_proxy: extracts.get(&lock_of(key)).is_some_and(|(root, _)| root.has_proxy),
+                is_in_proxy: extracts.get(&root_stack_of(key)).is_some_and(|(root, _)| root.has_proxy),
             }
         });
 

@@ -27,7 +27,7 @@ pub(super) fn is_new(plan: &StackView) -> bool {
 
 pub(super) fn add_values(out: &mut Lines, plan: &StackView) {
     let settings = plan.settings.iter().map(|setting| with_value(&setting.path, setting.after.as_ref()));
-    add_list(out, "settings", &Vec::from_iter(settings));
+    add_list(out, "settings", &settings.collect::<Vec<_>>());
 
     let mut outputs = Vec::new();
     for output in plan.outputs.iter().filter(|output| !repeats_export(output)) {
@@ -37,7 +37,7 @@ pub(super) fn add_values(out: &mut Lines, plan: &StackView) {
 
     let exports =
         plan.exports.iter().map(|export| describe(&export.output, automatic_export_in_words(export)));
-    add_list(out, "exports", &Vec::from_iter(exports));
+    add_list(out, "exports", &exports.collect::<Vec<_>>());
 }
 
 /// Describes one output. If CDK has generated the output, `purpose` is the sentence that explains it, such as "+ Api uses …".

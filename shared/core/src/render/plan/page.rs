@@ -140,7 +140,7 @@ fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
         |kind: &str, output: &OutputView, words: Option<String>| match (&output.holds, words) {
             (Some(holds), Some(words)) => add_row(kind, &escaped(holds), &escaped(&words)),
             _ => {
-                add_row(kind, &escaped(&output.name), &change(output.before.as_ref(), output.after.as_ref()))
+                add_row(kind, &escaped(&output.name), &change(output.before.as_ref(), output.after.as_ref()));
             }
         };
     for output in plan.outputs.iter().filter(|output| !repeats_export(output)) {

@@ -8,18 +8,18 @@ use super::readable::readable;
 use super::text::{add_grantees, add_resource, warnings};
 use crate::stack_plan::view::stack_view::{ResourceView, StackView};
 
-/// Writes what the plans `without` the moves remove, overwrite or allow beyond those `with` them.
-pub fn without_moves(with: &[StackView], without: &[StackView], width: Option<usize>) -> String {
-    let with = readable(with, false);
+/// Writes what the plans without the moves (`recreating`) remove, overwrite or allow beyond those with them (`moving`).
+pub fn without_moves(moving: &[StackView], recreating: &[StackView], width: Option<usize>) -> String {
+    let moving = readable(moving, false);
     let mut out = Lines::new(width);
     out.add(0, "Without the moves, the resources would be created anew, with these further changes:");
 
     let empty_plan = StackView::default();
-    for plan in readable(without, false) {
+    for plan in readable(recreating, false) {
         let is_same_stack = |other: &&StackView| {
             other.stack == plan.stack && other.region == plan.region && other.account == plan.account
         };
-        let shown = with.iter().find(is_same_stack).unwrap_or(&empty_plan);
+        let shown = moving.iter().find(is_same_stack).unwrap_or(&empty_plan);
 
         for resource in &plan.resources {
             let is_at_risk = resource.removes() || resource.loses_data || resource.has_hotfixes();

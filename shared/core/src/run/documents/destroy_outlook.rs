@@ -40,7 +40,7 @@ impl DestroyOutlook {
                 let list = match step.operation {
                     Operation::Delete => &mut outlook.deletes,
                     // A resource that has moved to another stack is not listed as retained.
-                    Operation::Retain if !step.lets_go() => &mut outlook.retains,
+                    Operation::Retain if !step.has_moved_away() => &mut outlook.retains,
                     _ => continue,
                 };
 

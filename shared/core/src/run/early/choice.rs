@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::address::{ResourceAddress, StackPath};
 use crate::error::{Result, TemplateLocation};
 use crate::name::RecordKey;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::resource_types::{attached_roles, is_passive};
 use crate::run::documents::early_start::{EarlyStart, OutputKey};
 use crate::run::plan::{Deployment, PreparedStack, RunPlan};
@@ -88,7 +88,7 @@ fn unreferenced(
 ) -> BTreeSet<RecordKey> {
     let reads = deployment.stack.reads();
     let referenced =
-        uses(deployment, &reads, upstream).iter().map(|used| lock_of(&used.key.producer)).collect();
+        uses(deployment, &reads, upstream).iter().map(|used| root_stack_of(&used.key.producer)).collect();
     let declared = &deployment.stack.stack.inputs.config.depends_on & upstream;
     &(&declared | needs) - &referenced
 }
@@ -195,6 +195,6 @@ fn uses<'r>(deployment: &Deployment, reads: &'r Reads, upstream: &BTreeSet<Recor
         let key = OutputKey { producer: read.source.clone(), name: read.output.clone() };
         uses.push(Use { key, is_export: false, locations });
     }
-    uses.retain(|used| upstream.contains(&lock_of(&used.key.producer)));
+    uses.retain(|used| upstream.contains(&root_stack_of(&used.key.producer)));
     uses
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::ResourceAddress;
 use crate::name::RecordKey;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::exports::{Difference, Published};
 use crate::references::imported::Imported;
 use crate::references::planned_stacks::PlannedStacks;
@@ -48,7 +48,7 @@ impl Producers {
     }
 
     fn has(&self, value: &OutputKey) -> bool {
-        self.has_succeeded(&lock_of(&value.producer))
+        self.has_succeeded(&root_stack_of(&value.producer))
             || self.offered(&value.producer).is_some_and(|offered| offered.outputs.contains_key(&value.name))
     }
 }
@@ -65,7 +65,7 @@ pub enum NextStep {
 impl EarlyStart {
     /// Returns the stacks whose status has to be polled, because their progress lets this stack do more.
     pub fn watched(&self) -> BTreeSet<RecordKey> {
-        let sources = self.sources.iter().map(lock_of);
+        let sources = self.sources.iter().map(root_stack_of);
         sources.chain(self.needs.iter().chain(&self.barriers).cloned()).collect()
     }
 
@@ -93,7 +93,7 @@ impl EarlyStart {
     /// records.
     pub fn pending_stacks(&self, producers: &Producers) -> PlannedStacks {
         let mut stacks = PlannedStacks::default();
-        for key in self.sources.iter().filter(|key| !producers.has_succeeded(&lock_of(key))) {
+        for key in self.sources.iter().filter(|key| !producers.has_succeeded(&root_stack_of(key))) {
             let exports = self.exports.iter().filter(|export| export.producer == *key);
             let names = exports.map(|export| export.name.as_str().into()).collect();
             stacks.add_pending(key.clone(), names, producers.offered(key).cloned().unwrap_or_default());

@@ -19,7 +19,7 @@ use crate::input::execution::{DeployRequest, PLAN_ID_LENGTH, StartDeploy, is_pla
 use crate::input::forms;
 use crate::input::options::{Approval, OnDataLoss, Options};
 use crate::name::RecordKey;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::resolve::FoundValue;
 use crate::run::id_in_run;
 use crate::stack_plan::Plan;
@@ -229,8 +229,9 @@ impl Basis {
     /// `record` is the digest of the stack's records, and `settings` has its templates and other settings. `run`
     /// lists all stacks of the run. Values from those stacks are left out, because their own plans determine them.
     pub fn new(record: Digest, settings: Value, plan: &Plan, run: &[RecordKey]) -> Self {
-        let outside =
-            |found: &FoundValue| (!run.contains(&lock_of(&found.producer))).then(|| found.value.clone());
+        let outside = |found: &FoundValue| {
+            (!run.contains(&root_stack_of(&found.producer))).then(|| found.value.clone())
+        };
         let read = &plan.imports;
         let exports = read.exports.iter().filter_map(|(name, found)| Some(json!([name, outside(found)?])));
         let outputs =

@@ -2,10 +2,10 @@
 //! in AWS. All functions are idempotent: a move that is already made yields no change.
 //!
 //! 1. [`departures`] go into the journal of each stack, as one object. They complete the moves within a stack. A
-//! resource that leaves for another stack becomes a pending delete of its old stack, marked so that it is never
-//! deleted.
+//!    resource that leaves for another stack becomes a pending delete of its old stack, marked so that it is never
+//!    deleted.
 //! 2. Once all departures are saved, [`arrivals`] are written straight into the records, where other stacks can see
-//! them. From this write on, the resource belongs to its new stack.
+//!    them. From this write on, the resource belongs to its new stack.
 //! 3. The deploy of the stacks finishes the moves. Moves that are undone after an alarm end with [`returns`] instead.
 
 use std::collections::BTreeSet;

@@ -346,8 +346,8 @@ impl Mover {
             if let Some(why) = back.obstacle().or_else(|| self.obstacle(source, address, state, target)) {
                 errors.extend(back.refusal(&target.key, &why));
             } else {
-                let moved = describe(source, address, target, back.to_address, state);
-                moves.push(Move { displaces: back.displaces, ..moved });
+                let described = describe(source, address, target, back.to_address, state);
+                moves.push(Move { displaces: back.displaces, ..described });
             }
         }
 
@@ -383,7 +383,7 @@ impl Mover {
     }
 
     /// Adds the record of one of the [partners](Self::partners).
-    pub fn know(&mut self, key: RecordKey, record: Record) {
+    pub fn add_partner(&mut self, key: RecordKey, record: Record) {
         self.partners.push((key, record));
         self.find_strays();
     }

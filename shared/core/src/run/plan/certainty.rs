@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::name::RecordKey;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::run::stack::{Planned, UnplannedStack};
 use crate::safeguard::Safeguard;
 use crate::state::Provenance;
@@ -68,7 +68,7 @@ impl Certainty {
         let exports = imports.exports.iter().map(|(name, found)| (&found.producer, name.as_str()));
         let outputs = imports.outputs.iter().map(|(read, found)| (&found.producer, read.output.as_str()));
         let is_value_certain = |(producer, name): (&RecordKey, &str)| {
-            !self.stacks.contains(&lock_of(producer))
+            !self.stacks.contains(&root_stack_of(producer))
                 || self.values.get(producer).is_some_and(|names| names.contains(name))
         };
         exports.chain(outputs).all(is_value_certain)

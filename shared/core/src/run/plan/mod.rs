@@ -47,7 +47,7 @@ use crate::address::StackPath;
 use crate::name::{Account, RecordKey};
 use crate::protocol::handshake::StackIntent;
 use crate::references::edges::{Edge, EdgeKind, Edges};
-use crate::references::export_state::{DroppedExports, lock_of};
+use crate::references::export_state::{DroppedExports, root_stack_of};
 use crate::references::imports::Reads;
 use crate::run::StackReason;
 use crate::run::documents::config::RunConfig;
@@ -132,7 +132,7 @@ impl<'c> RunPlan<'c> {
 
     /// Whether a record belongs to a stack of the run, or to one that is nested in it.
     pub fn has(&self, key: &RecordKey) -> bool {
-        self.keys.contains(&lock_of(key))
+        self.keys.contains(&root_stack_of(key))
     }
 
     pub fn deployments(&self) -> impl Iterator<Item = &Deployment> {
@@ -208,8 +208,13 @@ impl StackPlan {
         }
 
         // The reads above lack the outputs whose values are not known yet.
-        let later =
-            self.plan().imports.later_outputs.values().map(lock_of).filter(|source| source != self.key());
+        let later = self
+            .plan()
+            .imports
+            .later_outputs
+            .values()
+            .map(root_stack_of)
+            .filter(|source| source != self.key());
         edges.extend(later.map(|producer| Edge {
             kind: EdgeKind::Read,
             consumer: self.key().clone(),

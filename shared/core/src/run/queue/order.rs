@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::address::ResourceAddress;
 use crate::name::RecordKey;
 use crate::references::edges::Edge;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::holds;
 use crate::references::imports::Reads;
 use crate::run::RunOperation;
@@ -55,7 +55,7 @@ impl Uses {
     ) -> Self {
         let stacks: BTreeSet<RecordKey> = stacks.into_iter().collect();
         let stacks: Vec<RecordKey> = stacks.into_iter().collect();
-        let position = |key: &RecordKey| stacks.binary_search(&lock_of(key)).ok();
+        let position = |key: &RecordKey| stacks.binary_search(&root_stack_of(key)).ok();
         let source = |stack: &str, region: &str| position(&RecordKey::parse(stack, region).ok()?);
 
         let [mut by_import, mut by_reversed_move, mut by_move, mut by_output_read, mut by_dependency] =

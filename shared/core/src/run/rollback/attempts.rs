@@ -233,10 +233,10 @@ impl<'l> Attempts<'l> {
         let stacks: BTreeSet<RecordKey> =
             self.all().flat_map(|(_, summary)| summary.keys()).filter(|key| named.have(key)).collect();
         if !still_changed.is_empty() {
-            let names: Vec<String> = stacks.iter().map(|key| key.stack.to_string()).collect();
+            let stack_names: Vec<String> = stacks.iter().map(|key| key.stack.to_string()).collect();
             return Ok(Some(format!(
                 "there is nothing to undo in {}, but the changes of the failed deploy `{}` are still live in {}{}",
-                listed(&names),
+                listed(&stack_names),
                 failed.name,
                 listed(&Vec::from_iter(still_changed)),
                 self.advice_to_roll_back(failed, on_data_loss, log, reader).await?

@@ -49,7 +49,7 @@ pub fn refusal(message: impl Into<String>) -> Error {
 
 /// A stack of a rollback.
 #[derive(Clone, Debug)]
-pub struct Returning {
+pub struct StackToRestore {
     /// The state record of the stack. It is a new record if the stack no longer exists.
     pub record: Record,
     /// The revision to restore. It is `None` if the stack did not exist then, and so is destroyed.
@@ -59,7 +59,7 @@ pub struct Returning {
 }
 
 /// Returns a notice if one of the runs to roll back has deleted a resource with data.
-pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r Returning>) -> Option<String> {
+pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r StackToRestore>) -> Option<String> {
     let entries =
         stacks.into_iter().flat_map(|stack| &stack.rolled_back).filter(|(_, stored)| !stored.is_rolled_back);
     let has_lost_data = entries.flat_map(|(_, stored)| &stored.entry.changes).any(|change| {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
 
-use super::{Returning, refusal};
+use super::{StackToRestore, refusal};
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::name::{PhysicalId, RecordKey, Region, StackName};
@@ -35,7 +35,7 @@ pub type Given = BTreeMap<RecordKey, IndexMap<ResourceAddress, PhysicalId>>;
 /// Returns `CannotRollBack` for each resource whose move would be reversed in only one of its two stacks, and for
 /// each resource that would be replaced by an empty one although its predecessor may still exist.
 pub fn resources_by_stack(
-    stacks: &BTreeMap<RecordKey, Returning>,
+    stacks: &BTreeMap<RecordKey, StackToRestore>,
     point: &RollbackPoint,
     log: &Log,
     given: &Given,
@@ -79,7 +79,7 @@ pub fn resources_by_stack(
 /// Lets each resource that the input names with `--adopt` replace the one that the earlier deploy had.
 fn use_given_ids(
     rollback_resources: &mut RollbackResources,
-    stack: &Returning,
+    stack: &StackToRestore,
     given: Option<&IndexMap<ResourceAddress, PhysicalId>>,
     run: &str,
 ) {
@@ -92,7 +92,7 @@ fn use_given_ids(
     }
 }
 
-impl Returning {
+impl StackToRestore {
     /// Returns the type that a resource has in the earlier revision.
     pub fn earlier_type(&self, address: &ResourceAddress) -> Option<&str> {
         let (path, logical_id) = address.parts();
@@ -121,7 +121,7 @@ struct Trace {
 /// A replay of the history entries of the rolled-back runs, for the stacks of one region.
 struct Replay<'p> {
     region: &'p Region,
-    stacks: BTreeMap<&'p StackName, &'p Returning>,
+    stacks: BTreeMap<&'p StackName, &'p StackToRestore>,
     /// The entries in the order of their runs.
     entries: Vec<(&'p StackName, &'p StoredEntry)>,
     /// The trace of each location that a run has changed.
@@ -143,7 +143,7 @@ fn location(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
 }
 
 impl<'p> Replay<'p> {
-    fn from_stacks(region: &'p Region, stacks: BTreeMap<&'p StackName, &'p Returning>) -> Self {
+    fn from_stacks(region: &'p Region, stacks: BTreeMap<&'p StackName, &'p StackToRestore>) -> Self {
         let mut entries = Vec::new();
         let mut owned = BTreeSet::new();
         for (name, stack) in &stacks {
@@ -231,7 +231,7 @@ impl<'p> Replay<'p> {
 
     /// Returns the recorded resources, each with its location and its trace.
     fn current(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Trace)> {
-        let resources_of = |(name, stack): (&&'p StackName, &&'p Returning)| {
+        let resources_of = |(name, stack): (&&'p StackName, &&'p StackToRestore)| {
             let states = stack.record.resource_states().filter(|(_, state)| state.type_name() != NESTED);
             states
                 .map(|(id, state)| (location(name, id), state, self.trace(&location(name, id))))
@@ -241,7 +241,7 @@ impl<'p> Replay<'p> {
     }
 
     /// Returns the resources that a stack had in the earlier deploy.
-    fn resources(&self, name: &StackName, stack: &Returning) -> ResourceIdentities {
+    fn resources(&self, name: &StackName, stack: &StackToRestore) -> ResourceIdentities {
         if let Some(listed) = stack.listed() {
             return listed;
         }
@@ -337,7 +337,7 @@ impl<'p> Replay<'p> {
             rollback_resources.resources.iter().filter(|(_, identity)| !self.owned.contains(*identity))
         {
             let Some(Removal::Moved { to, .. }) = self.removal(identity) else { continue };
-            let is_attachment = |stack: &&Returning| {
+            let is_attachment = |stack: &&StackToRestore| {
                 stack.earlier_type(id).is_some_and(|type_name| facts(type_name).identity.is_attachment)
             };
             if self.has_history(&to.stack, log)
@@ -393,8 +393,8 @@ impl<'p> Replay<'p> {
             }
 
             let had_address =
-                |stack: &&Returning| stack.earlier_type(now.address()) == Some(state.type_name());
-            let is_listed = |stack: &Returning| {
+                |stack: &&StackToRestore| stack.earlier_type(now.address()) == Some(state.type_name());
+            let is_listed = |stack: &StackToRestore| {
                 stack
                     .listed()
                     .is_some_and(|listed| listed.values().any(|listed| *listed == identity_of(state)))
@@ -403,7 +403,7 @@ impl<'p> Replay<'p> {
             // If a rolled-back run has created a resource here, it is not the one that had moved here.
             let is_created_here = trace.last_step == Some(Operation::Create);
             let keeps_address =
-                |stack: &&Returning| had_address(stack) && (stack.listed().is_none() || is_created_here);
+                |stack: &&StackToRestore| had_address(stack) && (stack.listed().is_none() || is_created_here);
             let stays = self.stacks.values().copied().any(is_listed)
                 || self.stacks.get(&now.stack).is_some_and(keeps_address);
             if stays {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::target::{NamedStacks, SEARCHED};
 use super::way_back::{destroy_except, imported_ids};
-use super::{Returning, refusal};
+use super::{StackToRestore, refusal};
 use crate::address::ResourceAddress;
 use crate::assembly::stacks::glob::glob_matches;
 use crate::digest::Digest;
@@ -284,7 +284,7 @@ impl<'a> RollbackScope<'a> {
     ///
     /// # Errors
     /// Returns `CannotRollBack`.
-    pub fn check_app(&self, stacks: &BTreeMap<RecordKey, Returning>) -> Result<()> {
+    pub fn check_app(&self, stacks: &BTreeMap<RecordKey, StackToRestore>) -> Result<()> {
         let Some(app) = self.app else {
             return Ok(());
         };
@@ -293,7 +293,7 @@ impl<'a> RollbackScope<'a> {
         }
 
         let is_of_app =
-            |stack: &Returning| owner_of(&stack.record, &stack.rolled_back).as_deref() == Some(app);
+            |stack: &StackToRestore| owner_of(&stack.record, &stack.rolled_back).as_deref() == Some(app);
         if self.summary.app.as_deref() == Some(app) || stacks.values().any(is_of_app) {
             return Ok(());
         }
@@ -338,7 +338,7 @@ impl<'a> RollbackScope<'a> {
 
     /// Returns the stacks that have to join the rollback, because they share an unfinished move with one of its
     /// stacks. They may have no history entry, because a new stack gets one only when its deploy starts.
-    pub fn missing_partners(&self, stacks: &BTreeMap<RecordKey, Returning>) -> BTreeSet<RecordKey> {
+    pub fn missing_partners(&self, stacks: &BTreeMap<RecordKey, StackToRestore>) -> BTreeSet<RecordKey> {
         let mut missing = BTreeSet::new();
         for (key, stack) in stacks {
             missing.extend(
@@ -354,7 +354,7 @@ impl<'a> RollbackScope<'a> {
     /// deploy of the stack starts.
     pub fn missing_sources(
         &self,
-        stacks: &BTreeMap<RecordKey, Returning>,
+        stacks: &BTreeMap<RecordKey, StackToRestore>,
     ) -> BTreeMap<RecordKey, Vec<ResourceAddress>> {
         let mut missing = BTreeMap::<RecordKey, Vec<ResourceAddress>>::new();
         for (key, stack) in stacks {
@@ -375,7 +375,7 @@ impl<'a> RollbackScope<'a> {
     ///
     /// # Errors
     /// Returns `CannotRollBack`.
-    pub fn check_has_earlier_deploy(&self, stacks: &BTreeMap<RecordKey, Returning>) -> Result<()> {
+    pub fn check_has_earlier_deploy(&self, stacks: &BTreeMap<RecordKey, StackToRestore>) -> Result<()> {
         let is_gone = |stack: &LoggedStack| {
             stacks.get(&stack.key()).is_some_and(|returning| returning.revision.is_none())
         };

@@ -488,7 +488,7 @@ fn stack(
     earlier: &[&str],
     now: &[(&str, &str)],
     rolled_back: &[Value],
-) -> (RecordKey, Returning) {
+) -> (RecordKey, StackToRestore) {
     let mut record = Record::new(&key(name));
     for (id, physical) in now {
         record.put_resource(&(*id).into(), queue(physical));
@@ -501,7 +501,7 @@ fn stack(
     let rolled_back = (0..).zip(rolled_back).map(entry).collect();
     (
         key(name),
-        Returning { record, revision: Some(Revision { templates, ..Revision::default() }), rolled_back },
+        StackToRestore { record, revision: Some(Revision { templates, ..Revision::default() }), rolled_back },
     )
 }
 
@@ -518,7 +518,7 @@ fn planned(operation: &str, id: &str) -> Value {
 }
 
 /// Returns the rollback resources of the stack `A`. The stack `B` has a history.
-fn rollback_resources(stacks: &[(RecordKey, Returning)], given: &Given) -> Result<RollbackResources> {
+fn rollback_resources(stacks: &[(RecordKey, StackToRestore)], given: &Given) -> Result<RollbackResources> {
     let log = Account::default().deploy(1, None, &["+B"]).log();
     let mut all =
         resources_by_stack(&stacks.iter().cloned().collect(), &RollbackPoint::default(), &log, given)?;
@@ -560,7 +560,7 @@ fn a_resource_that_was_created_again_has_not_come_from_another_stack() {
 
 #[test]
 fn entries_of_20285cab_tell_the_resources_by_their_moves() {
-    let resources = |stacks: &[(RecordKey, Returning)]| {
+    let resources = |stacks: &[(RecordKey, StackToRestore)]| {
         rollback_resources(stacks, &Given::new())
             .map(|rollback_resources| json!(rollback_resources.resources))
     };

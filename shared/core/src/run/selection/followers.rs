@@ -45,7 +45,7 @@ impl FollowerSearch {
 
     /// Includes the consumers of `key` in the next round. Call it only for a stack that joins the run, because no
     /// other can pass new values on.
-    pub fn go_on_behind(&mut self, key: RecordKey) {
+    pub fn include_consumers_of(&mut self, key: RecordKey) {
         self.frontier.insert(key);
     }
 }
@@ -83,7 +83,7 @@ impl RunStacks {
 
                 followers.extend(revision.stack.into_selected(&key, account)?);
                 self.members.insert(key.clone(), Member { reason: StackReason::Follower, ..revision.member });
-                search.go_on_behind(key);
+                search.include_consumers_of(key);
             }
         }
 

@@ -132,7 +132,7 @@ impl<'s> SourceStacks<'s> {
         let mut search = FollowerSearch::new(&self.selection, &deployed.references);
         let newer = self.rollback.iter().flat_map(|rollback| &rollback.newer);
         for key in deployed.records.keys().chain(newer.map(|(key, _)| key)) {
-            search.go_on_behind(key.clone());
+            search.include_consumers_of(key.clone());
         }
         Some(search)
     }

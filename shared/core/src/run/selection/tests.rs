@@ -58,7 +58,7 @@ impl Case {
             while let Some(consumers) = search.next_consumers() {
                 for key in consumers {
                     deployed.revisions.insert(key.clone(), self.revision(&key));
-                    search.go_on_behind(key);
+                    search.include_consumers_of(key);
                 }
             }
         }

@@ -62,7 +62,7 @@ impl UnplannedStack {
 
     /// Returns the steps that turn the resources on record into those of the templates.
     fn plan_resources(&self, tree: &StackTree<'_>, imported: &Imported) -> Result<Plan> {
-        let mut plan = stack_plan::build_for_rollback(
+        let mut plan = stack_plan::build_with_options(
             tree,
             &self.record,
             imported,

@@ -205,7 +205,9 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
 /// Gives the policy `Retain` to the resources that a rollback leaves in AWS. If its clean-up does not run, no later
 /// run may delete them either.
 fn retain_spared(record: &mut Record, plan: &Plan) {
-    for step in plan.deletes.iter().filter(|step| step.operation == Operation::Retain && !step.lets_go()) {
+    for step in
+        plan.deletes.iter().filter(|step| step.operation == Operation::Retain && !step.has_moved_away())
+    {
         let Some(planned) = step.pending() else { continue };
 
         if step.id == step.address {

@@ -25,7 +25,7 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
     let mut before = with_converted_create_only_values(state);
     take_spelling(state.type_name(), &mut before, || desired.preview());
 
-    let has_notes = state.own().texts.is_some();
+    let has_notes = state.cdkd_metadata().texts.is_some();
     let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
     if !may_differ && !state.may_deviate() {
         return before;

@@ -74,7 +74,7 @@ pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType)
 /// Returns the ids of the snapshots on record that show an earlier state of their sources.
 pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
     let is_outdated = |state: &ResourceState| {
-        let Some(captured) = state.own().source_digest.get() else { return false };
+        let Some(captured) = state.cdkd_metadata().source_digest.get() else { return false };
         let needs = state.dependency_list();
         let current = Capture::for_snapshot(state, &needs).and_then(|capture| capture.digest(record));
         current.is_some_and(|current| current != *captured)
@@ -129,17 +129,18 @@ pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceSta
     let completed = Capture::for_snapshot(state, &needs).and_then(|capture| capture.completed(state, record));
 
     let mut state = completed.unwrap_or_else(|| state.clone());
-    state.change_own(|own| own.source_digest.set(Some(WITH_OLD_SECRET.to_owned())));
+    state.change_cdkd_metadata(|own| own.source_digest.set(Some(WITH_OLD_SECRET.to_owned())));
     state
 }
 
 /// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier version of cdkd has made, does not.
 pub(crate) fn knows_sources(state: &ResourceState) -> bool {
-    !state.own().source_digest.is_absent() && state.own().code_digest.as_str() != Some(UNKNOWN)
+    !state.cdkd_metadata().source_digest.is_absent()
+        && state.cdkd_metadata().code_digest.as_str() != Some(UNKNOWN)
 }
 
 pub(crate) fn has_leftovers(state: &ResourceState) -> bool {
-    state.own().source_digest.as_str() == Some(WITH_LEFTOVERS)
+    state.cdkd_metadata().source_digest.as_str() == Some(WITH_LEFTOVERS)
 }
 
 /// A snapshot with its dependencies from the template. It finds the sources of the snapshot, and computes their digests.
@@ -218,7 +219,7 @@ impl<'c> Capture<'c> {
     /// If its state has no digest, the snapshot is assumed to match its recorded sources. These include sources that were
     /// dependencies only in an earlier template.
     fn captured_digest(&self, state: &ResourceState, record: &Record) -> Option<String> {
-        state.own().source_digest.get().cloned().or_else(|| {
+        state.cdkd_metadata().source_digest.get().cloned().or_else(|| {
             let needs = [self.needs, &state.dependency_list()].concat();
             Capture::for_snapshot(state, &needs)?.digest(record)
         })
@@ -243,7 +244,7 @@ impl<'c> Capture<'c> {
     pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
         let Some(planned) = self.code_digest(record, steps) else { return CodeChange::Same };
         let completed = self.completed(state, record);
-        match completed.as_ref().unwrap_or(state).own().code_digest.as_str() {
+        match completed.as_ref().unwrap_or(state).cdkd_metadata().code_digest.as_str() {
             None | Some(UNKNOWN) => CodeChange::Unknown,
             Some(captured) if captured == planned => CodeChange::Same,
             Some(_) => CodeChange::Differs,
@@ -254,16 +255,16 @@ impl<'c> Capture<'c> {
     /// there is nothing to add.
     pub fn completed(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
         let current = self.digest(record)?;
-        let code = match state.own().source_digest.get() {
+        let code = match state.cdkd_metadata().source_digest.get() {
             None => UNKNOWN.to_owned(),
-            Some(captured) if *captured == current && state.own().code_digest.is_absent() => {
+            Some(captured) if *captured == current && state.cdkd_metadata().code_digest.is_absent() => {
                 self.code_digest(record, &[])?
             }
             Some(_) => return None,
         };
         let shown = self.captured_digest(state, record);
         let mut state = state.clone();
-        state.change_own(|own| {
+        state.change_cdkd_metadata(|own| {
             own.source_digest.set(shown);
             own.code_digest.set(Some(code));
         });
@@ -312,7 +313,7 @@ impl<'c> Capture<'c> {
         record: &Record,
         is_wanted: &dyn Fn(&ResourceAddress) -> bool,
     ) {
-        state.change_own(|own| {
+        state.change_cdkd_metadata(|own| {
             own.source_digest.set(self.digest_to_record(record, is_wanted));
             own.code_digest.set(self.code_digest(record, &[]));
         });
@@ -325,7 +326,7 @@ impl<'c> Capture<'c> {
         record: &Record,
         is_wanted: &dyn Fn(&ResourceAddress) -> bool,
     ) -> bool {
-        let captured = state.own().source_digest.get();
+        let captured = state.cdkd_metadata().source_digest.get();
         captured.is_some() && captured != self.digest_to_record(record, is_wanted).as_ref()
     }
 

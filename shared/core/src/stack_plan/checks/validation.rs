@@ -131,7 +131,7 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
     // Only CloudFormation acts on resource attributes such as `CreationPolicy`.
     let has_attributes = cloudformation_only::may_have_attributes(type_name)
         && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
-    let needs_service_api = services::is_only_way(type_name);
+    let needs_service_api = services::lacks_cloud_control(type_name);
     let stays_in_cloudformation = is_unadopted && needs_service_api;
 
     if has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name) {

@@ -111,7 +111,7 @@ pub fn readable_resources(
 
     let has_read_handler =
         schema::lookup(type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
-    if !has_read_handler && !services::is_only_way(type_name) {
+    if !has_read_handler && !services::lacks_cloud_control(type_name) {
         return Err("AWS does not support reading resources of this type");
     }
 

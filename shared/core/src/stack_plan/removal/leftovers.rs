@@ -48,7 +48,7 @@ impl SparedLeftovers {
         let stuck = stuck(deletes);
 
         let mut spared = Self::default();
-        for step in deletes.iter().filter(|step| !step.lets_go()) {
+        for step in deletes.iter().filter(|step| !step.has_moved_away()) {
             let Some(state) = &step.before else { continue };
             if names.iter().any(|name| is_called(&step.address, state, name)) {
                 spared.given_up.insert(key_of(step));
@@ -262,7 +262,7 @@ impl Plan {
                      created yourself"
                 ));
             } else if needs_consent(state) {
-                let hint = ways_on(&self.key, &step.address, state);
+                let hint = removal_hint(&self.key, &step.address, state);
                 warnings.push(format!(
                     "{leftover} could not be deleted earlier, and is still in AWS. Another try could lose data, \
                      so its delete stays pending: {hint}"
@@ -308,7 +308,7 @@ pub fn needs_consent(state: &ResourceState) -> bool {
 }
 
 /// Returns the hint on how to get rid of a leftover that [needs consent](needs_consent).
-pub(crate) fn ways_on(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
+pub(crate) fn removal_hint(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
     let release = format!("to leave it in AWS, run {}", release_command(key, state));
 
     // If the leftover comes from a failed create, its handler would probably delete what a later, successful create has made.

@@ -225,7 +225,7 @@ impl RollbackResources {
     pub(crate) fn warnings_of_retained<'s>(&self, steps: impl Iterator<Item = &'s Step>) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in steps {
-            let is_retained = step.removes() && step.retains() && !step.may_replace && !step.lets_go();
+            let is_retained = step.removes() && step.retains() && !step.may_replace && !step.has_moved_away();
             if !is_retained {
                 continue;
             }

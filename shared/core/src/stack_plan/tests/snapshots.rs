@@ -97,7 +97,7 @@ fn p36_a_version_from_an_earlier_cdkd_has_the_code_of_its_unchanged_function() {
     let of_earlier_version = |wanted: &Value| {
         let mut case = published(HANDWRITTEN, wanted);
         let mut state = case.record.resource(HANDWRITTEN).unwrap();
-        state.change_own(|own| own.code_digest.set(None));
+        state.change_cdkd_metadata(|own| own.code_digest.set(None));
         case.record.put_resource(&HANDWRITTEN.into(), state);
         case
     };

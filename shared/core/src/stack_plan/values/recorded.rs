@@ -119,13 +119,13 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     if let Some(returned) = returned
         && sent != Some(returned)
     {
-        let answered = state.own().answered.as_str().unwrap_or_default();
+        let answered = state.cdkd_metadata().answered.as_str().unwrap_or_default();
         let identifier =
             if is_custom { answered } else { state.cloud_control_id().unwrap_or(PhysicalId::unknown()) };
         return Ok(returned_value_to_node(returned, type_name, identifier, name));
     }
     if let Some(sent) = sent {
-        return Ok(placeholders::lift_part(sent, state.own().texts.as_ref()));
+        return Ok(placeholders::lift_part(sent, state.cdkd_metadata().texts.as_ref()));
     }
 
     if state.is_unfinished() {
@@ -274,7 +274,7 @@ mod tests {
                 "physicalId": "thing", "resourceType": "Custom::Thing", "properties": {"Password": "no attribute"},
                 "attributes": {"Password": "***", "a.b": "c"},
             }));
-            identity.change_own(|own| own.answered.set(Some(answered.to_owned())));
+            identity.change_cdkd_metadata(|own| own.answered.set(Some(answered.to_owned())));
             attribute(&"T".into(), &identity, "Password").unwrap()
         };
         let node = of("call-1");
@@ -325,7 +325,7 @@ mod tests {
         assert_eq!((state.properties(), state.lifted()), (&json!({ "Value": TOKEN }), node));
         assert_eq!(attribute(&"P".into(), &state, "Value").unwrap(), Node::text(TOKEN));
         state.set_marked(&json!({"Value": "plain"}), &SecretPlaceholders::default());
-        assert_eq!(state.own().texts, None);
+        assert_eq!(state.cdkd_metadata().texts, None);
     }
 
     #[test]

@@ -169,7 +169,7 @@ fn is_implied_by_move(step: &Step, plan: &Plan, context: &ViewContext) -> bool {
     if context.moves.is_empty() {
         return false;
     }
-    if step.lets_go() {
+    if step.has_moved_away() {
         return true;
     }
 

@@ -63,10 +63,14 @@ impl AttributeUses {
 
         match expression {
             Value::Array(items) => {
-                items.iter().for_each(|item| self.add_delimiters(item, may_contain_attribute))
+                for item in items {
+                    self.add_delimiters(item, may_contain_attribute);
+                }
             }
             Value::Object(members) => {
-                members.values().for_each(|member| self.add_delimiters(member, may_contain_attribute))
+                for member in members.values() {
+                    self.add_delimiters(member, may_contain_attribute);
+                }
             }
             _ => {}
         }

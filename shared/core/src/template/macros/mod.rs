@@ -391,9 +391,9 @@ fn with_stack_name(document: Document, stack: &str) -> Document {
             Value::Object(members) => {
                 for (key, member) in members {
                     if key == CALL {
-                        substitute(member, STACK_NAME, name)
+                        substitute(member, STACK_NAME, name);
                     } else {
-                        substitute_in_calls(member, name)
+                        substitute_in_calls(member, name);
                     }
                 }
             }

@@ -48,7 +48,7 @@ impl ScenarioRun<'_> {
     pub async fn all(&self) -> Result<()> {
         let began = now();
         let app = self.upload(Version::Original).await?;
-        match self.scenario.scenario_kind {
+        match self.scenario.kind {
             ScenarioKind::Compared => self.deploy_in_both_ways(&app).await?,
             ScenarioKind::Stopped => self.deploy_after_stop(&app).await?,
             ScenarioKind::Called => {
@@ -66,10 +66,10 @@ impl ScenarioRun<'_> {
         self.expect("unchanged", "unchanged", &app).await?;
         let changed = self.upload(Version::Changed).await?;
         self.expect("change", "deployed", &changed).await?;
-        if self.scenario.scenario_kind == ScenarioKind::Called {
+        if self.scenario.kind == ScenarioKind::Called {
             self.call_route("second").await?;
         }
-        if self.scenario.scenario_kind == ScenarioKind::Searched {
+        if self.scenario.kind == ScenarioKind::Searched {
             for stack in self.scenario.stacks(self.prefix) {
                 secret::search(self.client, &stack, began).await?;
             }
@@ -160,7 +160,7 @@ impl ScenarioRun<'_> {
 
     fn input(&self, assembly: &str) -> Value {
         let mut input = json!({ "assembly": assembly, "stacks": self.scenario.stacks(self.prefix) });
-        if self.scenario.scenario_kind == ScenarioKind::InOrder {
+        if self.scenario.kind == ScenarioKind::InOrder {
             input["options"] = json!({ "stackConcurrency": 1 });
         }
         input
@@ -234,7 +234,7 @@ impl ScenarioRun<'_> {
     async fn reason_to_give_up(&self) -> Error {
         let began = Instant::now();
         while !self.interrupted.load(Ordering::Relaxed) {
-            if self.scenario.scenario_kind == ScenarioKind::InOrder && began.elapsed() > LONGEST_IN_ORDER {
+            if self.scenario.kind == ScenarioKind::InOrder && began.elapsed() > LONGEST_IN_ORDER {
                 return Error::with_code(
                     Code::Unexpected,
                     "the deploy of the sample app did not finish in time; its stacks may be waiting for each other",

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey};
 use crate::protocol::handshake::StackIntent;
 use crate::references::dependents::How;
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::exports::{Difference, Why, Withdrawal};
 use crate::references::scan::{Consumer, Intent, Scan};
 use crate::references::{dependents, export_state, proxy, scan};
@@ -121,7 +121,7 @@ impl RunPlan<'_> {
 
     /// Whether a stack of the run keeps this export as a retired one.
     fn retires(&self, exporter: &Consumer) -> bool {
-        let root = lock_of(&exporter.key);
+        let root = root_stack_of(&exporter.key);
         let mut stacks = self.deployments().map(|deployment| &deployment.stack);
         stacks.any(|stack| *stack.key() == root && stack.retire.contains_key(&exporter.export))
     }
@@ -138,7 +138,7 @@ pub fn check_destroy(
     external: &ExternalState<'_>,
 ) -> Result<()> {
     let Some(first) = producers.first() else { return Ok(()) };
-    let is_in_this_run = |key: &RecordKey| all.contains(&lock_of(key));
+    let is_in_this_run = |key: &RecordKey| all.contains(&root_stack_of(key));
     // The locks of the run's own stacks need no check here: if one is locked, the run fails to lock it.
     let locks = external.locks.iter().copied().filter(|(key, _)| !is_in_this_run(key));
     scan::check_locks(&first.key, locks, external.now)?;

@@ -114,8 +114,8 @@ impl RunPlan<'_> {
         let mut refusals = Vec::new();
         for user in self.stacks.iter().filter(|stack| !stack.plan().retired.is_empty()) {
             for owner in self.stacks.iter().filter(|stack| stack.key() != user.key()) {
-                let deletes = owner.plan().steps().filter(|step| deletes_for_certain(step));
-                let deleted = DeletedResources::from_steps(deletes, owner.record());
+                let steps = owner.plan().steps().filter(|step| deletes_for_certain(step));
+                let deleted = DeletedResources::from_steps(steps, owner.record());
                 let Some((export, id)) = user.retired_user_of(&deleted) else { continue };
                 let message = format!(
                     "{} cannot delete a resource that `{id}` of {} refers to. `{id}` and its export `{export}` were removed from \

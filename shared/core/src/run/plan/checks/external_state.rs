@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind, Extract};
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::imports::Reads;
 use crate::references::proxy;
 use crate::references::scan::Scan;
@@ -178,7 +178,7 @@ impl StackPlan {
     fn producers(&self) -> BTreeSet<RecordKey> {
         let imports = &self.plan().imports;
         let values = imports.exports.values().chain(imports.outputs.values());
-        let mut producers: BTreeSet<_> = values.map(|value| lock_of(&value.producer)).collect();
+        let mut producers: BTreeSet<_> = values.map(|value| root_stack_of(&value.producer)).collect();
         for reads in self.records().into_iter().filter_map(|(_, record)| Reads::from_record(record).ok()) {
             let edges =
                 Edge::from_reads(self.key(), &reads).into_iter().filter(|edge| edge.kind != EdgeKind::Order);

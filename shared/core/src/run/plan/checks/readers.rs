@@ -17,7 +17,7 @@ use crate::next_command::NextCommand;
 use crate::references::abridged;
 use crate::references::deleted::DeletedResources;
 use crate::references::edges::{EdgeKind, Edges, Extract};
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::read_values::Match;
 use crate::references::readers::{self, Reader};
 use crate::references::scan;
@@ -356,7 +356,9 @@ impl RunPlan<'_> {
         let relays: BTreeSet<_> =
             edges.unprotected(stack.key()).into_iter().map(|edge| &edge.producer).collect();
         let is_distant = |reader: &Reader<'_>| {
-            relays.contains(&lock_of(&reader.source)) && !self.has(&reader.source) && !self.has(reader.key)
+            relays.contains(&root_stack_of(&reader.source))
+                && !self.has(&reader.source)
+                && !self.has(reader.key)
         };
         let show =
             |reader: Reader<'_>| reader_view(reader.key, &qualified_output(&reader), ReaderEffect::Loses);
@@ -403,7 +405,9 @@ impl RunPlan<'_> {
         let warning = |reader: view::Reader| {
             let view::Reader { stack: name, region, output, effect, .. } = reader;
             let consequence = match effect {
-                ReaderEffect::Outdated => "if that value changes, keeps the old one until you deploy it again",
+                ReaderEffect::Outdated => {
+                    "if that value changes, keeps the old one until you deploy it again"
+                }
                 ReaderEffect::Loses => {
                     "may then refer to a resource that no longer exists; deploy that stack too"
                 }
@@ -458,8 +462,9 @@ impl RunPlan<'_> {
 
 /// Returns a warning that names the readers of a destroyed stack. `all` lists all stacks of the destroy.
 pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract<'_>]) -> Option<String> {
-    let readers =
-        readers::for_producer(key, records).into_iter().filter(|reader| !all.contains(&lock_of(reader.key)));
+    let readers = readers::for_producer(key, records)
+        .into_iter()
+        .filter(|reader| !all.contains(&root_stack_of(reader.key)));
     let names: BTreeSet<String> = readers.map(|reader| reader.key.to_string()).collect();
     let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| {

@@ -229,6 +229,6 @@ fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> 
 fn leaves_store_in_aws(step: &Step) -> bool {
     step.operation == Operation::Retain
         && step.id == step.address
-        && !step.lets_go()
+        && !step.has_moved_away()
         && holds_data_of_app(&step.type_name)
 }

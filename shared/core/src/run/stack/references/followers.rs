@@ -11,7 +11,7 @@ use crate::assembly::SelectedStack;
 use crate::error::{Error, Result};
 use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{Edge, EdgeKind};
-use crate::references::export_state::lock_of;
+use crate::references::export_state::root_stack_of;
 use crate::references::extract::RecordReferences;
 use crate::references::imports::Reads;
 use crate::revision::{Revision, required_resources};
@@ -63,12 +63,12 @@ impl Producers {
             let names = names.chain(reads.cfn_imports.iter().map(CfnImport::export));
             let owners = names.filter_map(|name| exporters.get(&(&key.region, name))).flatten().cloned();
             let owners = if Safeguard::FollowExportNames.is_on() { owners.collect() } else { Vec::new() };
-            let root = lock_of(key);
+            let root = root_stack_of(key);
             let read = Edge::from_reads(key, reads).into_iter().filter(|edge| edge.kind == EdgeKind::Read);
             let all: Vec<RecordKey> = sources
                 .chain(owners)
                 .chain(read.map(|edge| edge.producer))
-                .map(|producer| lock_of(&producer))
+                .map(|producer| root_stack_of(&producer))
                 .filter(|producer| *producer != root)
                 .collect();
             self.0.entry(root).or_default().extend(all);

@@ -88,10 +88,10 @@ pub fn destroy_intent(
         let record = StackRecords::new(key, records.clone()).record;
 
         // If the destroy cannot be planned, it deletes nothing, and a later step reports the error.
-        let mut deletes =
+        let mut steps =
             stack_plan::destroy(key, &record, retained).map(|plan| plan.deletes).unwrap_or_default();
-        exposure.mark(&mut deletes);
-        deleted = DeletedResources::exposed(&deletes, &record);
+        exposure.mark(&mut steps);
+        deleted = DeletedResources::exposed(&steps, &record);
     }
     StackIntent { key: key.clone(), sources: Vec::new(), claims: Vec::new(), takes, deleted }
 }

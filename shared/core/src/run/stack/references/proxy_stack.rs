@@ -6,7 +6,7 @@
 
 use crate::error::{Code, Error, Result};
 use crate::name::ExportName;
-use crate::references::export_state::{DroppedExports, lock_of};
+use crate::references::export_state::{DroppedExports, root_stack_of};
 use crate::references::exports::OutputEntry;
 use crate::references::origins;
 use crate::references::proxy::{self, ProxyPlan};
@@ -82,7 +82,7 @@ impl Planned {
             self.parts.values().any(|part| part.listing.export_names().any(|export| export == name))
         };
         let dropped_by_others =
-            dropped.iter().filter(|(owner, _)| owner.region == key.region && lock_of(owner) != *key);
+            dropped.iter().filter(|(owner, _)| owner.region == key.region && root_stack_of(owner) != *key);
         proxy.arriving =
             dropped_by_others.map(|(_, name)| name.clone()).filter(|name| is_exported(name)).collect();
     }

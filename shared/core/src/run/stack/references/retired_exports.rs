@@ -18,7 +18,7 @@ use crate::error::{Code, Error, Result};
 use crate::graph::reachable;
 use crate::name::{ExportName, RecordKey};
 use crate::references::deleted::DeletedResources;
-use crate::references::export_state::{self, lock_of};
+use crate::references::export_state::{self, root_stack_of};
 use crate::references::extract::digest;
 use crate::references::imported::Imported;
 use crate::references::imports::Reads;
@@ -72,7 +72,7 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
     loop {
         let drops_import = |consumer: &&Consumer| {
             stacks.iter().zip(&retired).any(|(stack, retired)| {
-                stack.key == lock_of(&consumer.key)
+                stack.key == root_stack_of(&consumer.key)
                     && retired.is_empty()
                     && !stack.has_stuck_delete
                     && !stack.imports.contains(&consumer.export)

@@ -51,7 +51,7 @@ impl Resolved {
             deletes: plan.deletes.len(),
             held: plan.coordination.delays_deletes()
                 || plan.awaits_exports()
-                || plan.deletes.iter().any(|step| step.lets_go() || step.has_moved_here()),
+                || plan.deletes.iter().any(|step| step.has_moved_away() || step.has_moved_here()),
             scan: plan.steps().any(|step| step.is_exposed),
             proxy: plan.proxy.is_some() && Safeguard::PublishProxyStackEarly.is_on(),
             watched: false,

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::name::ExportName;
-use crate::references::export_state::{DroppedExports, lock_of};
+use crate::references::export_state::{DroppedExports, root_stack_of};
 use crate::references::planned_stacks::PlannedStacks;
 use crate::run::stack::UnplannedStack;
 use crate::run::stack::references::retired_exports::{self, Candidate};
@@ -34,7 +34,7 @@ pub fn exports_that_may_stay(
             (is_asked || already_retired.contains_key(name) || imported_by_leftovers.contains(name))
                 && !planned_stacks.will_export(&key.region, name)
         };
-        let given_up = dropped.iter().filter(|(owner, name)| lock_of(owner) == *key && may_stay(name));
+        let given_up = dropped.iter().filter(|(owner, name)| root_stack_of(owner) == *key && may_stay(name));
         exports.push(given_up.map(|(_, name)| name.clone()).collect());
     }
     exports
@@ -51,7 +51,7 @@ pub fn retire_exports(
     }
 
     let is_retired = |(owner, name): &(_, ExportName)| {
-        stacks.iter().any(|stack| *stack.key() == lock_of(owner) && stack.retire.contains_key(name))
+        stacks.iter().any(|stack| *stack.key() == root_stack_of(owner) && stack.retire.contains_key(name))
     };
     planned_stacks.dropped().into_iter().filter(is_retired).collect()
 }
