@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::address::ResourceAddress;
 use crate::assembly::input::DeployInput;
 use crate::digest::Digest;
-use crate::error::{Error, TemplateLocation};
+use crate::error::{Code, Error, TemplateLocation};
 use crate::name::{PhysicalId, RecordKey};
 use crate::release::Deployed;
 use crate::revision::history::{EntryKey, RunKind};
@@ -202,5 +202,13 @@ impl Record {
     #[deprecated = "use `resource`"]
     pub fn row(&self, logical_id: &str) -> Option<ResourceState> {
         self.resource(logical_id)
+    }
+}
+
+impl Code {
+    /// Says where to find the page of the code. Only `cdkdctl` contains the pages.
+    #[deprecated = "run `cdkdctl explain CODE`, or read `docs/reference/errors`"]
+    pub const fn page(self) -> &'static str {
+        "Run `cdkdctl explain` with the code of this error, or find its page in the manual of cdkd.\n"
     }
 }
