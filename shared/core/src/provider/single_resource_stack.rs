@@ -459,7 +459,8 @@ mod tests {
         assert_eq!(without_refused(smaller, refused), None);
 
         let file_system = lookup("AWS::FSx::FileSystem").unwrap();
-        let has_mount = |kind: &str| has(&file_system, &json!({ "FileSystemType": kind }), "LustreMountName");
+        let has_mount =
+            |kind: &str| has_attribute(&file_system, &json!({ "FileSystemType": kind }), "LustreMountName");
         assert_eq!((has_mount("LUSTRE"), has_mount("WINDOWS")), (true, false));
     }
 

@@ -130,7 +130,7 @@ fn an_app_is_planned_deployed_shown_and_destroyed() {
     let printed = run(&["deploy", app, "CommandP", "--dry-run", "--print"]).shows("aws s3 cp");
     assert!(printed.contains("aws stepfunctions start-execution"), "{printed}");
     let page = world.aws.folder().join("plan.html");
-    run(&["plan", app, "--html", text(&page)]).shows("+ command-x");
+    run(&["plan", app, "--html", text(&page)]).shows("+ exports: command-x");
     assert!(fs::read_to_string(&page).unwrap().contains("command-x"));
     let said = run(&["plan", app, "--fail"]);
     assert!(said.result.contains("2 stacks change"), "a pipeline shows why it fails: {}", said.result);

@@ -111,7 +111,7 @@ fn the_session_of_aws_login_is_used() {
     let world = world();
     let session = format!("arn:aws:iam::{ACCOUNT}:user/person");
     let profiles = format!("[profile person]\nlogin_session = {session}\n");
-    Said::by_running(&mut status(&world, &profiles)).refuses("aws login");
+    Said::by_running(&mut status(&world, &profiles)).refuses("aws --profile person login");
     // The cache also has a key to renew the session, which any key of this kind stands for.
     let server =
         fs::read_to_string(workspace::root().join("tests/e2e/tests/command_line/sign_in/server.pem"))

@@ -443,7 +443,7 @@ fn l16_a_function_whose_lease_ended_while_it_entered_deletes_nothing() {
     world.deploy(both());
     let mark = world.mark();
     drop(second_look);
-    wait_for_log(&world, "cdkd-provision", &format!("is still working on {stack}"), || {
+    wait_for_log(&world, "cdkd-provision", &format!("cdkd stopped working on {stack}"), || {
         assert_eq!(world.mutations(mark), [""; 0]);
     });
     assert_eq!(held_in(&world, stack).as_deref(), Some("kept"));

@@ -216,7 +216,7 @@ fn a_destroy_names_constructs_in_whole_lines_and_can_be_repeated_with_the_same_p
     world.deploy(Stack::with("Lab-Api", &json!({ "P": setting(&read("Lab-Data", OUTPUT, None)) })));
 
     let plan = run(api, &["destroy", "Lab/Data", "--dry-run"]).shows("1 to delete");
-    assert!(plan.contains(&format!("reads the ARN of {PATH}, which is removed")), "{plan}");
+    assert!(plan.contains(&format!("reads the ARN of {PATH}, whose resource may be deleted")), "{plan}");
     run(api, &["destroy", "Lab/*", "--yes"]).refuses("work without the app");
     world.destroy("Lab-Api");
     run(api, &["destroy", "Lab/Data", "Lab/Api", "--yes"]).shows("destroyed");

@@ -234,7 +234,7 @@ fn a_dry_run_lists_every_obstacle_and_an_unreadable_resource_freezes_nothing() {
     let stacks = ["AdoptAbsent", "AdoptMasked", "AdoptBlind", "AdoptGarbled"];
     let refused = dry_run(&world, &stacks).refused("CannotAdopt");
     says(&refused, &["4 obstacles", "no stack `AdoptAbsent`", "`Token`", "Topic.DisplayName"]);
-    says(&refused, &["`Jobs` (AWS::SQS::Queue) cannot be read"]);
+    says(&refused, &["cannot read `Jobs` (AWS::SQS::Queue)"]);
     says(&adopt(&world, &["AdoptBlind"]).refused("CannotAdopt"), &["no reads"]);
     assert_eq!(status(world.aws.api(), "AdoptBlind").unwrap(), "CREATE_COMPLETE");
     assert_eq!(ask(&world, "GetStackPolicy", "AdoptBlind", "StackPolicyBody"), "");
@@ -344,7 +344,7 @@ fn in_the_folder_of_an_app_all_of_its_stacks_are_adopted_with_their_letters() {
     };
     let (_, said) = cdkdctl(&["diff", "AdoptAllOne"]);
     assert!(
-        said.contains("adopt it: `cdkdctl adopt AdoptAllOne") && !said.contains("another name"),
+        said.contains("adopt the stack first: `cdkdctl adopt AdoptAllOne") && !said.contains("another name"),
         "{said}"
     );
 

@@ -121,7 +121,7 @@ fn p36_a_handwritten_version_follows_until_it_is_pinned_and_then_holds_its_queue
     assert!(!lives(&world, "pinned-one"));
 
     let warnings = world.deploy(handwritten(2)).output()["warnings"].to_string();
-    assert!(warnings.contains("`Release` keeps an earlier configuration of `Fn`"), "{warnings}");
+    assert!(warnings.contains("`Fn` changes, but `Release` keeps an earlier configuration"), "{warnings}");
     let dry_run = json!({ "options": { "onExportChange": "follow", "dryRun": true } });
     let planned = world.deploy_with(queue("Pinned", "pinned-three"), dry_run);
     assert_eq!(planned.output()["refusals"][0]["code"], "StackHasActiveImportsError");

@@ -460,8 +460,7 @@ fn the_rename_of_a_stack_is_rolled_back_after_its_consumer_has_failed() {
         if is_repeated {
             deploy(&new).output();
         }
-        run(api, &["rollback", &old, &new, &user, "--yes"])
-            .shows(&format!("before the run `{}`", failed.name()));
+        run(api, &["rollback", &old, &new, &user, "--yes"]).shows(&format!("run `{}` of ", failed.name()));
         assert!(has_marker(&world, &old, "Q", &url));
     }
 }

@@ -77,7 +77,12 @@ fn an_installation_goes_on_from_the_copy_of_its_state() {
         run(&api, &["status"]).refuses("a second time"),
         run(&api, &["rollback", "CopyP"]).refuses("a second time"),
     ] {
-        assert!(refusal.contains("hint: if the state bucket was deleted, switch to a backup"), "{refusal}");
+        assert!(
+            refusal.contains(
+                "hint: if the state bucket was deleted, set the installation's parameter `StateBucket`"
+            ),
+            "{refusal}"
+        );
     }
 
     for key in

@@ -216,8 +216,9 @@ fn patched_code_raised_memory_and_a_disabled_consumer_are_drift_at_the_first_che
     assert_eq!(ask_lambda(api, Method::GET, &configuration, &Value::Null)["MemorySize"], 128);
     assert_eq!(ask_lambda(api, Method::GET, &consumer, &Value::Null)["State"], "Enabled");
 
-    drift(&["--fail"])
-        .shows("Code of DriftPatched.Other, because the code is in an S3 object that is not a CDK asset");
+    drift(&["--fail"]).shows(
+        "Code of DriftPatched.Other, because the code comes from an S3 object that is not a CDK asset",
+    );
     let report: Value = drift(&["--json"]).shows("notCompared").parse().unwrap();
     let [entry] = report["notCompared"].as_array().unwrap().as_slice() else { panic!("{report}") };
     assert_eq!([&entry["stack"], &entry["resource"], &entry["property"]], [name, "Other", "Code"]);

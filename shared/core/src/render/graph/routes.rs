@@ -105,7 +105,7 @@ mod tests {
         #[test]
         fn no_line_runs_through_a_box_or_lies_on_another(reads in prop::collection::vec((0..9_usize, 0..9_usize, any::<bool>()), 1..25)) {
             let places = (0..9).map(|number| (Vertex::new(&key(&format!("S{number}"))), None)).collect();
-            let mut drawing = Drawing { places, lines: BTreeMap::new() };
+            let mut drawing = Drawing { vertices: places, lines: BTreeMap::new() };
             for (from, to, is_weak) in reads {
                 let kind = if is_weak { Kind::Weak } else { Kind::Strong };
                 drawing.lines.insert((from, to, kind, None), Line { kind, problem: None, names: Vec::new() });

@@ -259,7 +259,7 @@ mod tests {
             ("arn:aws:s3:::data-files-x1y2/*", "${Data/Files.Arn}/*"),
             ("s3://data-files-x1y2/ä → arn:aws:s3:::production", "s3://${Data/Files}/ä → ${Data/Named.Arn}"),
         ] {
-            assert_eq!(identifiers().replaced(text, false), expected);
+            assert_eq!(identifiers().replaced(text, Braces::Always), expected);
         }
     }
 
@@ -273,7 +273,7 @@ mod tests {
             "arn:aws:s3:::production.au/*",
             "arn:aws:sqs:us-east-1:123456789012:jobs",
         ] {
-            assert_eq!(identifiers().replaced(text, false), text);
+            assert_eq!(identifiers().replaced(text, Braces::Always), text);
         }
     }
 

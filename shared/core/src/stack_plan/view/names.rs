@@ -195,7 +195,7 @@ mod tests {
         let known =
             KnownResources(BTreeMap::from([("arn:t/orders".to_owned(), Some("Data/Orders".to_owned()))]));
         let named = ["arn:t/orders", "arn:t/orders/index/*", "arn:t/orders-2"]
-            .map(|text| known.named(text).unwrap_or_default());
+            .map(|text| known.with_construct_path(text).unwrap_or_default());
         assert_eq!(named, ["Data/Orders.Arn", "Data/Orders.Arn/index/*", ""]);
     }
 

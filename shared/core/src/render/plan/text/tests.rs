@@ -232,6 +232,6 @@ fn policies_are_compared_statement_by_statement() {
             "statements": crate::stack_plan::permission_changes::changed_statements(&before, &after),
             "properties": [{"path": "PolicyDocument.Statement.0.Action"}, {"path": "Note", "before": long("old"), "after": long("new")}]});
     let mut out = Lines::new(Some(WIDTH));
-    one(&mut out, &from_json(&resource), &plan(&json!({})), 0, false);
+    add_resource(&mut out, &from_json(&resource), &plan(&json!({})), 0, false);
     insta::assert_snapshot!(out.text);
 }
