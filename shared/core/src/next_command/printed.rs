@@ -85,7 +85,7 @@ mod tests {
                 let found = PrintedCommand::find(&text, "cdkdctl release").unwrap();
 
                 assert_eq!(found.arguments, ["release", "Api", "--region", "eu-west-1", "--resource", id]);
-                assert_eq!(Vec::from_iter(found.operands()), ["Api"]);
+                assert_eq!(found.operands().collect::<Vec<_>>(), ["Api"]);
                 assert!(found.has_flag("--resource") && !found.has_flag("--re"));
             }
         }

@@ -221,8 +221,8 @@ mod tests {
 
     #[test]
     fn many_moves_to_another_stack_are_listed_only_there() {
-        let moved = |id: &str| serde_json::json!({ "from": { "stack": "Api", "logicalId": id }, "to": { "stack": "Backend", "logicalId": id } });
-        let moves = ["A", "B", "C", "D"].map(moved);
+        let departure = |id: &str| serde_json::json!({ "from": { "stack": "Api", "logicalId": id }, "to": { "stack": "Backend", "logicalId": id } });
+        let moves = ["A", "B", "C", "D"].map(departure);
         let lines = |stack: &str| {
             moves_in_words(&crate::stack_plan::view::from_json(
                 &serde_json::json!({ "stack": stack, "moves": moves }),

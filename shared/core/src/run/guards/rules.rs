@@ -173,7 +173,11 @@ mod tests {
         assert!(!rules.apply_to(&keys[..1]) && rules.apply_to(&keys) && rules.reviewer(&keys).is_none());
         assert!(rules.refuse_unsaved(&keys[..1], "").is_none());
         assert!(
-            rules.refuse_unsaved(&keys, "").unwrap().message().contains("changes Prod-Api (eu-west-1) only")
+            rules
+                .refuse_unsaved(&keys, "")
+                .unwrap()
+                .message()
+                .contains("allows changing Prod-Api (eu-west-1) only")
         );
     }
 }

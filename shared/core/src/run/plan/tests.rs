@@ -656,7 +656,7 @@ fn a_retained_store_that_gives_way_to_an_empty_one_is_named() {
         let verdict = judge(&plan(&config, vec![api]), &ExternalState::default());
         let warnings = verdict.stacks.values().flat_map(|stack| &stack.warnings);
         assert_eq!(
-            warnings.filter(|warning| warning.starts_with("`the-jobs` of `Jobs` stays in AWS")).count(),
+            warnings.filter(|warning| warning.starts_with("`Jobs` (`the-jobs`) leaves the stack")).count(),
             count
         );
     }
