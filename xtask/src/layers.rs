@@ -138,7 +138,7 @@ fn the_use_of_a_later_module_is_found_however_it_is_written() {
             "run/plan/mod.rs",
             "use crate::{\n    name::{self, Region as R},\n    run::{stack::{Planned}, steps::*},\n};",
         ),
-        ("run/plan/checks/judge.rs", "use super::super::super::{document, steps};"),
+        ("run/plan/refusals/judge.rs", "use super::super::super::{document, steps};"),
         ("run/expiry.rs", "fn f() { super::steps::finish::cause() }"),
     ];
     for (file, source) in planted {

@@ -22,7 +22,7 @@ use cdkd_core::stack_plan::live::owners::{
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::timestamp::Timestamp;
-use cdkd_core::{Result, schema, services};
+use cdkd_core::{Result, direct_calls, schema};
 use serde_json::Value;
 
 use crate::check::Checker;
@@ -155,7 +155,7 @@ impl<'r> StackReading<'r> {
         }
 
         let Some(mut model) = live_model else { return Ok(Seen::Deleted) };
-        if services::lacks_cloud_control(&resource.type_name) {
+        if direct_calls::lacks_cloud_control(&resource.type_name) {
             let reason = "AWS only reports that it exists";
             return Ok(Seen::NotCompared(NotCompared::new(
                 resource.name(),

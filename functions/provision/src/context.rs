@@ -18,13 +18,13 @@ use cdkd_aws::secrets::SecretReader;
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{Invocation, settings};
 use cdkd_core::Result;
+use cdkd_core::direct_calls;
 use cdkd_core::name::{Account, Region, ResourceType};
 use cdkd_core::protocol::call::is_refused_as_too_many;
 use cdkd_core::provider::{Address, Progress, ProviderKind, ProviderResult, Sent, Status};
 use cdkd_core::secrets::attribute_store;
 use cdkd_core::secrets::comparison::{Comparison, UndecidedValue, has_bare_mask};
 use cdkd_core::secrets::redactor::SecretFlow;
-use cdkd_core::services;
 use cdkd_core::state::{Record, ResourceState};
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::Node;
@@ -42,7 +42,7 @@ pub(crate) fn rate(provider: ProviderKind, type_name: &ResourceType) -> &str {
             "Cloud Control, changes"
         }
         ProviderKind::SingleResourceStack | ProviderKind::TemporaryStack => "CloudFormation",
-        ProviderKind::Service if services::children::has_own_rate(type_name) => type_name,
+        ProviderKind::Service if direct_calls::children::has_own_rate(type_name) => type_name,
         ProviderKind::Service | ProviderKind::Custom => {
             type_name.rsplit_once("::").map_or(type_name, |(service, _)| service)
         }
@@ -203,7 +203,7 @@ impl<'s> Context<'s> {
     async fn read_unmasked(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let type_name = address.type_name;
         let schedule = schedule(address);
-        if schedule.is_none() && !services::lacks_cloud_control(type_name) {
+        if schedule.is_none() && !direct_calls::lacks_cloud_control(type_name) {
             self.wait_for_turn(READS).await;
         }
 

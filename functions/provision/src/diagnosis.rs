@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use cdkd_aws::system;
 use cdkd_core::arn::Arn;
+use cdkd_core::direct_calls::ServiceRequest;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::Region;
 use cdkd_core::provider::diagnosis::{Sources, diagnose};
 use cdkd_core::provider::{Intent, Progress};
-use cdkd_core::services::ServiceRequest;
 use cdkd_core::value::Secret;
 use serde_json::Value;
 

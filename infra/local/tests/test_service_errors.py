@@ -6,7 +6,7 @@ from pathlib import Path
 import botocore.loaders
 import botocore.model
 
-SERVICES = Path(__file__).resolve().parents[3] / "shared/core/src/services"
+SERVICES = Path(__file__).resolve().parents[3] / "shared/core/src/direct_calls"
 
 
 class ServiceErrors(unittest.TestCase):

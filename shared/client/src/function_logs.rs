@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cdkd_core::direct_calls::log_group_of_function;
 use cdkd_core::name::{RecordKey, Region};
-use cdkd_core::services::log_group_of_function;
 use serde_json::json;
 
 use crate::{Client, DeployedResource, Error, Result};

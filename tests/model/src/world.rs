@@ -6,12 +6,12 @@ use std::fmt::{Debug, Write};
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
+use cdkd_core::direct_calls::Operation;
 use cdkd_core::name::RecordKey;
 use cdkd_core::protocol::journal::{Entry, Journal};
 use cdkd_core::protocol::step::{Effect, FoundLock, Reply};
 use cdkd_core::provider::Open;
 use cdkd_core::references::export_state::root_stack_of;
-use cdkd_core::services::Operation;
 use cdkd_core::state::lock::{Liveness, Lock};
 use cdkd_core::state::{Change, Record, ResourceState};
 use cdkd_core::value::Node;

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::fs;
 
 use cdkd_core::provider::{ProviderKind, Subject, choose, schema_of};
-use cdkd_core::{Code, schema, services};
+use cdkd_core::{Code, direct_calls, schema};
 use cdkd_test_support::workspace::{check_generated, root};
 use serde_json::Value;
 
@@ -72,7 +72,7 @@ fn the_table_of_contents_lists_every_page() {
 fn way(type_name: &str) -> (&'static str, &'static str) {
     match schema_of(&type_name.into()).map(|_| choose(Subject::Type(&type_name.into()))) {
         Ok(ProviderKind::CloudControl)
-            if services::knows(type_name) || services::has_everyday_updates(type_name) =>
+            if direct_calls::knows(type_name) || direct_calls::has_everyday_updates(type_name) =>
         {
             (
                 "Calls to the service, or Cloud Control",

@@ -8,7 +8,7 @@ use cdkd_core::name::RecordKey;
 use cdkd_core::schema::{PropertyPath, TypeSchema};
 use cdkd_core::stack_plan::changes::update_route::{Route, blames_model};
 use cdkd_core::state::{Record, ResourceState};
-use cdkd_core::{Error, services, stack_plan};
+use cdkd_core::{Error, direct_calls, stack_plan};
 use serde_json::{Value, json};
 
 use super::{Recording, Verdict};
@@ -85,7 +85,7 @@ fn updates(recording: &Recording) -> Result<Vec<Update<'_>>, Error> {
 impl Update<'_> {
     /// Returns a tag of AWS or of another tool that a patch would remove.
     fn lost_tag(&self, patch: &[Value]) -> Option<String> {
-        let after = services::patched(&self.live, &json!(patch));
+        let after = direct_calls::patched(&self.live, &json!(patch));
         let tags = self
             .schema
             .tagging

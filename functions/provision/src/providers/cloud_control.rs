@@ -3,10 +3,10 @@
 //! masked in the response.
 
 use cdkd_core::Result;
+use cdkd_core::direct_calls::Operation;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::provider::{Address, Intent, Progress, Provider, ProviderKind, ProviderResult, Sent};
 use cdkd_core::schema;
-use cdkd_core::services::Operation;
 use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 

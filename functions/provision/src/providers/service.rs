@@ -5,12 +5,12 @@
 //! `self.0` is the shared context. `secrets.gated` masks secrets in a response before the engine sees it.
 
 use cdkd_core::Result;
+use cdkd_core::direct_calls::{Checkpoint, Operation, ServiceRequest, Task, deletes, dynamodb_indexes};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{PhysicalId, ResourceType};
 use cdkd_core::provider::{
     Address, Progress, Provider, ProviderKind, ProviderResult, Sent, WITH_OPTIONS, WITH_SNAPSHOT,
 };
-use cdkd_core::services::{Checkpoint, Operation, ServiceRequest, Task, deletes, dynamodb_indexes};
 use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 

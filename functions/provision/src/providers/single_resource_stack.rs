@@ -13,6 +13,7 @@ use cdkd_aws::providers::unadopted_resources::{Call, UnadoptedResource};
 use cdkd_aws::store::stack::Session;
 use cdkd_aws::{settings, system};
 use cdkd_core::Result;
+use cdkd_core::direct_calls::{self, Operation};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{PhysicalId, ResourceType};
 use cdkd_core::protocol::call::attributes;
@@ -24,7 +25,6 @@ use cdkd_core::provider::{
 use cdkd_core::references::unadopted;
 use cdkd_core::run::adoption::survey::ProbedResource;
 use cdkd_core::schema::{self, TypeSchema};
-use cdkd_core::services::{self, Operation};
 use cdkd_core::state::{Change, ResourceState};
 use cdkd_core::template::cloudformation_only::TRANSFORM;
 use cdkd_core::timestamp::Timestamp;
@@ -306,7 +306,7 @@ impl<'s> StackProvider<'s> {
         let body = if let Some(live) = &live_model {
             single_resource_stack::rollback_patch(&intent.body, live)
         } else {
-            let desired = services::patched(state.properties(), &intent.body);
+            let desired = direct_calls::patched(state.properties(), &intent.body);
             single_resource_stack::made_again(&schema, desired, identifier)
         };
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use cdkd_aws::providers::temporary_stacks::StackUpdate;
 use cdkd_aws::settings;
+use cdkd_core::direct_calls::Operation;
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::protocol::stack_update::Stage;
 use cdkd_core::provider::temporary_stack::TemporaryStack;
 use cdkd_core::provider::{Address, Progress, Provider, ProviderResult, Sent, Status};
-use cdkd_core::services::Operation;
 use cdkd_core::{Code, Error, Result};
 use serde_json::Value;
 

@@ -4,9 +4,9 @@
 //! into the REST-JSON wire format, such as `DELETE /v2/apis/{apiId}/routes/{routeId}`, and converts the response back.
 
 use aws_config::SdkConfig;
+use cdkd_core::direct_calls::ServiceRequest;
 use cdkd_core::name::Region;
 use cdkd_core::resource_types::Service;
-use cdkd_core::services::ServiceRequest;
 use cdkd_http::{self as http, Request};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value};

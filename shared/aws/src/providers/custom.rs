@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use aws_sdk_s3::presigning::PresigningConfig;
 use cdkd_core::arn::Arn;
+use cdkd_core::direct_calls::Operation;
 use cdkd_core::json::{self, Fault};
 use cdkd_core::name::{PhysicalId, Region};
 use cdkd_core::provider::custom_attributes::NO_ECHO;
 use cdkd_core::provider::{Intent, Progress, ProviderResult, Refused, Status, custom};
-use cdkd_core::services::Operation;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::value::Node;
 use cdkd_core::{Code, Error, Result};

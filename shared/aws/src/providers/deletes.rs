@@ -1,14 +1,14 @@
 //! Deletes resources through their service's own API where Cloud Control cannot, for example to take a final snapshot of a database.
 //!
-//! [`cdkd_core::services::deletes`] builds the requests: [`begin`] starts the delete, [`poll_request`] asks for its progress, and some
+//! [`cdkd_core::direct_calls::deletes`] builds the requests: [`begin`] starts the delete, [`poll_request`] asks for its progress, and some
 //! types need a last request, [`end`], such as deleting a volume once its snapshot is complete. This module sends them.
 
 use std::time::Duration;
 
+use cdkd_core::direct_calls::deletes::{State, begin, end, is_missing, poll_request, state};
+use cdkd_core::direct_calls::{Refusal, ServiceRequest, ServiceResult};
 use cdkd_core::name::{PhysicalId, Region, ResourceType};
 use cdkd_core::provider::{Progress, ProviderResult, Status};
-use cdkd_core::services::deletes::{State, begin, end, is_missing, poll_request, state};
-use cdkd_core::services::{Refusal, ServiceRequest, ServiceResult};
 use cdkd_core::timestamp::Timestamp;
 use serde_json::Value;
 

@@ -10,7 +10,7 @@ use cdkd_core::name::{Account, PhysicalId, Region, ResourceType};
 use cdkd_core::provider::ProviderResult;
 use cdkd_core::schedule::backoff;
 use cdkd_core::stack_plan::live::resource::Resource;
-use cdkd_core::{Result, services};
+use cdkd_core::{Result, direct_calls};
 use serde_json::Value;
 
 use crate::providers::call_rates::CallRates;
@@ -42,7 +42,7 @@ impl LiveResources<'_> {
     ) -> ProviderResult<Option<Value>> {
         match schedule {
             Some(schedule) => self.cloud.read_schedule(schedule).await,
-            None if services::lacks_cloud_control(type_name) => {
+            None if direct_calls::lacks_cloud_control(type_name) => {
                 self.services.find(self.account, self.region, type_name, identifier).await
             }
             None => self.cloud.read(type_name, identifier).await,

@@ -6,10 +6,10 @@
 
 use aws_config::SdkConfig;
 use aws_smithy_types::error::ErrorMetadata;
+use cdkd_core::direct_calls::scheduler_schedule::update_request;
+use cdkd_core::direct_calls::{Refusal, handler_code};
 use cdkd_core::name::Region;
 use cdkd_core::provider::{Progress, ProviderResult, Status};
-use cdkd_core::services::scheduler_schedule::update_request;
-use cdkd_core::services::{Refusal, handler_code};
 use cdkd_core::state::ResourceState;
 use cdkd_http as http;
 use cdkd_http::Request;

@@ -1,5 +1,5 @@
 //! Sends requests directly to the APIs of AWS services, for the resource types that cdkd provisions without Cloud Control.
-//! `cdkd_core::services` decides which requests to send. This module serializes and signs them, usually with the role `cdkd-exec`.
+//! `cdkd_core::direct_calls` decides which requests to send. This module serializes and signs them, usually with the role `cdkd-exec`.
 //!
 //! The services' SDK crates would take minutes to build, and add half a megabyte to the function. The few actions that are needed
 //! have simple parameters. A test checks these against the API models of the services.
@@ -17,15 +17,15 @@ use aws_smithy_types::DateTime;
 use aws_smithy_types::date_time::Format;
 use aws_smithy_types::error::ErrorMetadata;
 use base64::Engine as _;
+use cdkd_core::direct_calls::{
+    MARK, Next, Refusal, ServiceRequest, ServiceResult, Task, next, next_of_existence_check, next_to_find,
+    region_of_existence_check,
+};
 use cdkd_core::lifecycle::Pending;
 use cdkd_core::name::{Account, PhysicalId, Region, ResourceType, RoleArn};
 use cdkd_core::provider::diagnosis::secret_arns;
 use cdkd_core::provider::{Progress, ProviderResult, call_service, reading};
 use cdkd_core::resource_types::Service;
-use cdkd_core::services::{
-    MARK, Next, Refusal, ServiceRequest, ServiceResult, Task, next, next_of_existence_check, next_to_find,
-    region_of_existence_check,
-};
 use cdkd_http as http;
 use cdkd_http::stacks::StackDriver;
 use cdkd_http::validation::FailedOperation;
@@ -494,7 +494,7 @@ fn refusal_of_s3(body: &[u8]) -> ErrorMetadata {
 
 #[cfg(test)]
 mod tests {
-    use cdkd_core::services::Operation;
+    use cdkd_core::direct_calls::Operation;
     use serde_json::json;
 
     use super::*;

@@ -10,6 +10,7 @@ use ::cdkd_http as http;
 use cdkd_core::address::ResourceAddress;
 use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
 use cdkd_core::digest::Digest;
+use cdkd_core::direct_calls::Operation;
 use cdkd_core::name::{RecordKey, Region, ResourceType};
 use cdkd_core::protocol::stack_events::{StackEvent, StackOperation, failures};
 use cdkd_core::protocol::stack_status::outcome;
@@ -18,7 +19,6 @@ use cdkd_core::provider::{Intent, Progress, ProviderKind, ProviderResult, Status
 use cdkd_core::resource_types::Service;
 use cdkd_core::run::Run;
 use cdkd_core::schema::{self, TypeSchema};
-use cdkd_core::services::Operation;
 use cdkd_core::stack_plan::import_template::properties_with_placeholders;
 use cdkd_core::stack_plan::{PropertyChange, RequiredChange, check_identity};
 use cdkd_core::state::ResourceState;

@@ -5,10 +5,10 @@
 //! be repeated, so another invocation can resume at any point.
 
 use cdkd_core::assembly::stack_policy::ONLY_MODIFY;
+use cdkd_core::direct_calls::Operation;
 use cdkd_core::protocol::stack_update::{Action, Stage};
 use cdkd_core::provider::temporary_stack::{CANNOT_IMPORT, TemporaryStack};
 use cdkd_core::provider::{ProviderResult, refusal};
-use cdkd_core::services::Operation;
 use cdkd_http::Failure;
 use cdkd_http::stacks::{ChangeSetKind, ChangeSetState, StackMessage, StackSettings, UpdateOptions};
 

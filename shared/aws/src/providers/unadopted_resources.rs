@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use cdkd_core::assembly::stack_policy::NO_REPLACEMENT;
+use cdkd_core::direct_calls::Operation;
 use cdkd_core::name::ResourceType;
 use cdkd_core::protocol::stack_status::{failure_in, has_failed_rollback, is_busy};
 use cdkd_core::provider::single_resource_stack::{self};
@@ -15,7 +16,6 @@ use cdkd_core::references::proxy::{self, Proxy};
 use cdkd_core::references::unadopted::{Address, UnadoptedResources};
 use cdkd_core::resource_types::Service;
 use cdkd_core::schema;
-use cdkd_core::services::Operation;
 use cdkd_http::stacks::{StackDriver, StackMessage, StackSettings, StackState, UpdateOptions};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;

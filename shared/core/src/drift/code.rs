@@ -11,8 +11,8 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::assets::published::is_content_addressed;
+use crate::direct_calls::LAMBDA_FUNCTION;
 use crate::secrets::pattern::Pattern;
-use crate::services::LAMBDA_FUNCTION;
 use crate::stack_plan::live::compare::Difference;
 use crate::state::ResourceState;
 

@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::engine::{Engine, Locked, affected_identities, finish};
 use super::host::Pending;
 use crate::address::ResourceAddress;
+use crate::direct_calls::{self, Operation};
 use crate::error::{DIAGNOSIS, Result};
 use crate::name::{PhysicalId, ResourceType};
 use crate::protocol::call::{Call, End, Recover, Request, TimeBudget};
@@ -27,7 +28,6 @@ use crate::provider::{
 };
 use crate::safeguard::Safeguard;
 use crate::schedule::backoff;
-use crate::services::{self, Operation};
 use crate::stack_plan;
 use crate::stack_plan::identity::ResourceIdentity;
 use crate::state::{Change, ResourceState};
@@ -392,7 +392,7 @@ impl Engine<'_> {
     /// before its intent is stored, so that a stopped run sends none of the waiting calls.
     async fn lock_parent(&self, provider: ProviderKind, state: Option<&ResourceState>) -> Locked {
         let parent =
-            state.and_then(|state| services::children::parent(state.type_name(), state.properties()));
+            state.and_then(|state| direct_calls::children::parent(state.type_name(), state.properties()));
         let (ProviderKind::Service, Some(name)) = (provider, parent) else { return Locked::new() };
 
         let identity = ResourceIdentity { kind: "parent".to_owned(), name: name.to_owned() };
@@ -421,9 +421,9 @@ impl Engine<'_> {
             return Ok(Err(refused));
         }
 
-        if !services::has_existence_check(type_name) {
+        if !direct_calls::has_existence_check(type_name) {
             let mark = mark(&call.intent.client_token);
-            let sign = if services::children::is_child(type_name) {
+            let sign = if direct_calls::children::is_child(type_name) {
                 "in its API or function".to_owned()
             } else {
                 format!("with the tag `cdkd:token={mark}`")
@@ -465,7 +465,7 @@ impl Engine<'_> {
             && running
                 .state
                 .as_ref()
-                .is_some_and(|state| services::children::removes_mark(state.type_name()));
+                .is_some_and(|state| direct_calls::children::removes_mark(state.type_name()));
         if matches!(entries[..], [Entry::Accepted { .. }])
             && !running.provider.needs_stored_tokens()
             && !removes_mark

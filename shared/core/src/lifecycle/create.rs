@@ -9,6 +9,7 @@ use super::apply::Deploy;
 use super::engine::{Engine, finish};
 use super::target::Target;
 use crate::address::ResourceAddress;
+use crate::direct_calls::{self, Operation};
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
 use crate::json;
@@ -21,7 +22,6 @@ use crate::references::extract::digest;
 use crate::run::steps::apply::is_raised;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
-use crate::services::{self, Operation};
 use crate::stack_plan::identity::{self, Described, ResourceIdentity};
 use crate::stack_plan::ownership::{can_be_marked, has_generated_id};
 use crate::stack_plan::removal::leftovers::needs_consent;
@@ -220,7 +220,7 @@ impl Engine<'_> {
 
         // `provisioned_by` says which form the recorded physical id has. The `Ref` of an API's child does not name the
         // API, so a child is always recorded with Cloud Control's identifier.
-        let is_child = services::children::is_child(target.type_name());
+        let is_child = direct_calls::children::is_child(target.type_name());
         state.set_provisioned_by(if is_child {
             ProvisionedBy::CloudControl
         } else {
@@ -288,7 +288,7 @@ impl Engine<'_> {
 
         // Some services answer a create with their latest existing resource. The call needs its identifier to notice
         // that.
-        if provider == ProviderKind::Service && services::may_return_latest(&request.type_name) {
+        if provider == ProviderKind::Service && direct_calls::may_return_latest(&request.type_name) {
             let properties = request.placeholders.stored(&request.body);
             match self.find_existing(&request.type_name, &properties).await {
                 Ok(latest) => request.latest = latest,
@@ -319,11 +319,11 @@ impl Engine<'_> {
             return Ok(ProviderKind::CloudControl);
         }
 
-        if !services::children::needs_vacancy(&request.type_name) {
+        if !direct_calls::children::needs_vacancy(&request.type_name) {
             return Ok(provider);
         }
         let properties = request.placeholders.stored(&request.body);
-        if new_ids.iter().any(|id| services::children::is_placed_in(&properties, id)) {
+        if new_ids.iter().any(|id| direct_calls::children::is_placed_in(&properties, id)) {
             return Ok(provider);
         }
 
@@ -401,7 +401,7 @@ impl Engine<'_> {
     ) -> Result<bool> {
         let Described { identity, type_name, identifier, properties } = wanted;
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let overwrites = services::has_existence_check(type_name);
+        let overwrites = direct_calls::has_existence_check(type_name);
 
         if !Safeguard::CheckBeforeCreate.is_on() {
             return Ok(false);

@@ -12,6 +12,7 @@ use super::host::Reach;
 use super::steps::StepEnd;
 use super::target::with_placeholders;
 use crate::address::ResourceAddress;
+use crate::direct_calls::{self, Operation, deletes};
 use crate::error::Result;
 use crate::protocol::call::{End, Request};
 use crate::protocol::recorded::RecordedResource;
@@ -20,7 +21,6 @@ use crate::run::documents::done::Work;
 use crate::run::steps::apply::is_raised;
 use crate::safeguard::Safeguard;
 use crate::schema;
-use crate::services::{self, Operation, deletes};
 use crate::stack_plan::identity::PhysicalResource;
 use crate::stack_plan::ownership::{self, Ownership, Taint, can_be_marked, has_generated_id};
 use crate::stack_plan::removal::delete_route::DeleteWithTemplate;
@@ -327,7 +327,7 @@ impl Engine<'_> {
         // Two concurrent runs may both have written a setting of a resource that belongs to neither stack, such as the
         // policy of an external bucket.
         let is_setting_outside = physical.identity.is_attachment()
-            && services::has_existence_check(&physical.type_name)
+            && direct_calls::has_existence_check(&physical.type_name)
             && !state.depends_on().any(is_parent);
         let reach = if is_setting_outside || state.is_doubtful() { Reach::StackCatalog } else { Reach::Run };
 

@@ -6,12 +6,12 @@
 //! direct call again.
 
 use super::engine::Engine;
+use crate::direct_calls::Operation;
+use crate::direct_calls::update_scope::is_updated_by_item;
 use crate::error::Error;
 use crate::protocol::call::{Request, is_denied_to};
 use crate::provider::{Intent, ProviderKind, Refused};
 use crate::schema;
-use crate::services::Operation;
-use crate::services::update_scope::is_updated_by_item;
 use crate::state::ResourceState;
 
 impl Engine<'_> {

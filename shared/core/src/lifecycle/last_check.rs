@@ -3,12 +3,12 @@
 //!
 //! A dynamic reference that a template has as plain text is the user's own, and is sent unchanged (requirement S15).
 
+use crate::direct_calls::Operation;
 use crate::error::{Code, Error, Result};
 use crate::protocol::call::Request;
 use crate::provider::ProviderKind;
 use crate::secrets::attribute_store::named_in;
 use crate::secrets::placeholders::{has_placeholder, lift};
-use crate::services::Operation;
 use crate::stack_plan::changes::update_route::fits_template;
 use crate::value::{Node, Piece};
 

@@ -10,7 +10,7 @@
 //! | replacing a resource after AWS has refused its update | `apply` | `stack_plan::changes::replacement` |
 //! | rolling back, also properties that the old template does not set | `rollback`, `found_values` | `stack_plan::rollback` |
 //! | calls of a run that has died | `open_calls` | `protocol::journal`, `protocol::call` |
-//! | cancelling, and updates that AWS goes on with | `give_up`, `ongoing` | `run::cancellation`, `services::rds_changes` |
+//! | cancelling, and updates that AWS goes on with | `give_up`, `ongoing` | `run::cancellation`, `direct_calls::rds_changes` |
 //! | direct calls that the role may not make | `denials` | `provider::choice` |
 //! | deletes that keep failing | `leftovers` | `stack_plan::removal::leftovers`, `run::plan::held_by_leftovers` |
 //! | Lambda versions and API deployments | `snapshots`, `stages` | `resource_types::snapshots`, `stack_plan::changes::snapshots`, `stack_plan::changes::pins` |

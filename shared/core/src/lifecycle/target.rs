@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::rollback::found_values::forget_found_values;
 use crate::address::ResourceAddress;
+use crate::direct_calls::Operation;
 use crate::error::{Code, Error, Result};
 use crate::input::options::Wait;
 use crate::json;
@@ -20,7 +21,6 @@ use crate::schema::{self, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::secrets::used_attribute::UsedAttribute;
-use crate::services::Operation;
 use crate::stack_plan::{self, PropertyChange, RequiredChange};
 use crate::state::{Change, ProvisionedBy, ResourceState};
 use crate::template::DeletionPolicy;

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::engine::Engine;
 use super::target::Target;
+use crate::direct_calls::Operation;
 use crate::error::{Error, Result};
 use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::journal::Outcome;
@@ -15,7 +16,6 @@ use crate::protocol::recorded::put;
 use crate::provider::temporary_stack::{self, CANNOT_IMPORT};
 use crate::provider::{Intent, ProviderKind};
 use crate::schema;
-use crate::services::Operation;
 use crate::stack_plan::changes::update_route;
 use crate::stack_plan::changes::update_route::{Route, falls_back, fits_template};
 use crate::stack_plan::import_template;

@@ -22,7 +22,7 @@ use crate::error::{Code, Error};
 use crate::next_command::NextCommand;
 use crate::value::{Node, Text};
 
-pub const FUNCTION: &str = crate::services::LAMBDA_FUNCTION;
+pub const FUNCTION: &str = crate::direct_calls::LAMBDA_FUNCTION;
 pub const TASK: &str = crate::resource_types::TASK_DEFINITION;
 
 /// An environment variable. Its value is `None` if it cannot be resolved.

@@ -17,12 +17,12 @@ use serde_json::Value;
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::digest::Digest;
+use crate::direct_calls::Operation;
 use crate::error::Result;
 use crate::format::{self, Format};
 use crate::name::PhysicalId;
 use crate::provider::{Intent, Open};
 use crate::schema;
-use crate::services::Operation;
 use crate::state::{Change, Record, tree};
 use crate::timestamp::Timestamp;
 

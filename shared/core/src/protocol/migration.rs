@@ -5,13 +5,13 @@
 
 use serde_json::json;
 
+use crate::direct_calls::{self, Operation, deletes};
 use crate::name::ResourceType;
 use crate::provider::single_resource_stack::{self, is_made_by_cloudformation, is_needed};
 use crate::provider::{
     Open, ProviderCall, ProviderKind, Routing, Subject, WITH_OPTIONS, WITH_SNAPSHOT, choose,
 };
 use crate::schema;
-use crate::services::{self, Operation, deletes};
 use crate::state::{Change, ResourceState};
 use crate::value::Node;
 
@@ -44,7 +44,7 @@ pub(crate) fn provider_of_open_call(
     } else if is_stack || is_in_single_resource_stack(type_name, &intent.then) {
         ProviderKind::SingleResourceStack
     } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body))
-        && !services::was_left_to_cloud_control(type_name)
+        && !direct_calls::was_left_to_cloud_control(type_name)
     {
         choose(Subject::Call(
             routing,

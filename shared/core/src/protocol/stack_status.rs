@@ -3,9 +3,9 @@
 //! cdkd deploys a resource that Cloud Control does not support in a CloudFormation stack of its own. This module lets the rest of cdkd
 //! treat such a stack like a Cloud Control request: in progress, succeeded, or failed with one of Cloud Control's error codes.
 
+use crate::direct_calls::Operation;
 use crate::provider::Status;
 use crate::provider::temporary_stack::NOT_ROLLED_BACK;
-use crate::services::Operation;
 
 /// How the reason begins if CloudFormation has refused a template before it has changed anything.
 pub const VALIDATION_FAILED: &str = "the validation has failed";

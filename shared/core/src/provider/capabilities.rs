@@ -6,9 +6,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::temporary_stack::{CANNOT_IMPORT, NOT_ROLLED_BACK};
+use crate::direct_calls::Operation;
 use crate::name::ResourceType;
 use crate::schema;
-use crate::services::Operation;
 use crate::state::ProvisionedBy;
 
 /// A way to manage a resource. Plans and journals store it.

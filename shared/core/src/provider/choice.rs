@@ -1,7 +1,7 @@
 //! Chooses the provider for a resource or a call. Plans and deploys both use [`choose`], so that they agree.
 //!
 //! A custom resource goes to its handler. A resource that only CloudFormation can manage gets a CloudFormation stack of
-//! its own (a *single-resource stack*). A call goes directly to the service if [`crate::services`] supports it.
+//! its own (a *single-resource stack*). A call goes directly to the service if [`crate::direct_calls`] supports it.
 //! Everything else goes to Cloud Control.
 
 use std::borrow::Cow;
@@ -10,11 +10,11 @@ use serde_json::Value;
 
 use super::single_resource_stack::is_needed;
 use super::{ProviderKind, States, WITH_OPTIONS, reading};
+use crate::direct_calls::{self, Next, Operation, Task};
 use crate::error::{Code, Error, Result, nearest};
 use crate::name::{Account, PhysicalId, Region, ResourceType};
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema};
-use crate::services::{self, Next, Operation, Task};
 use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 use crate::template::macros::SAM;
@@ -88,7 +88,7 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
             let read_task = reading(&routing.account, &routing.region, type_name, call.identifier, &desired);
             let task = Task { operation: call.operation, before: &before, ..read_task };
 
-            let is_direct = allows_service && services::next(&task, &[]) != Next::ByCloudControl;
+            let is_direct = allows_service && direct_calls::next(&task, &[]) != Next::ByCloudControl;
             let provider = if is_direct { ProviderKind::Service } else { ProviderKind::CloudControl };
             (is_needed(type_name, &desired), provider)
         }
@@ -96,7 +96,7 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
 
     if needs_stack || is_in_stack {
         ProviderKind::SingleResourceStack
-    } else if services::lacks_cloud_control(type_name) {
+    } else if direct_calls::lacks_cloud_control(type_name) {
         ProviderKind::Service
     } else {
         usual_provider
@@ -129,7 +129,7 @@ impl ProviderCall<'_> {
             Some(state) => {
                 // For types with only a few common ("everyday") direct updates, such an update sends only its patch,
                 // and so none of the recorded secrets.
-                let may_send_secrets = !services::has_everyday_updates(self.type_name);
+                let may_send_secrets = !direct_calls::has_everyday_updates(self.type_name);
                 may_send_secrets && !state.lifted().secrets().is_empty() || state.may_deviate()
             }
             None => {

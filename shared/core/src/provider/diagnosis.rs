@@ -18,8 +18,8 @@ use crate::name::{PhysicalId, Region};
 use crate::text::clipped;
 use crate::timestamp::Timestamp;
 
+use crate::direct_calls::{Operation, ServiceRequest};
 use crate::resource_types::{ECS_SERVICE, Service};
-use crate::services::{Operation, ServiceRequest};
 use crate::value::MASK;
 
 /// The maximum number of lines. Errors have to fit into the state of a Step Functions execution.

@@ -7,10 +7,10 @@
 use serde_json::Value;
 
 use super::single_resource_stack;
+use crate::direct_calls::{self, deletes};
 use crate::name::{Account, PhysicalId, Region, ResourceType};
 use crate::resource_types::{ToolId, UNLOCATED_APPSYNC, facts};
 use crate::schema::{self, TypeSchema};
-use crate::services::{self, deletes};
 use crate::state::ResourceState;
 use crate::value::MASK;
 
@@ -33,7 +33,7 @@ pub(crate) fn identifier_of_adopted(
     physical_id: &PhysicalId,
     properties: &Value,
 ) -> Option<PhysicalId> {
-    services::identifier_of_only_way(&schema.type_name, physical_id, properties)
+    direct_calls::identifier_of_only_way(&schema.type_name, physical_id, properties)
         .or_else(|| schema::identifier_of_reference(schema, account, region, physical_id, properties))
         .map(Into::into)
 }

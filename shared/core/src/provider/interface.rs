@@ -16,9 +16,9 @@ use futures::future::LocalBoxFuture as Pending;
 use serde_json::Value;
 
 use super::{Intent, Open, Progress, ProviderResult, Sent, Status, refusal};
+use crate::direct_calls::{NOT_STABILIZED, Next, ServiceRequest, ServiceResult, Task};
 use crate::error::Result;
 use crate::name::{PhysicalId, ResourceType};
-use crate::services::{NOT_STABILIZED, Next, ServiceRequest, ServiceResult, Task};
 use crate::state::ResourceState;
 use crate::timestamp::Timestamp;
 
@@ -81,7 +81,7 @@ pub trait Provider {
     }
 
     /// Returns the identifier of what a create with these properties would overwrite: see
-    /// `services::has_existence_check`.
+    /// `direct_calls::has_existence_check`.
     fn find_existing<'a>(
         &'a self,
         _type_name: &'a ResourceType,
@@ -90,7 +90,7 @@ pub trait Provider {
         Box::pin(ready(Ok(None)))
     }
 
-    /// Whether a table still works on [its indexes](crate::services::dynamodb_indexes), so that an update has to wait.
+    /// Whether a table still works on [its indexes](crate::direct_calls::dynamodb_indexes), so that an update has to wait.
     fn has_changing_indexes<'a>(&'a self, _table: &'a str, _desired: &'a Value) -> Pending<'a, bool> {
         Box::pin(ready(false))
     }

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::ProviderKind;
 use super::single_resource_stack::is_made_by_cloudformation;
 use crate::address::ResourceAddress;
+use crate::direct_calls::{self, Operation, Task, deletes};
 use crate::error::Result;
 use crate::name::{Account, PhysicalId, Region, ResourceType};
 use crate::secrets::used_attribute::UsedAttribute;
-use crate::services::{self, Operation, Task, deletes};
 use crate::state::{Change, ResourceState};
 use crate::timestamp::Timestamp;
 use crate::value::Node;
@@ -55,7 +55,7 @@ pub struct Intent {
     /// new.
     pub unused_name: Option<PhysicalId>,
     /// Some services answer a create with their latest existing resource. This is that resource's identifier before the
-    /// first try. See `services::may_return_latest`.
+    /// first try. See `direct_calls::may_return_latest`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<PhysicalId>,
     /// Whether an update has to fail instead of replacing the resource. Only CloudFormation would do that by itself.
@@ -114,7 +114,7 @@ impl<'a> Sent<'a> {
         Ok(States::new(self.intent.operation, body, self.state))
     }
 
-    /// Converts the call to the input of [`crate::services`].
+    /// Converts the call to the input of [`crate::direct_calls`].
     pub fn task(self, states: &'a States, account: &'a Account, region: &'a Region) -> Task<'a> {
         let is_create = self.intent.operation == Operation::Create;
         Task {
@@ -158,7 +158,7 @@ pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Val
 /// The field in the body of a delete that asks for a final snapshot.
 pub const WITH_SNAPSHOT: &str = "Snapshot";
 
-/// The field in the body of a delete that has further parameters. If it is present, [`services::deletes`] carries out
+/// The field in the body of a delete that has further parameters. If it is present, [`direct_calls::deletes`] carries out
 /// the delete.
 pub const WITH_OPTIONS: &str = "Options";
 
@@ -178,7 +178,7 @@ impl States {
         let desired = match operation {
             Operation::Create => body,
             Operation::Update => {
-                services::patched(state.map_or(&Value::Null, ResourceState::properties), &body)
+                direct_calls::patched(state.map_or(&Value::Null, ResourceState::properties), &body)
             }
             Operation::Delete => Value::Null,
         };

@@ -14,12 +14,12 @@ use serde_json::{Map, Value, json};
 
 use super::identifiers;
 use crate::address::ResourceAddress;
+use crate::direct_calls::{self, deletes};
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, ResourceType, StackName};
 use crate::references::unadopted::Address;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema, patched};
-use crate::services::{self, deletes};
 use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 use crate::template::cloudformation_only::{
@@ -75,7 +75,7 @@ pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
     type_name != NESTED
         && !schema::is_custom(type_name)
         && !schema::is_expanded(type_name)
-        && !services::lacks_cloud_control(type_name)
+        && !direct_calls::lacks_cloud_control(type_name)
         && schema::lookup(type_name).is_some_and(|schema| !schema.provisionable())
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId,
 /// CloudFormation cannot import it, so it could never be given back.
 pub(crate) fn is_unadoptable(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name) && !is_only_a_note(type_name, physical_id, properties)
-        || services::lacks_cloud_control(type_name)
+        || direct_calls::lacks_cloud_control(type_name)
         || facts(type_name).migration.is_created_once
         || has_macro(properties)
 }

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 
 use super::single_resource_stack::ImportedResource;
 use super::{Intent, mark, single_resource_stack};
+use crate::direct_calls::Operation;
 use crate::error::Result;
 use crate::name::StackName;
 use crate::schema;
-use crate::services::Operation;
 use crate::value::Node;
 
 /// The error code of a call whose import has failed.

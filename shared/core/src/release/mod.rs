@@ -35,6 +35,7 @@ use self::resources::Imports;
 pub use self::resources::{Observed, import_may_write, resources_to_read};
 use crate::address::{ResourceAddress, StackPath};
 use crate::assembly::stack_policy::{ALLOW_ALL, LONGEST_POLICY, protecting};
+use crate::direct_calls::deletes::is_rule;
 use crate::error::{Code, Error, Result};
 use crate::name::{Account, PhysicalId, RecordKey};
 use crate::next_command::NextCommand;
@@ -46,12 +47,11 @@ use crate::provider::{identifiers, located};
 use crate::references::unadopted::Address;
 use crate::resource_types::facts;
 use crate::revision::Revision;
-use crate::services::deletes::is_rule;
 use crate::stack_plan::dependencies_first;
 use crate::state::tree::NESTED;
 use crate::state::{Import, OutputRead, Record, ResourceState};
 use crate::template::cloudformation_only::{TRANSFORM, WAIT_CONDITION};
-use crate::{json, schema, services};
+use crate::{direct_calls, json, schema};
 
 /// The key of [`Deployed`] in the metadata of the import template.
 const DEPLOYED: &str = "cdkd:deployed";
@@ -447,7 +447,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     let has_name =
         facts(type_name).migration.coexists_without.is_none_or(|name| state.properties().get(name).is_some());
     let has_identifiers = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
-    if services::lacks_cloud_control(type_name) && has_name
+    if direct_calls::lacks_cloud_control(type_name) && has_name
         || facts(type_name).migration.is_created_once
         || !has_identifiers
     {

@@ -2,7 +2,7 @@
 //! type holds data. Other modules look them up here instead of matching on type names.
 //!
 //! [`facts`] returns the [`TypeFacts`] of a type. These entries are in `by_service`. The other files each answer one
-//! question for many types. The requests that cdkd sends to services directly are in [`crate::services`].
+//! question for many types. The requests that cdkd sends to services directly are in [`crate::direct_calls`].
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

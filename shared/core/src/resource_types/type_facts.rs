@@ -329,7 +329,7 @@ pub struct DeleteFacts {
     pub leaves_snapshot: Option<fn(&Value) -> bool>,
     /// Properties with which a resource leaves no snapshot, whatever its deletion policy says.
     pub no_snapshot_with: &'static [&'static str],
-    /// How a resource is deleted where Cloud Control cannot do it: see [`crate::services::deletes`].
+    /// How a resource is deleted where Cloud Control cannot do it: see [`crate::direct_calls::deletes`].
     pub service_delete: Option<ServiceDelete>,
     /// Finds what such a delete has to remove, if the physical id does not name it.
     pub deleted_identifiers: Option<Identifiers>,

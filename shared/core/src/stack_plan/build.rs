@@ -27,6 +27,7 @@ use super::{
     replacement_policy, typical_seconds, weights, with_stack_tags,
 };
 use crate::address::{ResourceAddress, StackPath};
+use crate::direct_calls;
 use crate::error::{Error, Result};
 use crate::graph::reachable;
 use crate::name::LogicalId;
@@ -36,7 +37,6 @@ use crate::resource_types::{facts, holds_data};
 use crate::schema;
 use crate::schema::TypeSchema;
 use crate::secrets::attribute_store::{is_kept_credential, is_kept_on_suspicion};
-use crate::services;
 use crate::state::{Record, ResourceState, Taint};
 use crate::template::{ChangeLikelihood, Imports, Resource, StackTree, Template, ValueSources};
 use crate::value::{Node, Reason};
@@ -597,7 +597,7 @@ impl Planner<'_> {
 
         // Cloud Control limits the length of a document.
         // Types that cdkd creates through their services have no such limit.
-        if provider.patches_live_model() && !services::knows(&resource.type_name) {
+        if provider.patches_live_model() && !direct_calls::knows(&resource.type_name) {
             let schema = &*schema_of(&resource.type_name)?;
             let length = match (&state, operation) {
                 (_, Operation::Create | Operation::Replace) => desired.to_string().chars().count(),

@@ -8,11 +8,11 @@
 
 use serde_json::{Map, Value};
 
+use crate::direct_calls::MARK;
 use crate::name::{PhysicalId, StackName};
 use crate::provider::single_resource_stack;
 use crate::resource_types::facts;
 use crate::schema::{self, TypeSchema};
-use crate::services::MARK;
 use crate::stack_plan;
 use crate::state::ResourceState;
 pub use crate::state::Taint;

@@ -9,7 +9,7 @@ use crate::provider::{ProviderCall, ProviderKind, Routing, Subject, choose, dele
 use crate::secrets::placeholders;
 use crate::state::tree::NESTED;
 use crate::template::DeletionPolicy;
-use crate::{schema, services};
+use crate::{direct_calls, schema};
 
 impl Plan {
     /// Names the provider in each step that makes calls, by the values that are known when the plan is made.
@@ -26,16 +26,16 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
     let (operation, body, properties) = match step.operation {
         _ if type_name == NESTED => return None,
         Operation::Create | Operation::Replace => {
-            (services::Operation::Create, step.desired.clone(), &step.desired)
+            (direct_calls::Operation::Create, step.desired.clone(), &step.desired)
         }
         Operation::Update | Operation::Check => {
             let patch =
                 patch(&schema::lookup(type_name).unwrap_or_default(), state?.properties(), &step.desired);
-            (services::Operation::Update, patch.into(), &step.desired)
+            (direct_calls::Operation::Update, patch.into(), &step.desired)
         }
         Operation::Delete => {
             let options = delete_options(state?, step.policy == Some(DeletionPolicy::Snapshot));
-            (services::Operation::Delete, options, state?.properties())
+            (direct_calls::Operation::Delete, options, state?.properties())
         }
         Operation::Adopt | Operation::Note | Operation::Retain => return None,
     };
@@ -44,7 +44,7 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
     if let Some(parts) = schema::expand(type_name, properties) {
         let part = parts.into_iter().next()?;
         let call = ProviderCall {
-            operation: services::Operation::Create,
+            operation: direct_calls::Operation::Create,
             type_name: &part.type_name.into(),
             identifier: PhysicalId::unknown(),
             body: &placeholders::lift(&part.desired, None),

@@ -33,7 +33,7 @@ struct Trial<'s> {
 
 fn trials(samples: &Value) -> Vec<Trial<'_>> {
     let mut trials = Vec::new();
-    for (type_name, properties) in cdkd_core::services::types() {
+    for (type_name, properties) in cdkd_core::direct_calls::types() {
         let of_type = &samples["types"][type_name];
         if of_type["untried"].is_null() {
             for &property in properties {

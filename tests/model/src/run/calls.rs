@@ -1,9 +1,9 @@
 //! The calls that bring the resources of a stack to its template.
 
 use cdkd_core::address::ResourceAddress;
+use cdkd_core::direct_calls::Operation;
 use cdkd_core::protocol::call::{Request, TimeBudget};
 use cdkd_core::schema;
-use cdkd_core::services::Operation;
 use cdkd_core::state::tree::NESTED;
 use cdkd_core::state::{Change, PendingDelete, ResourceState};
 use cdkd_core::timestamp::Timestamp;

@@ -1,7 +1,7 @@
 //! The handlers of the resource types behind Cloud Control.
 
+use cdkd_core::direct_calls::patched;
 use cdkd_core::schema;
-use cdkd_core::services::patched;
 use serde_json::{Value, json};
 
 use super::cloud::{Actor, Cloud, Operation, Refusal, text};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use cdkd_core::resource_types::{facts, is_passive};
-use cdkd_core::{services, stack_plan};
+use cdkd_core::{direct_calls, stack_plan};
 use cdkd_test_support::LocalAws;
 use serde_json::Value;
 
@@ -237,7 +237,7 @@ impl Durations {
     /// A direct call needs one response of its service, and its resource may be pending afterwards.
     fn resource_ends(&self, type_name: &str, properties: &Value, operation: Operation) -> Ends {
         // cdkd writes an inline policy with one direct call for each role, under another type.
-        if services::creates(type_name, properties) || type_name == "AWS::IAM::Policy" {
+        if direct_calls::creates(type_name, properties) || type_name == "AWS::IAM::Policy" {
             let usable =
                 self.response(&service_of(type_name)) + self.direct_create_seconds(type_name, "response");
             let pending = if operation == Operation::Create {

@@ -6,11 +6,11 @@
 use serde_json::{Value, json};
 
 use super::PlannedUpdate;
+use crate::direct_calls::is_same_rule;
+use crate::direct_calls::update_scope::is_updated_by_item;
 use crate::provider::ProviderKind;
 use crate::resource_types::facts;
 use crate::schema::TypeSchema;
-use crate::services::is_same_rule;
-use crate::services::update_scope::is_updated_by_item;
 
 /// The members that tell the items of these lists apart.
 const KEYS: [&str; 3] = ["Key", "PolicyName", "Id"];

@@ -12,6 +12,8 @@ mod tests;
 use serde_json::{Value, json};
 
 use super::secrets::{StackSecrets, secrets_of};
+use crate::direct_calls;
+use crate::direct_calls::update_scope::sent_together;
 use crate::json::{edit_strings, strings};
 use crate::name::{Account, Region};
 use crate::preview::Preview;
@@ -21,8 +23,6 @@ use crate::resource_types::{default_value, facts};
 use crate::run::plan::{Deployment, UpdateReads};
 use crate::schema::{self, TypeSchema, ValueType};
 use crate::secrets::dynamic_reference::HEAD;
-use crate::services;
-use crate::services::update_scope::sent_together;
 use crate::stack_plan::live::compare::{Difference, Differences, compare, locations_with_secrets};
 use crate::stack_plan::live::resource::{Resource, readable_resources};
 use crate::stack_plan::live::shown::HIDDEN;
@@ -137,7 +137,7 @@ impl<'p> PlannedUpdate<'p> {
             return;
         };
         // AWS only reports that such a resource exists.
-        if services::lacks_cloud_control(&self.resource.type_name) {
+        if direct_calls::lacks_cloud_control(&self.resource.type_name) {
             return;
         }
 

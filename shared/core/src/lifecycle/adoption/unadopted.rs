@@ -11,6 +11,7 @@ use crate::lifecycle::target::Target;
 use crate::protocol::recorded::put;
 
 use crate::address::ResourceAddress;
+use crate::direct_calls::{Operation, deletes};
 use crate::error::{Code, Error, Result};
 use crate::name::{PhysicalId, RecordKey};
 use crate::next_command::NextCommand;
@@ -19,7 +20,6 @@ use crate::provider::single_resource_stack::is_needed;
 use crate::provider::{Subject, choose};
 use crate::references::unadopted::{Address, handler_properties};
 use crate::schema;
-use crate::services::{Operation, deletes};
 use crate::stack_plan::Step;
 use crate::state::ResourceState;
 use crate::template::cloudformation_only::WAIT_CONDITION;

@@ -12,10 +12,10 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use crate::direct_calls::Operation;
 use crate::lifecycle::engine::Engine;
 use crate::provider::{CANCELLED, Intent, Progress, ProviderKind, ProviderResult, Status};
 use crate::resource_types::facts;
-use crate::services::Operation;
 use crate::timestamp::Timestamp;
 
 /// The minimum time that a handler gets. Most respond within it, and the rollback would otherwise overtake their work.

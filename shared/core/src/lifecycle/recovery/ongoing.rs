@@ -7,6 +7,8 @@
 use std::time::Duration;
 
 use crate::address::ResourceAddress;
+use crate::direct_calls::Operation;
+use crate::direct_calls::rds_changes::{self, Database};
 use crate::error::{Code, Error, Result};
 use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::target::Target;
@@ -16,8 +18,6 @@ use crate::protocol::recorded::put;
 use crate::protocol::stabilization::Stabilization;
 use crate::provider::{CANCELLED, Intent, Progress, ProviderKind, Status};
 use crate::schema;
-use crate::services::Operation;
-use crate::services::rds_changes::{self, Database};
 use crate::state::ResourceState;
 
 /// The time between two reads of a database's status.

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::address::ResourceAddress;
+use crate::direct_calls::{self, Operation};
 use crate::error::Result;
 use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::host::Reach;
@@ -22,7 +23,6 @@ use crate::repair::exposed_credentials;
 use crate::run::documents::done::{PlannedStep, Work};
 use crate::run::steps::apply::{OtherSteps, is_raised};
 use crate::schema;
-use crate::services::{self, Operation};
 use crate::stack_plan::identity::{Described, ResourceIdentity};
 use crate::stack_plan::live::compare::compare;
 use crate::stack_plan::ownership::{Ownership, Taint};
@@ -124,10 +124,10 @@ impl Engine<'_> {
         {
             return Ok(());
         }
-        if services::children::needs_vacancy(&intent.type_name) {
+        if direct_calls::children::needs_vacancy(&intent.type_name) {
             return self.drop_if_place_is_taken(intent).await;
         }
-        if !services::has_existence_check(&intent.type_name) {
+        if !direct_calls::has_existence_check(&intent.type_name) {
             return Ok(());
         }
 

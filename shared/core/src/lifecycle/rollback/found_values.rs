@@ -7,13 +7,13 @@
 
 use serde_json::{Map, Value, json};
 
+use crate::direct_calls::{EGRESS, is_default_rule};
 use crate::error::Result;
 use crate::lifecycle::engine::Engine;
 use crate::lifecycle::target::Target;
 use crate::protocol::recorded::put;
 use crate::resource_types::facts;
 use crate::schema::{self, PropertyPath, Reset, TypeSchema};
-use crate::services::{EGRESS, is_default_rule};
 use crate::state::ResourceState;
 use crate::value::MASK;
 

@@ -219,7 +219,7 @@ impl<'r> Rollback<'r> {
         let mut intents =
             open.iter().map(|open| &open.intent).filter(|intent| intent.address == step.address);
         intents.any(|intent| {
-            intent.operation == crate::services::Operation::Delete || intent.then.iter().any(is_before)
+            intent.operation == crate::direct_calls::Operation::Delete || intent.then.iter().any(is_before)
         })
     }
 

@@ -8,6 +8,7 @@
 
 use serde_json::Value;
 
+use crate::direct_calls::lambda_version::{equal_version, number_of};
 use crate::error::{Code, Error, Result};
 use crate::lifecycle::apply::Deploy;
 use crate::lifecycle::create::superseded;
@@ -22,7 +23,6 @@ use crate::provider::{Subject, choose};
 use crate::resource_types::holds_data;
 use crate::safeguard::Safeguard;
 use crate::schema;
-use crate::services::lambda_version::{equal_version, number_of};
 use crate::stack_plan::live::compare::{changed_properties, compare, deployed};
 use crate::stack_plan::ownership::{Ownership, by_marks, can_be_marked, has_generated_id};
 use crate::stack_plan::rollback::resources::{Earlier, no_longer_fits};

@@ -8,6 +8,7 @@
 
 use serde_json::{Value, json};
 
+use crate::direct_calls::Operation;
 use crate::error::Result;
 use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::target::{Target, with_placeholders};
@@ -18,7 +19,6 @@ use crate::provider::{Fault, ProviderKind};
 use crate::resource_types::facts;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, PropertyPath};
-use crate::services::Operation;
 use crate::stack_plan::identity::{self, Described, PhysicalResource, ResourceIdentity};
 use crate::state::{Change, ResourceState};
 use crate::template::DeletionPolicy;

@@ -4,10 +4,10 @@
 
 use serde_json::Value;
 
+use crate::direct_calls::{EGRESS, is_same_rule};
 use crate::lifecycle::engine::Engine;
 use crate::protocol::recorded::RecordedResource;
 use crate::resource_types::{Grant, facts};
-use crate::services::{EGRESS, is_same_rule};
 use crate::state::ResourceState;
 
 impl Engine<'_> {

@@ -6,6 +6,7 @@
 //! deployment outdated.
 
 use crate::address::ResourceAddress;
+use crate::direct_calls::lambda_version::names_other_version;
 use crate::error::Result;
 use crate::lifecycle::apply::Deploy;
 use crate::lifecycle::engine::Engine;
@@ -19,7 +20,6 @@ use crate::resource_types::snapshot;
 use crate::run::documents::done::Work;
 use crate::run::stack::references::retired_exports;
 use crate::run::steps::apply::is_raised;
-use crate::services::lambda_version::names_other_version;
 use crate::stack_plan::changes::pins::Pins;
 use crate::stack_plan::changes::snapshots::{Capture, has_leftovers, has_sources};
 use crate::stack_plan::{self, Operation, Plan, Step};

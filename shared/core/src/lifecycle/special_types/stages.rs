@@ -8,6 +8,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::address::ResourceAddress;
+use crate::direct_calls::Operation;
 use crate::error::Result;
 use crate::lifecycle::engine::{Engine, finish};
 use crate::lifecycle::host::Reach;
@@ -16,7 +17,6 @@ use crate::protocol::call::{End, Request};
 use crate::protocol::recorded::{RecordedResource, all_recorded};
 use crate::resource_types::facts;
 use crate::schema;
-use crate::services::Operation;
 use crate::stack_plan::{self, Step};
 use crate::state::{Record, ResourceState};
 

@@ -14,6 +14,7 @@ use super::verdict::{
     attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
 };
 use super::{MAX_TRIES, TimeBudget};
+use crate::direct_calls::{self, Operation};
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::PhysicalId;
@@ -22,7 +23,6 @@ use crate::protocol::step::{Effect, Machine, Next, Reply, all, out_of_step};
 use crate::provider::custom::RESPONSE_EXPIRED;
 use crate::provider::{Fault, Intent, Open, Progress, ProviderKind, ProviderResult, Refused, Status, mark};
 use crate::schedule::backoff;
-use crate::services::{self, Operation};
 use crate::state::{Change, PendingDelete};
 use crate::timestamp::{Timestamp, millis};
 use crate::{schema, stack_plan};
@@ -380,7 +380,7 @@ impl Carry {
             && self.intent.part.is_empty()
             && self.intent.then.iter().all(is_first)
             && stack_plan::is_usable_early(&self.intent.type_name)
-            && !services::may_have_to_be_made_again(&self.intent.type_name, &self.intent.body)
+            && !direct_calls::may_have_to_be_made_again(&self.intent.type_name, &self.intent.body)
     }
 
     /// Handles the model of a resource that AWS is still creating, and records the resource so that dependent resources can start.

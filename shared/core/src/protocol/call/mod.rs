@@ -19,6 +19,7 @@ pub(crate) use self::verdict::{attributes_of_identifier, failed_call, is_denied_
 use super::journal::{Entry, client_token};
 use super::step::{Effect, Machine, Next, Reply, all, only};
 use crate::address::ResourceAddress;
+use crate::direct_calls::Operation;
 use crate::error::Error;
 use crate::input::options::Wait;
 use crate::name::{PhysicalId, RecordKey, ResourceType};
@@ -27,7 +28,6 @@ use crate::schedule::backoff;
 use crate::schema;
 use crate::secrets::placeholders::SecretPlaceholders;
 use crate::secrets::used_attribute::UsedAttribute;
-use crate::services::Operation;
 use crate::stack_plan;
 use crate::stack_plan::changes::update_route::falls_back;
 use crate::state::Change;

@@ -6,13 +6,13 @@
 
 use serde_json::{Map, Value};
 
+use crate::direct_calls::Operation;
 use crate::name::PhysicalId;
 use crate::provider::custom::HANDLER_SILENT;
 use crate::provider::temporary_stack::NOT_ROLLED_BACK;
 use crate::provider::{CANCELLED, Fault, Intent, ProviderKind, single_resource_stack};
 use crate::resource_types::facts;
 use crate::schema;
-use crate::services::Operation;
 use crate::stack_plan::ownership::{Taint, is_generated};
 use crate::state::{self, Change, PendingDelete, ProvisionedBy, ResourceState};
 
@@ -118,7 +118,7 @@ pub(crate) fn tainted_resource(
     // A reported id normally proves that the call has made the resource. The exceptions are Cloud Control, which also reports the id
     // of a duplicate, and a service that could not tell who owns the resource.
     let is_made = reported_id.is_some()
-        && code != crate::services::UNKNOWN_OWNER
+        && code != crate::direct_calls::UNKNOWN_OWNER
         && !intent.provider.is_some_and(ProviderKind::refuses_duplicates);
     let has_collided = Fault::from_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
     if intent.operation != Operation::Create || has_collided && !is_made {
@@ -291,7 +291,7 @@ mod tests {
         let by_service = Intent { provider: Some(ProviderKind::Service), ..create.clone() };
         assert_eq!(proof(&by_service), Some(Taint::Proven));
         let of_anybody =
-            tainted_resource(&by_service, Some(&"url/q".into()), crate::services::UNKNOWN_OWNER).unwrap();
+            tainted_resource(&by_service, Some(&"url/q".into()), crate::direct_calls::UNKNOWN_OWNER).unwrap();
         assert_eq!(Taint::from_state(&of_anybody.state), Some(Taint::Unproven));
         assert_eq!(left(&create, "q", "AlreadyExists"), None);
         assert_eq!(left(&create, "q", "ResourceConflict"), None);

@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::direct_calls::Operation;
 use crate::error::{Code, Result};
 use crate::protocol::journal::Outcome;
 use crate::protocol::journal::tests::intent;
 use crate::provider::custom::RESPONSE_EXPIRED;
 use crate::provider::{Progress, ProviderResult, Refused, Status};
-use crate::services::Operation;
 use crate::state::ResourceState;
 
 const NOW: Timestamp = Timestamp::from_millis(1_796_070_352_000);
@@ -627,13 +627,13 @@ fn a_call_that_fails_in_a_later_slice_fails_its_step_unless_another_one_may_help
 
 #[test]
 fn each_error_of_a_direct_call_is_retried_or_listed_as_final() {
-    use crate::services::{Refusal, handler_code};
+    use crate::direct_calls::{Refusal, handler_code};
 
     let is_retried = |code: &str, message: &str| {
         let refusal = Refusal { code: code.to_owned(), message: message.to_owned() };
         again(handler_code(&refusal), &format!("{code}: {message}"), FailedCall::default()) != Again::No
     };
-    for line in include_str!("../../services/errors.txt").lines().filter(|line| !line.starts_with('#')) {
+    for line in include_str!("../../direct_calls/errors.txt").lines().filter(|line| !line.starts_with('#')) {
         let words: Vec<&str> = line.split(' ').collect();
         for code in &words[2..] {
             assert_eq!(is_retried(code, ""), words[1] == "retried", "{code} of {}", words[0]);

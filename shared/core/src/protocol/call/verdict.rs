@@ -8,6 +8,8 @@
 use serde_json::{Map, Value, json};
 
 use crate::address::ResourceAddress;
+use crate::direct_calls::lambda_version::equal_version;
+use crate::direct_calls::{NOT_STABILIZED, Operation};
 use crate::error::{Code, Error};
 use crate::name::{PhysicalId, RecordKey, ResourceType};
 use crate::next_command::NextCommand;
@@ -17,8 +19,6 @@ use crate::provider::{CANCELLED, Intent};
 use crate::resource_types::facts;
 use crate::schedule::{is_inactive_function, is_throttled};
 use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
-use crate::services::lambda_version::equal_version;
-use crate::services::{NOT_STABILIZED, Operation};
 
 /// Returns the attributes to record for a resource: its read-only properties and the properties that identify it.
 /// Secrets that AWS generated are masked.

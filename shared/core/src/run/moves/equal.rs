@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::{Move, Mover, MovingStack, describe};
 use crate::address::ResourceAddress;
+use crate::direct_calls::has_existence_check;
 use crate::error::{Code, Error, Result};
 use crate::name::{RecordKey, ResourceType};
 use crate::provider::{self, Subject};
@@ -21,7 +22,6 @@ use crate::references::imported::Imported;
 use crate::resource_types::{companion, facts, holds_data, is_exclusive, snapshot};
 use crate::run::stack::UnplannedStack;
 use crate::schema::{self, PropertyPath, changed};
-use crate::services::has_existence_check;
 use crate::stack_plan::changes::snapshots;
 use crate::stack_plan::changes::snapshots::{Capture, Freshness, has_hashed_id};
 use crate::stack_plan::{self, Plan, PropertyChange, RecordedSoFar, RequiredChange, identity};

@@ -4,7 +4,7 @@
 //! Start with [`RunPlanner`], which combines the plans of single stacks from [`super::stack`] into the plan of a
 //! deploy. [`RunPlan::for_destroy`] makes the plan of a destroy.
 //!
-//! [`judge()`] runs the checks in `checks/`, and returns the verdict. `RunPlan::required_reads` says what `resolve`
+//! [`judge()`] runs the checks in `refusals/`, and returns the verdict. `RunPlan::required_reads` says what `resolve`
 //! has to read for that from other stacks, CloudFormation and CloudWatch. All kinds of run use the same verdict. It
 //! also has a [`Bound`] for each stack: the most that the stack may do when it is planned again just before its
 //! deploy.
@@ -12,7 +12,6 @@
 //! Everything that users and the administrator's review function see is made from [`RunPlan::views`].
 
 mod certainty;
-mod checks;
 mod destroy;
 mod feedback;
 mod held_by_leftovers;
@@ -20,6 +19,7 @@ mod names;
 mod parameters;
 mod planner;
 mod prepared_stack;
+mod refusals;
 #[cfg(test)]
 mod tests;
 pub mod view;
@@ -27,21 +27,21 @@ pub mod view;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::certainty::Certainty;
-pub use self::checks::bound::{Bound, ReviewedPermissions};
-pub use self::checks::consumers::{check_destroy, held};
-pub use self::checks::dependents::Users;
-pub use self::checks::external_state::RequiredReads;
-pub use self::checks::external_state::{ExternalState, Prediction, Timing, UpdateReads};
-pub use self::checks::judge::{Refusal, Verdict, judge, judge_owners};
-pub use self::checks::owners::{DoomedResource, SharedWithCloudFormation};
-pub use self::checks::readers::{warning_of_destroy, warning_of_proxy_readers};
-pub(crate) use self::checks::successors::FormerProducers;
 pub use self::destroy::{FoundStack, protection};
 pub use self::feedback::PlanFeedback;
 pub use self::held_by_leftovers::mark_held_by_leftovers;
 pub use self::names::{Paths, mark_allowed_leftovers, mark_recreated, qualified_names};
 pub use self::planner::RunPlanner;
 pub use self::prepared_stack::PreparedStack;
+pub use self::refusals::bound::{Bound, ReviewedPermissions};
+pub use self::refusals::consumers::{check_destroy, held};
+pub use self::refusals::dependents::Users;
+pub use self::refusals::external_state::RequiredReads;
+pub use self::refusals::external_state::{ExternalState, Prediction, Timing, UpdateReads};
+pub use self::refusals::judge::{Refusal, Verdict, judge, judge_owners};
+pub use self::refusals::owners::{DoomedResource, SharedWithCloudFormation};
+pub use self::refusals::readers::{warning_of_destroy, warning_of_proxy_readers};
+pub(crate) use self::refusals::successors::FormerProducers;
 pub use self::view::dry_run::Objections;
 use crate::address::StackPath;
 use crate::name::{Account, RecordKey};

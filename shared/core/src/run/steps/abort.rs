@@ -199,9 +199,9 @@ pub fn close_unfinished(
 mod tests {
     use super::super::publish::testing::records;
     use super::*;
+    use crate::direct_calls::Operation;
     use crate::provider::Intent;
     use crate::references::testing::{key, record};
-    use crate::services::Operation;
     use crate::state::ResourceState;
     use crate::timestamp::Timestamp;
     use serde_json::json;

@@ -15,7 +15,7 @@ use crate::resource_types::{facts, fixed_defaults, is_instruction};
 use crate::schema::{PropertyPath, Reset, TypeSchema, changed, does_harm_again, patched, reset};
 use crate::state::{Record, ResourceState};
 use crate::value::{MASK, Node};
-use crate::{json, schema, services};
+use crate::{direct_calls, json, schema};
 
 /// Returns the recorded properties, prepared for a comparison with the `desired` ones.
 ///
@@ -391,9 +391,9 @@ fn own_items(state: &ResourceState, list: &str, wanted: &[Value]) -> Vec<Value> 
     }
 
     // The first outbound rules of a template take the place of the default rules.
-    let are_outbound_rules = facts(state.type_name()).has_traffic_rules() && list == services::EGRESS;
+    let are_outbound_rules = facts(state.type_name()).has_traffic_rules() && list == direct_calls::EGRESS;
     if are_outbound_rules && items.is_empty() && !wanted.is_empty() {
-        items.extend(services::rules_of_new_group());
+        items.extend(direct_calls::rules_of_new_group());
     }
 
     items.extend_from_slice(wanted);
@@ -407,7 +407,7 @@ fn items_of(list: &Value) -> &[Value] {
 fn is_same_item(type_name: &ResourceType, one: &Value, other: &Value) -> bool {
     match one.get("PolicyName") {
         Some(name) => other.get("PolicyName") == Some(name),
-        None if facts(type_name).has_traffic_rules() => services::is_same_rule(one, other),
+        None if facts(type_name).has_traffic_rules() => direct_calls::is_same_rule(one, other),
         None => one == other,
     }
 }
@@ -682,7 +682,7 @@ mod tests {
         // Somebody has added port 25 by hand, and 443 is a resource.
         assert_eq!(ports(&[80], &live, &[22], true), [22, 443]);
         // The rule of a group without rules goes with the first one.
-        assert_eq!(ports(&[], &services::rules_of_new_group()[..1], &[22], false), [22]);
+        assert_eq!(ports(&[], &direct_calls::rules_of_new_group()[..1], &[22], false), [22]);
     }
 
     #[test]

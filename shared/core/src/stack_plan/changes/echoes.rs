@@ -7,10 +7,10 @@
 use serde_json::{Value, json};
 
 use super::diff::pointer;
+use crate::direct_calls;
 use crate::name::ResourceType;
 use crate::resource_types::facts;
 use crate::schema::{changed, patched};
-use crate::services;
 use crate::value::MASK;
 
 /// Whether the service of this type refuses some of its own values, so that a patch needs the live model.
@@ -21,7 +21,7 @@ pub(crate) fn has_refused_echoes(type_name: &ResourceType) -> bool {
 /// Extends a patch, so that the `live` model loses the values that an update must not repeat.
 pub fn drop_refused_echoes(type_name: &ResourceType, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
     let Some(drop_echoes) = facts(type_name).request.drop_refused_echoes else { return };
-    let sent = services::patched(live, &json!(patch));
+    let sent = direct_calls::patched(live, &json!(patch));
     let mut accepted = sent.clone();
     drop_echoes(&mut accepted, desired);
 
@@ -107,7 +107,7 @@ mod tests {
         ] {
             let mut operations = Vec::new();
             drop_refused_echoes(&type_name.into(), &live, &desired, &mut operations);
-            assert_eq!(services::patched(&live, &json!(operations)), sent, "{type_name}");
+            assert_eq!(direct_calls::patched(&live, &json!(operations)), sent, "{type_name}");
         }
     }
 }

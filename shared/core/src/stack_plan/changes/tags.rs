@@ -8,9 +8,9 @@ use serde_json::{Map, Value, json};
 
 use super::diff::is_reverted;
 use crate::address::ResourceAddress;
+use crate::direct_calls::MARK;
 use crate::error::{Code, Error, Result};
 use crate::schema::{TagShape, TypeSchema, patched};
-use crate::services::MARK;
 use crate::stack_plan::ownership::can_be_marked;
 use crate::state::{Record, ResourceState};
 use crate::value::MASK;

@@ -8,13 +8,13 @@
 use serde_json::Value;
 
 use super::diff::{kept_by_aws, removed_write_only};
+use crate::direct_calls;
 use crate::json::listed;
 use crate::name::ResourceType;
 use crate::provider::{Fault, Intent};
 use crate::resource_types::{PatchFailure, facts, has_working_updates, known_failure};
 use crate::schema::{self, PropertyPath, TypeSchema};
 use crate::secrets::dynamic_reference::HEAD;
-use crate::services;
 use crate::stack_plan::{Operation, Step};
 use crate::value::{MASK, Node, Secret};
 
@@ -64,8 +64,8 @@ pub(crate) fn may_be_imported(type_name: &ResourceType) -> bool {
 fn has_reliable_patches(type_name: &ResourceType) -> bool {
     // cdkd calls the service APIs of common types directly, and has tested their patches along with that. The child resources of
     // APIs are an exception, because their direct calls make hardly any updates.
-    let has_direct_calls = services::knows(type_name) || services::has_everyday_updates(type_name);
-    has_direct_calls && !services::children::is_child(type_name) || has_working_updates(type_name)
+    let has_direct_calls = direct_calls::knows(type_name) || direct_calls::has_everyday_updates(type_name);
+    has_direct_calls && !direct_calls::children::is_child(type_name) || has_working_updates(type_name)
 }
 
 /// Returns the paths at which a change may need a new resource.

@@ -5,8 +5,8 @@
 
 use serde_json::Value;
 
+use crate::direct_calls::{EGRESS, matches_no_traffic, outbound_rules};
 use crate::resource_types::{Grant, facts};
-use crate::services::{EGRESS, matches_no_traffic, outbound_rules};
 use crate::stack_plan::{Operation, Step};
 use crate::state::Record;
 

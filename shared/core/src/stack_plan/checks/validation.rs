@@ -9,6 +9,7 @@ use indexmap::IndexMap;
 use serde_json::Value;
 
 use crate::address::ResourceAddress;
+use crate::direct_calls::{self, deletes};
 use crate::error::{Code, Error, Result, TemplateLocation};
 use crate::name::{RecordKey, ResourceType};
 use crate::next_command::NextCommand;
@@ -17,7 +18,6 @@ use crate::provider::single_resource_stack::{is_made_by_cloudformation, is_neede
 use crate::resource_types::facts;
 use crate::schema::properties::{Mistake, mistakes};
 use crate::schema::{self, TypeSchema};
-use crate::services::{self, deletes};
 use crate::stack_plan::{Operation, is_wanted};
 use crate::state::ResourceState;
 use crate::template::Template;
@@ -131,7 +131,7 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
     // Only CloudFormation acts on resource attributes such as `CreationPolicy`.
     let has_attributes = cloudformation_only::may_have_attributes(type_name)
         && ATTRIBUTES.iter().any(|name| properties.contains_key(*name));
-    let needs_service_api = services::lacks_cloud_control(type_name);
+    let needs_service_api = direct_calls::lacks_cloud_control(type_name);
     let stays_in_cloudformation = is_unadopted && needs_service_api;
 
     if has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name) {
@@ -144,7 +144,7 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
         return Ok(());
     }
 
-    if let Some(property) = services::unknown_property(type_name, &desired.preview()) {
+    if let Some(property) = direct_calls::unknown_property(type_name, &desired.preview()) {
         let hint = "check the spelling, or deploy this stack with CloudFormation until a later version of cdkd knows it";
         return Err(cannot_set(type_name, &property, "cdkd does not know this property").hint(hint));
     }

@@ -9,12 +9,12 @@ use serde_json::Value;
 
 use super::compare::deployed;
 use crate::address::ResourceAddress;
+use crate::direct_calls;
+use crate::direct_calls::deletes::is_rule;
 use crate::name::{PhysicalId, ResourceType};
 use crate::provider::{self, single_resource_stack};
 use crate::resource_types::{facts, fixed_defaults};
 use crate::schema::{self, Handler};
-use crate::services;
-use crate::services::deletes::is_rule;
 use crate::state::ResourceState;
 use crate::state::tree::NESTED;
 
@@ -111,14 +111,14 @@ pub fn readable_resources(
 
     let has_read_handler =
         schema::lookup(type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
-    if !has_read_handler && !services::lacks_cloud_control(type_name) {
+    if !has_read_handler && !direct_calls::lacks_cloud_control(type_name) {
         return Err("AWS does not support reading resources of this type");
     }
 
     let identifier = match state.stack() {
         // The resource is in a CloudFormation stack of its own, so its physical id is its `Ref`. For all such types that Cloud
         // Control supports, that is also the identifier.
-        Some(_) => services::identifier_of_only_way(type_name, state.id(), state.properties())
+        Some(_) => direct_calls::identifier_of_only_way(type_name, state.id(), state.properties())
             .or_else(|| Some(state.id().to_string())),
         None => provider::identifiers(state)
             .into_iter()

@@ -10,11 +10,11 @@ use serde_json::{Map, Value, json};
 use super::statements::{denies, in_property, list, properties, uncovered};
 use super::{Others, PermissionChange, WidenedPermission};
 use crate::address::ResourceAddress;
+use crate::direct_calls::{EGRESS, matches_no_traffic};
 use crate::json::scalar;
 use crate::name::ResourceType;
 use crate::preview::{has_unknown, unknowns};
 use crate::resource_types::{Grant, facts, granting_properties, open_settings};
-use crate::services::{EGRESS, matches_no_traffic};
 use crate::stack_plan::{Operation, Step};
 use crate::value::{Reason, strictly_equal};
 

@@ -1,4 +1,4 @@
-# Sample values for each property that `cdkd_core::services` knows.
+# Sample values for each property that `cdkd_core::direct_calls` knows.
 #
 # A type has:
 #   base        the properties of all its resources; a property that is removed goes back to its value here

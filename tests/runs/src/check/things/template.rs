@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use cdkd_core::direct_calls::MARK;
 use cdkd_core::run::documents::done::{DoneStep, Work};
-use cdkd_core::services::MARK;
 use serde_json::{Value, json};
 
 use super::Report;

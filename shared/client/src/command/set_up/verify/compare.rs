@@ -9,7 +9,7 @@ use cdkd_client::{Client, Error, Result};
 use cdkd_core::Code;
 use cdkd_core::name::RecordKey;
 use cdkd_core::state::ResourceState;
-use cdkd_core::{provider, schema, services};
+use cdkd_core::{direct_calls, provider, schema};
 use cdkd_http::Failure;
 use serde_json::{Value, json};
 
@@ -24,7 +24,8 @@ pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     let mut models = Models::new();
     for (logical_id, state) in record.resource_states() {
         // Only types with direct service calls are compared. All others are created through Cloud Control in both deploys.
-        let identifiers = provider::identifiers(state).into_iter().filter(|(name, _)| services::knows(name));
+        let identifiers =
+            provider::identifiers(state).into_iter().filter(|(name, _)| direct_calls::knows(name));
         for (type_name, identifier) in identifiers {
             let Some(mut model) = read(client, &type_name, &identifier).await? else { continue };
             normalize(&mut model, &names);

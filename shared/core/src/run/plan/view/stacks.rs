@@ -11,7 +11,7 @@ use crate::name::{ExportName, RecordKey, Region};
 use crate::references::edges::{EdgeKind, Edges};
 use crate::references::scan;
 use crate::run::moves::Move;
-use crate::run::plan::checks::snapshots::warnings_of;
+use crate::run::plan::refusals::snapshots::warnings_of;
 use crate::run::plan::{Deployment, ExternalState, RunPlan, Work};
 use crate::run::{Action, StackReason};
 use crate::stack_plan::denying;

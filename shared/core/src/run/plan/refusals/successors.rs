@@ -145,8 +145,8 @@ impl StackPlan {
         let warning = |step: &Step| {
             format!(
                 "`{}` (`{}`) leaves the stack, and stays in AWS with its data. The app gets an empty {}; the data is not copied",
-                step.identifier.as_ref().unwrap_or(PhysicalId::unknown()),
                 step.address,
+                step.identifier.as_ref().unwrap_or(PhysicalId::unknown()),
                 step.type_name
             )
         };

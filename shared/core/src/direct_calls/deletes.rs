@@ -189,8 +189,8 @@ pub fn state(type_name: &str, response: &ServiceResult) -> State {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::direct_calls::Refusal;
     use crate::provider::single_resource_stack::is_made_by_cloudformation;
-    use crate::services::Refusal;
 
     const ACCESS_KEY: &str = "AWS::IAM::AccessKey";
     const MEMBERSHIP: &str = "AWS::IAM::UserToGroupAddition";

@@ -269,7 +269,7 @@ pub(super) fn permission(rule: &Value) -> Step<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::{Next, Operation, Task, next};
+    use crate::direct_calls::{Next, Operation, Task, next};
 
     /// Returns the actions of an update of the outbound rules, each with the address range of its first rule.
     fn requests(before: &[&Value], desired: &[&Value]) -> Vec<String> {
