@@ -104,7 +104,7 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         }
 
         if accepts_drift && !stack.changed.is_empty() {
-            match accept(&checker).await {
+            match accept(&stack_check).await {
                 Ok(()) => stack.accepted = true,
                 Err(error) => stack.error = Some((&error).into()),
             }
