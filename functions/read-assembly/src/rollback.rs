@@ -13,6 +13,7 @@ use cdkd_aws::store::revisions::Fetched;
 use cdkd_aws::tasks::try_concurrently;
 use cdkd_core::assembly::input::DeployInput;
 use cdkd_core::assembly::templates::forget::has_forgotten;
+use cdkd_core::input::options::OnDataLoss;
 use cdkd_core::name::RecordKey;
 use cdkd_core::revision::Revision;
 use cdkd_core::revision::history::{Before, EntryKey, History};
@@ -72,8 +73,10 @@ pub(crate) async fn read_stacks(
     let Target { attempts, point, is_last_deploy } =
         Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, state)).await?;
     let mut notices = if is_last_deploy {
-        let live = Box::pin(attempts.notice_of_live_release(&named, input.options.on_data_loss, &log, state))
-            .await?;
+        // `--allow-data-loss` refuses the loss of all other data, and so does the command in the notice.
+        let on_data_loss =
+            if input.allow_data_loss.is_empty() { input.options.on_data_loss } else { OnDataLoss::Refuse };
+        let live = Box::pin(attempts.notice_of_live_release(&named, on_data_loss, &log, state)).await?;
         live.map_or_else(|| attempts.notices(), |notice| vec![notice])
     } else {
         let when = if point.is_before { "before" } else { "after" };

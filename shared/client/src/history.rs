@@ -17,6 +17,7 @@ use cdkd_core::run::rollback::commits::CommitSearch;
 use cdkd_core::run::rollback::live::{PartialDeploy, live_commit, partial_deploys};
 use cdkd_core::run::rollback::request::{Target, WiderRollback};
 use cdkd_core::run::rollback::target::{Deployer, LastDeploy, NamedStacks};
+use cdkd_core::run::rollback::way_back::WayBack;
 use cdkd_core::timestamp::Timestamp;
 use cdkd_core::{Code, format};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -140,6 +141,19 @@ impl Client {
         let search = LastDeploy { deployer: Deployer::Anybody, stacks };
         let target = Box::pin(Target::find(rollback_to, &search, None, &log, &reader)).await?;
         Ok(target.with_other_stacks(&search.stacks, &log))
+    }
+
+    /// Finds how to undo the deploy with this name. Returns `None` if it has changed nothing.
+    ///
+    /// # Errors
+    /// Fails if the installation or the state bucket cannot be read.
+    pub async fn way_back_from(&self, run: &str) -> Result<Option<WayBack>> {
+        let storage = &self.state_storage().await?;
+        let log = self.log(storage).await?;
+        let Some(run) = log.runs.iter().find(|logged| logged.name == run) else { return Ok(None) };
+
+        let reader = StoredLog { client: self, storage };
+        Box::pin(WayBack::from_run(run, &NamedStacks::default(), &log, &reader)).await
     }
 
     /// Replaces a commit in a value of `rollbackTo` by the run that has deployed it to any of these stacks.

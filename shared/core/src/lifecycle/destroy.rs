@@ -8,13 +8,47 @@ use super::phases::Worked;
 use super::rollback::orphaned;
 use super::steps::StepEnd;
 use crate::address::ResourceAddress;
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::next_command::NextCommand;
 use crate::protocol::recorded::RecordedResource;
 use crate::stack_plan::{self, Operation, Step};
 
 impl Engine<'_> {
     /// Carries out the steps of a destroy.
     pub async fn destroy(&self, deletes: Vec<Step>) -> Result<Worked> {
+        let retained_by_input: Vec<ResourceAddress> = deletes
+            .iter()
+            .filter(|step| step.id == step.address && step.retains() && !self.is_retained_by_policy(step))
+            .map(|step| step.id.clone())
+            .collect();
+
+        match Box::pin(self.delete_in_two_passes(deletes)).await {
+            Ok(Worked::Failed(error, state)) => {
+                Ok(Worked::Failed(self.retain_in_hint(error, &retained_by_input), state))
+            }
+            Err(error) => Err(self.retain_in_hint(error, &retained_by_input)),
+            worked => worked,
+        }
+    }
+
+    /// Lets the destroy that a hint names retain what this destroy was told to retain, and has not reached yet.
+    /// Otherwise the hinted command would delete those resources.
+    fn retain_in_hint(&self, error: Error, retained: &[ResourceAddress]) -> Error {
+        let Some(hint) = error.hint_text() else { return error };
+
+        let plain = NextCommand::destroy([self.key()]);
+        let mut retaining = plain.clone();
+        for address in retained {
+            if self.resource(address).is_some() {
+                retaining = retaining.retaining(&address.logical_id());
+            }
+        }
+
+        let hint = hint.replace(&plain.line(), &retaining.line());
+        error.hint(hint)
+    }
+
+    async fn delete_in_two_passes(&self, deletes: Vec<Step>) -> Result<Worked> {
         let has_delete = deletes.iter().any(|step| step.operation == Operation::Delete);
         let retained: Vec<ResourceAddress> = deletes
             .iter()

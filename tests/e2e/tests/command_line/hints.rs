@@ -91,6 +91,21 @@ fn the_commands_that_need_the_app_keep_it() {
 }
 
 #[test]
+fn the_destroy_after_a_failed_delete_retains_what_the_first_was_told_to_retain() {
+    let world = world();
+    let api = world.aws.api();
+    let bucket =
+        json!({ "Type": "AWS::S3::Bucket", "Properties": { "BucketName": "holds-up" }, "DependsOn": "Q" });
+    world.deploy(Stack::with("HeldUp", &json!({ "Q": { "Type": QUEUE }, "Files": bucket })));
+    api.put_object("holds-up", "order", b"kept").unwrap();
+
+    let refusal = run(api, &["destroy", "HeldUp", "--retain", "Q", "--yes"]).refuses("--retain Files");
+    run_hinted(api, &refusal, "cdkdctl destroy").shows("destroyed");
+    assert_eq!(world.queues("HeldUp"), 1);
+    assert_eq!(api.list_objects("holds-up", "").unwrap(), ["order"]);
+}
+
+#[test]
 fn a_destroy_gets_past_a_full_bucket_and_past_a_stack_of_cloudformation() {
     let world = world();
     let api = world.aws.api();

@@ -225,13 +225,20 @@ fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> 
 }
 
 /// Returns how the stacks are rolled back that had finished before a deploy was cancelled.
-fn way_back(run: &Running, ended: &Ended) -> Option<WayBack> {
+async fn way_back(client: &Client, run: &Running, ended: &Ended) -> Option<WayBack> {
     let detail = ended.error.as_ref().and_then(|error| error.details.get(WayBack::DETAIL));
     if let Some(way_back) = detail.and_then(|detail| serde_json::from_value(detail.clone()).ok()) {
         return Some(show::with_short_run(way_back));
     }
 
-    // A deploy that has succeeded has no error, and an earlier version of cdkd writes no such detail.
+    // A deploy that has succeeded has no error, so the history has to tell whether it was the first.
+    if ended.error.is_none()
+        && let Ok(Some(way_back)) = client.way_back_from(run.execution.name()).await
+    {
+        return Some(show::with_short_run(way_back));
+    }
+
+    // An earlier version of cdkd writes no such detail, and the caller may not be allowed to read the history.
     let stacks = cancellation::to_roll_back(ended.view.stacks.iter().map(|stack| &stack.summary));
     (!stacks.is_empty())
         .then(|| WayBack::Rollback { stacks: stacks.into_iter().collect(), before: run.name().to_owned() })
@@ -247,7 +254,7 @@ async fn report_result(
 ) -> Result<()> {
     let summaries: Vec<_> = ended.view.stacks.iter().map(|stack| &stack.summary).collect();
     let is_deploy = run.execution.machine == Machine::Deploy;
-    let way_back = if is_deploy { way_back(run, &ended) } else { None };
+    let way_back = if is_deploy { way_back(client, run, &ended).await } else { None };
     if !config.json && !summaries.is_empty() {
         terminal.print(show::result(&ended, false, terminal).trim_end());
     }
@@ -269,10 +276,12 @@ async fn report_result(
         Some(_) => "Cancelled.",
     };
     // The error's hint is printed if it has extra facts: an earlier run is incomplete, or there is no earlier deploy to return to.
-    let needs_hint = |error: &&Error| {
-        error.details.contains_key("incompleteRun") || matches!(way_back, Some(WayBack::Destroy { .. }))
+    let destroy = way_back.as_ref().filter(|way| matches!(way, WayBack::Destroy { .. }));
+    let hint = match &ended.error {
+        Some(error) if error.details.contains_key("incompleteRun") || destroy.is_some() => error.hint.clone(),
+        Some(_) => None,
+        None => destroy.map(WayBack::advice),
     };
-    let hint = ended.error.as_ref().filter(needs_hint).and_then(|error| error.hint.as_deref());
     let rollback = way_back.as_ref().filter(|way| matches!(way, WayBack::Rollback { .. }));
     let command = rollback.map(|way| way.command().line());
 
