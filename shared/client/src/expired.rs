@@ -74,7 +74,11 @@ impl Client {
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {
                 Some(error) => {
-                    format!("its automatic destroy `{run}` failed, and is retried daily: {}", error.message)
+                    format!(
+                        "its automatic destroy `{run}` failed, and is retried daily until you fix the \
+                     cause, destroy the stack yourself, or deploy it with `--expire-in never`: {}",
+                        error.message
+                    )
                 }
                 None => format!("its automatic destroy `{run}` is still running"),
             });

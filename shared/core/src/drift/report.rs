@@ -311,7 +311,12 @@ impl CheckedStack {
 
         if !self.changed.is_empty() {
             let is_rolled_back = self.accepted && self.has_drifted();
-            let note = if is_rolled_back { ": the next deploy undoes these changes" } else { "" };
+            let note = if is_rolled_back {
+                ": the drift is now saved in cdkd's state, so the next deploy undoes these changes; to keep \
+             one, write it into the app first"
+            } else {
+                ""
+            };
             paragraph(out, &format!("{}{note}", self.key));
         }
 

@@ -249,7 +249,10 @@ pub(super) fn destroy_commands<'k>(stacks: impl Iterator<Item = &'k RecordKey>) 
 fn reason(Withdrawal { name, why }: &Withdrawal) -> String {
     match why {
         Why::NotExported => format!("`{name}` is no longer exported"),
-        Why::Moves => format!("`{name}` moves to another nested stack, or to its parent"),
+        Why::Moves => format!(
+            "`{name}` moves to another nested stack, or to its parent, which removes it for a moment; to \
+         keep the import, leave the export where it is"
+        ),
         Why::Names(id) => format!("`{name}` refers to `{id}`, which is replaced or deleted"),
         Why::Changes => format!(
             "the value of `{name}` changes, and `onExportChange` in the input of the execution forbids that"

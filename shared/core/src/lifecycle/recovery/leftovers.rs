@@ -186,10 +186,10 @@ impl Engine<'_> {
         let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
         let key = self.key();
         let left_alone = if is_custom(leftover.state.type_name()) {
-            "later deploys do not try the delete again, and stop tracking it once the custom resource's \
-             provider is removed from the stack"
+            "later deploys do not try again by themselves, and stop tracking it once the custom \
+             resource's provider is removed from the stack"
         } else {
-            "later deploys do not try the delete again"
+            "later deploys do not try again by themselves"
         };
         let what_follows = match (is_stateless(leftover.state.type_name()), can_release) {
             (true, true) => format!(
@@ -203,6 +203,6 @@ impl Engine<'_> {
             }
             (false, false) => left_alone.to_owned(),
         };
-        format!("its delete stays pending: {what_follows}")
+        format!("its delete stays pending, so the resource is still in AWS; {what_follows}")
     }
 }

@@ -121,8 +121,8 @@ impl Engine<'_> {
 
         let address = target.address;
         let message = format!(
-            "an earlier deploy changed `{address}` ({}), and RDS will still apply the pending {}. cdkd \
-             cannot cancel that change",
+            "an earlier deploy changed `{address}` ({}), and RDS will still apply the pending {}. That \
+             would overwrite the value that the app has now. cdkd cannot cancel that change",
             target.type_name(),
             pending.join(", ")
         );

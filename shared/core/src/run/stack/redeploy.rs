@@ -179,7 +179,7 @@ impl UnplannedStack {
             Code::RevisionMismatch
         };
         let trigger = if config.reason == StackReason::Follower {
-            "It uses values that this deploy changes, so cdkd has to deploy"
+            "It uses values that this deploy changes. To pass them on, cdkd has to deploy"
         } else {
             "This command has to deploy"
         };
@@ -187,10 +187,15 @@ impl UnplannedStack {
         let why = if deploy.resources.contains_key(&step.id) {
             format!("a condition of that template has changed, so `{}` would be removed", step.id)
         } else {
-            format!("`{}` would be removed, because an unfinished deploy added it later", step.id)
+            format!(
+                "`{}` would be removed, because a later, unfinished deploy has added it, and that template \
+             does not have it",
+                step.id
+            )
         };
         let message = format!(
-            "{} cannot be redeployed. {trigger} the template of its last successful deploy, but {why}",
+            "{} cannot be redeployed safely. {trigger} that stack with the template of its last \
+             successful deploy. The problem: {why}",
             self.key()
         );
         Err(Error::new(code, message).hint("deploy the app of that stack first, and run this command again"))

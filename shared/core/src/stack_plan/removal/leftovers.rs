@@ -315,7 +315,11 @@ pub(crate) fn removal_hint(key: &RecordKey, address: &ResourceAddress, state: &R
     if is_custom(state.type_name()) && Taint::from_state(state).is_some() {
         return release;
     }
-    format!("{release}; to try its delete again, deploy with `--allow-data-loss {}.{address}`", key.stack)
+    format!(
+        "{release}; to delete it, fix what made the delete fail, and deploy with `--allow-data-loss \
+     {}.{address}`",
+        key.stack
+    )
 }
 
 /// Returns the key of a step's resource. The id of the step cannot be the key, because pending deletes are renumbered during a

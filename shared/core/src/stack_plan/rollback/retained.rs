@@ -186,8 +186,10 @@ impl Plan {
             let physical_id = state.id();
             self.warnings.push(format!(
                 "an earlier deploy retained `{physical_id}`. `{address}` reuses that resource if the \
-                 name is still the same. The name is known only during the deploy. If it differs, the \
-                 app gets a new, empty resource, and the retained one stays in AWS"
+                 name is still the same. The name comes from a value that is known only during the \
+                 deploy, such as an output of another stack. If you have not changed that value, no \
+                 action is needed, and you get the data back. Otherwise the app gets a new, empty \
+                 resource, and the retained one stays in AWS"
             ));
         } else {
             step.restores = Some(state.id().to_owned());

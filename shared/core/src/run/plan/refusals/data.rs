@@ -102,7 +102,11 @@ impl Loss<'_> {
         }
 
         if let Some(companion) = companion(type_name) {
-            return format!("the custom resource `{name}` may delete data of its {}", companion.target_type);
+            return format!(
+                "the custom resource `{name}` would be removed or replaced, and its handler may delete data \
+             of its {} then",
+                companion.target_type
+            );
         }
 
         let run = if is_destroy { "destroy" } else { "deploy" };
@@ -241,7 +245,9 @@ impl RunPlan<'_> {
 
         let leaves = matches!(step.operation, Operation::Delete | Operation::Retain);
         leaves.then(|| {
-            "if it has a new logical id, list that in a mapping file (`--moves FILE`); otherwise ".to_owned()
+            "to keep it, put it back into the app; if you only renamed or moved its construct, list the \
+             old and the new id in a mapping file (`--moves FILE`); otherwise "
+                .to_owned()
         })
     }
 
