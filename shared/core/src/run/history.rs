@@ -38,6 +38,9 @@ impl StoredEntry {
     pub fn is_needed(stack: &UnplannedStack, plan: &Plan) -> Result<bool> {
         let deploy = stack.record.deploy().unwrap_or_default();
         let failing = stuck(&plan.deletes);
+
+        // The id of a step differs from its address only for a pending delete. The record lists all pending deletes of
+        // a resource under one address.
         let is_left_over = |step: &Step| {
             let id =
                 if step.id == step.address { step.id.clone() } else { step.address.all_pending_deletes() };
@@ -85,6 +88,8 @@ impl StoredEntry {
         let is_not_follower = |level: &&StackOfLevel| {
             task.stack(&level.key()).is_ok_and(|config| config.reason != StackReason::Follower)
         };
+
+        // The entry lists the stacks of the run only if there are few of them.
         let is_small = task.stacks.len() <= STACKS_PER_WAVE;
         let entry = Entry {
             execution: config.run.execution.clone(),
@@ -109,6 +114,8 @@ impl StoredEntry {
                 .collect(),
         };
 
+        // The record of a removed stack is deleted. So the entry keeps its alarms and its expiry, for a rollback that
+        // brings it back.
         let settings = if stack_config.reason.leaves() { record.deploy() } else { None };
         let settings = settings.unwrap_or_default();
         let stored = Self {
@@ -140,6 +147,7 @@ struct StepContext {
     stack_leaves: bool,
 }
 
+/// Describes a step for the history.
 fn change_by(step: &Step, context: StepContext) -> Change {
     let is_retained = step.operation == Operation::Retain && !context.is_lost;
     Change {
@@ -214,11 +222,13 @@ fn changing_steps(plan: &Plan) -> impl Iterator<Item = &Step> {
     plan.steps().filter(|step| !matches!(step.operation, Operation::Check | Operation::Note))
 }
 
+/// Returns the digest of the revision that the run deploys.
 fn revision(stack: &UnplannedStack, plan: &Plan) -> Result<Digest> {
     let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
     Ok(stack.stack.revision(proxy)?.encode().digest)
 }
 
+/// Returns what the run has found: a stored revision, no stack, or a stack without a revision to go back to.
 fn state_before(stack: &UnplannedStack) -> Before {
     match stack.record.deploy().and_then(|deploy| deploy.revision) {
         Some(digest) if stack.deployed.is_stored => Before::Revision(digest),

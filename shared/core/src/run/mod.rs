@@ -154,8 +154,8 @@ impl Run {
     /// An execution of `cdkd-plan` is always a dry run. Its name gets a prefix that no execution can have, so that whoever may
     /// only plan cannot overwrite the documents of a deploy (requirement U8).
     pub fn from_execution(arn: &str) -> Option<Self> {
-        let (_, of_machine) = arn.split_once(":execution:cdkd-")?;
-        let (machine, name) = of_machine.split_once(':')?;
+        let (_, machine_and_name) = arn.split_once(":execution:cdkd-")?;
+        let (machine, name) = machine_and_name.split_once(':')?;
         let operation = match machine {
             "deploy" => RunOperation::Deploy,
             "plan" => {
@@ -283,7 +283,8 @@ pub fn read_own<D: Document>(key: &str, body: &[u8], run: &Run) -> Result<Option
 fn parse<D: Document>(key: &str, body: &[u8]) -> Result<D> {
     D::decode(body).map_err(|unreadable| {
         let Unreadable::Malformed(error) = &unreadable else {
-            return unreadable.into_error(&format!("cdkd's working file `{key}` in S3"), "");
+            let no_repair_hint = "";
+            return unreadable.into_error(&format!("cdkd's working file `{key}` in S3"), no_repair_hint);
         };
         Error::new(Code::InvalidState, format!("cdkd's working file `{key}` in S3 cannot be parsed: {error}"))
             .hint("run the command again")

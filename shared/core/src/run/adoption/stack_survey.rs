@@ -42,8 +42,10 @@ pub struct ResourceRead {
 /// The survey of one stack with its nested stacks.
 pub struct StackSurvey<'d> {
     deployment: &'d Deployment,
+    /// What CloudFormation has deployed.
     adopted: &'d AdoptedStack,
     tree: StackTree<'d>,
+    /// The planned step of each resource to adopt.
     steps: BTreeMap<&'d ResourceAddress, &'d Step>,
     /// A scratch state record with the physical ids, and with the live properties once they are read. It is never
     /// stored.
@@ -54,13 +56,16 @@ pub struct StackSurvey<'d> {
     /// The resources whose identifiers cannot be determined, although all of their properties are known.
     unidentified: BTreeSet<&'d ResourceAddress>,
     /// The attributes that an evaluation needed but did not find, each with the address of its resource.
-    unknown: RefCell<BTreeSet<(ResourceAddress, String)>>,
+    missing_attributes: RefCell<BTreeSet<(ResourceAddress, String)>>,
 }
 
-fn pending(address: &ResourceAddress, name: &str) -> Node {
+/// Returns the unknown value that stands in for an attribute which has not been read.
+fn attribute_placeholder(address: &ResourceAddress, name: &str) -> Node {
     Node::Unknown(Reason::Pending { address: address.to_owned(), attribute: Some(name.to_owned()) })
 }
 
+/// Answers `Ref` and `Fn::GetAtt` while the templates are evaluated. As a side effect, each attribute that is not known
+/// yet is added to `missing_attributes`.
 impl Resources for StackSurvey<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         Recorded(&self.record).reference(address)
@@ -72,8 +77,8 @@ impl Resources for StackSurvey<'_> {
         let recorded =
             if has_attributes { Recorded(&self.record).attribute(address, name).ok() } else { None };
         Ok(recorded.unwrap_or_else(|| {
-            self.unknown.borrow_mut().insert((address.to_owned(), name.to_owned()));
-            pending(address, name)
+            self.missing_attributes.borrow_mut().insert((address.to_owned(), name.to_owned()));
+            attribute_placeholder(address, name)
         }))
     }
 }
@@ -97,7 +102,7 @@ impl<'d> StackSurvey<'d> {
 
         let tree = deployment.stack.tree()?;
         let requested = BTreeSet::new();
-        let unknown = RefCell::default();
+        let missing_attributes = RefCell::default();
         Ok(Some(Self {
             deployment,
             adopted,
@@ -107,7 +112,7 @@ impl<'d> StackSurvey<'d> {
             readings,
             requested,
             unidentified: BTreeSet::new(),
-            unknown,
+            missing_attributes,
         }))
     }
 
@@ -115,6 +120,7 @@ impl<'d> StackSurvey<'d> {
         ValueSources { resources: self, imports: &self.deployment.planned.plan.imports }
     }
 
+    /// Evaluates the properties of a resource. This adds the attributes that they lack to `missing_attributes`.
     fn properties(&self, address: &ResourceAddress) -> Node {
         // Planning has already evaluated the properties without an error.
         self.tree.properties(address, self.value_sources()).unwrap_or_else(|_| Node::literal(&json!({})))
@@ -133,16 +139,18 @@ impl<'d> StackSurvey<'d> {
         let mut reads = Vec::new();
         let mut visited = BTreeSet::new();
         while let Some(step) = waiting.pop() {
+            // An *opaque* resource, such as a custom resource, is managed by a third party, and cannot be read.
             if step.provisioner.is_opaque() || self.requested.contains(&step.id) || !visited.insert(&step.id)
             {
                 continue;
             }
 
-            self.unknown.take();
-            if let Some(read) = self.read_for_step(step) {
+            // Clear the set, so that it then has only the attributes that this resource lacks.
+            self.missing_attributes.take();
+            if let Some(read) = self.identify_resource(step) {
                 reads.push(read);
             } else {
-                let needed = self.unknown.take();
+                let needed = self.missing_attributes.take();
                 if needed.is_empty() && self.properties(&step.id).unknown().is_none() {
                     self.unidentified.insert(&step.id);
                 }
@@ -155,7 +163,7 @@ impl<'d> StackSurvey<'d> {
 
     /// Returns the read for the resource of a step, or `None` while its identifier depends on an unknown value. To
     /// detect that, the identifier is computed twice, with different placeholders for the unknown values.
-    fn read_for_step(&self, step: &Step) -> Option<ResourceRead> {
+    fn identify_resource(&self, step: &Step) -> Option<ResourceRead> {
         let properties = self.properties(&step.id);
         let mut state = self.record.resource(&step.id)?;
         let with_other_unknowns = self.addresses(step, &properties.with_underscores_for_unknowns())?;
@@ -219,7 +227,10 @@ impl<'d> StackSurvey<'d> {
             properties.iter().map(|(id, value)| (*id, value.preview())).collect();
         let unidentified = self.unidentified.iter().filter_map(|id| self.steps.get(id));
         let mut errors: Vec<Error> = unidentified.map(|step| self.no_identifier(step)).collect();
-        for (id, name) in self.unknown.take() {
+
+        // Choose the attributes to ask CloudFormation for: those of opaque and of deleted resources, which no read can
+        // provide.
+        for (id, name) in self.missing_attributes.take() {
             let (Some(step), Some(resource_properties)) = (self.steps.get(&id), properties.get(&id)) else {
                 continue;
             };
@@ -259,6 +270,7 @@ impl<'d> StackSurvey<'d> {
         )
     }
 
+    /// Returns `Stack.LogicalId`, for messages.
     fn qualified(&self, address: &ResourceAddress) -> String {
         format!("{}.{address}", self.deployment.stack.key().stack)
     }
@@ -281,7 +293,7 @@ impl<'d> StackSurvey<'d> {
 
         // CloudFormation resolves no references to secrets for a handler or for an instance.
         if schema::is_custom(&step.type_name) {
-            return is_unadopted(step);
+            return stays_in_cloudformation(step);
         }
         if step.provisioner.has_own_stack()
             && (uses_attribute(&properties["UserData"]) || uses_attribute(&properties["Metadata"]))
@@ -312,7 +324,7 @@ impl<'d> StackSurvey<'d> {
         previews: &BTreeMap<&ResourceAddress, Value>,
     ) -> UsedAttribute {
         let uses = AttributeUses::find(&self.tree, &step.id, name);
-        let placeholder = pending(&step.id, name).preview();
+        let placeholder = attribute_placeholder(&step.id, name).preview();
         let is_needed_as_text = previews.iter().any(|(id, properties)| {
             self.needs_plain_text(
                 id,
@@ -323,15 +335,15 @@ impl<'d> StackSurvey<'d> {
         });
 
         // Only CDK's own custom resources have to stay in CloudFormation, and their attributes are not secret.
-        let is_documented = if schema::is_custom(&step.type_name) {
-            is_unadopted(step)
+        let is_known_to_be_public = if schema::is_custom(&step.type_name) {
+            stays_in_cloudformation(step)
         } else {
             schema::is_listed(&step.type_name)
         };
 
         let visibility = if schema::minted_secrets(&step.type_name).contains(&name) {
             Visibility::Secret
-        } else if is_documented || is_needed_as_text || uses.names_secret {
+        } else if is_known_to_be_public || is_needed_as_text || uses.names_secret {
             Visibility::Plain
         } else if is_credential(&step.desired, name, &Value::Null) {
             Visibility::Secret
@@ -350,7 +362,8 @@ impl<'d> StackSurvey<'d> {
     }
 }
 
-fn is_unadopted(step: &Step) -> bool {
+/// Whether cdkd cannot take the resource over, so that it remains in the CloudFormation stack.
+fn stays_in_cloudformation(step: &Step) -> bool {
     step.identifier.as_ref().is_some_and(|id| is_unadoptable(&step.type_name, id, &step.desired))
 }
 

@@ -67,6 +67,7 @@ document!(ProbedAttributes, "attributes.json", execution);
 pub struct Probing {
     /// The name of the secret that has the attributes.
     pub secret: String,
+    /// The attributes to get from this stack.
     wanted: Vec<UsedAttribute>,
     /// The probes that failed both as a string and as a list, and were given up.
     untold: Vec<Probe>,
@@ -85,6 +86,7 @@ impl Probing {
         probes::secret_name(template).unwrap_or_default().clone_into(&mut self.secret);
         let succeeded = probes::listed(template);
 
+        // A probe of the last update has failed if the template does not have it now.
         let mut failed = match self.sent.take() {
             Some(sent) if self.secret.is_empty() && sent.is_empty() => return Err(cannot_create_secret()),
             // Not even the secret exists. An update without probes shows whether the probes caused the failure.
@@ -93,6 +95,8 @@ impl Probing {
         };
         failed.retain(|probe| !succeeded.contains(probe));
 
+        // Retry the first half of a failed batch. Retry a single probe as a list, and give it up if that has failed
+        // too.
         match &failed[..] {
             [] => {}
             [only] if only.is_list => self.untold.push(only.clone()),
@@ -103,6 +107,7 @@ impl Probing {
             }
         }
 
+        // Nothing is to be retried, so send all probes that have neither succeeded nor been given up.
         let mut unprobed = Vec::new();
         for UsedAttribute { logical_id, name, .. } in wanted {
             if !succeeded
@@ -182,12 +187,15 @@ impl ProbedResource<'_> {
 /// The error has the code of the first obstacle.
 pub fn list_obstacles(obstacles: Vec<Error>) -> Result<()> {
     let Err(error) = Error::all(obstacles) else { return Ok(()) };
-    let each = error.each();
-    if each.len() < 2 {
+    let single_errors = error.each();
+    if single_errors.len() < 2 {
         return Err(error);
     }
-    let lines = each.iter().map(|obstacle| format!("\n- {}", obstacle.to_string().replace("\nhint: ", "; ")));
-    let message = format!("the adoption has {} obstacles:{}", each.len(), lines.collect::<Vec<_>>().concat());
+    let lines = single_errors
+        .iter()
+        .map(|obstacle| format!("\n- {}", obstacle.to_string().replace("\nhint: ", "; ")));
+    let message =
+        format!("the adoption has {} obstacles:{}", single_errors.len(), lines.collect::<Vec<_>>().concat());
     Err(error.with_message(message).hint("resolve all of them, and start the adoption again"))
 }
 

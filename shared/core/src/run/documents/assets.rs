@@ -159,6 +159,7 @@ pub fn missing_assets<'f>(assets: &BTreeSet<String>, files: impl Iterator<Item =
     let mut missing: BTreeSet<&str> =
         assets.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
     for file in files {
+        // Tick off the file itself, and each folder above it.
         for end in file.match_indices('/').map(|(index, _)| index).chain([file.len()]) {
             missing.remove(file.get(..end).unwrap_or_default());
         }

@@ -93,7 +93,7 @@ impl Begun {
         self.withdrawing.get(path).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Returns the paths of the nested stacks that were on record.
+    /// Returns the paths of the nested stacks that were on record. `withdrawing` has a key for each of them.
     pub fn nested(&self) -> impl Iterator<Item = &StackPath> {
         self.withdrawing.keys().filter(|path| !path.is_root())
     }

@@ -58,6 +58,7 @@ impl Constructs {
 
     /// If an error is about a resource, adds the construct path and the place in the app's source that creates it.
     pub fn locate(&self, error: Error) -> Error {
+        // An error that combines several errors is located part by part.
         if error.each().len() > 1 {
             return Error::all(error.each().iter().map(|one| self.locate(one.clone())).collect())
                 .err()
@@ -77,6 +78,8 @@ impl Constructs {
         }
     }
 
+    /// Returns the construct of the resource that the details of an error name, unless the error has its construct
+    /// already.
     fn construct_in_error(&self, Cause { details, .. }: &Cause) -> Option<&Construct> {
         let text = |name: &str| details.get(name)?.as_str();
         if text("construct").is_some() {

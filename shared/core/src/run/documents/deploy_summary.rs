@@ -46,10 +46,12 @@ impl Format for DeploySummary {
     Option => #[serde(default, skip_serializing_if = "is_default")],
     String => #[serde(default, skip_serializing_if = "is_default")],
 )]
+/// One stack of a run, as the summary describes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct LoggedStack {
+    /// The name and region of the stack, and the stacks of the run that it needs.
     #[serde(flatten)]
     pub place: StackOfLevel,
     /// The app that owns the stack.
@@ -112,6 +114,7 @@ impl DeploySummary {
     /// # Errors
     /// Returns `InvalidState` or `UnsupportedStateVersion` for a document that this version of cdkd cannot read.
     pub fn read(run: &LoggedRun, body: &[u8]) -> Result<Self> {
+        // A run without an owner is not in the log. Its key is that of an entry in the history of a stack.
         let read = match run.owner {
             Some(_) => format::read(body),
             None => format::read(body).map(|entry| Self::from_entry(run, entry)),

@@ -46,6 +46,7 @@ impl Format for Entry {
     const VERSION: u64 = 1;
 }
 
+/// What a run was about to do to one resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Change {
@@ -78,10 +79,10 @@ pub struct StoredEntry {
     /// Whether the run has rolled the stack back itself, after a failure or an alarm.
     #[serde(default, rename = "isUndone", skip_serializing_if = "std::ops::Not::not")]
     pub is_rolled_back: bool,
-    /// The alarms and, below, the expiry of a stack that leaves the app. A rollback restores them from here, because
-    /// no revision has them.
+    /// The alarms of a stack that leaves the app. A rollback restores them from here, because no revision has them.
     #[serde(default, rename = "rollbackTriggers", skip_serializing_if = "Option::is_none")]
     pub rollback_triggers: Option<RollbackTriggers>,
+    /// The expiry of such a stack, in milliseconds since 1970.
     #[serde(default, rename = "expiresAt", skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<i64>,
 }
@@ -90,6 +91,7 @@ impl Format for StoredEntry {
     const VERSION: u64 = Entry::VERSION;
 }
 
+/// What becomes of a resource that leaves the stack.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Removal {
@@ -120,6 +122,8 @@ impl StoredEntry {
             let Removal::Retained(state) = removal else { return None };
             let earlier_id =
                 self.found.iter().flatten().find(|(_, other)| *other == identity).map(|(id, _)| id);
+
+            // If a redeploy retains a resource that the last deploy had, or may have had, the user has released it.
             if kind == RunKind::Redeploy && (earlier_id.is_some() || self.found.is_none()) {
                 return None;
             }

@@ -42,7 +42,9 @@ pub struct PlanDocument {
     pub imports: Imported,
     pub lookups: LookupResults,
     pub publishes: bool,
+    /// The paths of the templates that the deployed revision already has: `stored_templates` in the plan.
     pub kept: Vec<StackPath>,
+    /// The removed exports that stay until the clean-up.
     pub held: Vec<ExportName>,
     /// [`Coordination::exports_of_replaced`] and [`Coordination::steps_replacing_held`] in one list.
     pub replaced: Vec<String>,
@@ -68,6 +70,7 @@ pub struct PlanDocument {
     pub awaits_dependents: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offers: Option<BTreeSet<String>>,
+    /// For a stack that has created resources early, the time at which its ordinary deploy began.
     #[serde(default, rename = "earlyUntil", skip_serializing_if = "Option::is_none")]
     pub early_until: Option<Timestamp>,
     /// The construct paths of the resources to delete, by their ids. The progress needs them, because the app no longer has them.
@@ -136,6 +139,7 @@ impl PlanDocument {
     }
 
     pub fn into_plan(self) -> Plan {
+        // Split the list again: a name is the id of a step if the plan has such a step, and otherwise an export.
         let (steps, exports): (Vec<String>, Vec<String>) =
             self.replaced.into_iter().partition(|name| self.applies.iter().any(|step| step.id == *name));
         let coordination = Coordination {

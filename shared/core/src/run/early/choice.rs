@@ -43,6 +43,9 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
     let mut changing: BTreeMap<String, &Deployment> =
         plan.deployments().map(|deployment| (id_in_run(deployment.stack.key()), deployment)).collect();
     changing.retain(|id, _| prepared.get(id).is_none_or(|stack| !stack.unchanged));
+
+    // Producers come before their consumers, so each stack can inherit the upstream stacks and barriers of its
+    // producers.
     let mut upstreams: BTreeMap<String, Upstream> = BTreeMap::new();
     for stack in plan.config.levels.iter().flatten() {
         let stack_id = id_in_run(&stack.key());
@@ -58,7 +61,7 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
         upstream.all.extend(needs.iter().cloned());
 
         if let Some(deployment) = changing.get(&stack_id).filter(|deployment| is_new(deployment)) {
-            upstream.barriers.extend(unreferenced(deployment, &needs, &upstream.all));
+            upstream.barriers.extend(dependencies_without_values(deployment, &needs, &upstream.all));
             if let Some(start) = early_start(deployment, needs, &upstream)? {
                 ask_for_values(&start, &upstream, prepared);
                 prepared.entry(stack_id.clone()).or_default().early = Some(start);
@@ -67,6 +70,7 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
             // An update can change which resource a name refers to, so later stacks wait for it.
             upstream.barriers = BTreeSet::from([stack.key()]);
         } else {
+            // This stack is unchanged. The stacks after it wait for all changing stacks before it.
             upstream.barriers.extend(upstream.all.iter().cloned());
         }
         upstreams.insert(stack_id, upstream);
@@ -74,6 +78,7 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
     Ok(())
 }
 
+/// Whether the stack has no record, and its plan only creates new resources.
 fn is_new(Deployment { stack, planned }: &Deployment) -> bool {
     let is_create = |step: &Step| step.operation == Operation::Create && step.restores.is_none();
     stack.before(&StackPath::ROOT).is_none() && planned.plan.steps().all(is_create)
@@ -81,18 +86,21 @@ fn is_new(Deployment { stack, planned }: &Deployment) -> bool {
 
 /// Returns the stacks on which a stack depends without using a value. It is unknown what it needs from them, so they
 /// become barriers.
-fn unreferenced(
+fn dependencies_without_values(
     deployment: &Deployment,
     needs: &BTreeSet<RecordKey>,
     upstream: &BTreeSet<RecordKey>,
 ) -> BTreeSet<RecordKey> {
     let reads = deployment.stack.reads();
-    let referenced =
-        uses(deployment, &reads, upstream).iter().map(|used| root_stack_of(&used.key.producer)).collect();
+    let referenced = uses_of_upstream_values(deployment, &reads, upstream)
+        .iter()
+        .map(|used| root_stack_of(&used.key.producer))
+        .collect();
     let declared = &deployment.stack.stack.inputs.config.depends_on & upstream;
     &(&declared | needs) - &referenced
 }
 
+/// Notes in `prepared` which outputs each producer has to offer for this early start.
 fn ask_for_values(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeMap<String, PreparedStack>) {
     // Even a producer that offers no value gets an empty list. That makes its rollback wait for the early creates,
     // which may refer to its resources by a literal name.
@@ -103,6 +111,8 @@ fn ask_for_values(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeM
     }
 }
 
+/// Returns the early start of a new stack, or `None` if it can create nothing early. `needs` are the changing stacks on
+/// which it depends directly.
 fn early_start(
     deployment: &Deployment,
     needs: BTreeSet<RecordKey>,
@@ -128,14 +138,23 @@ fn early_start(
     }
 
     let template = &tree.stack(&StackPath::ROOT)?.template;
-    let root_uses =
-        stack.own_reads.get("").map(|reads| uses(deployment, reads, &upstream.all)).unwrap_or_default();
+
+    // The empty path is that of the root template. Resources of nested stacks are never created early.
+    let root_uses = stack
+        .own_reads
+        .get("")
+        .map(|reads| uses_of_upstream_values(deployment, reads, &upstream.all))
+        .unwrap_or_default();
+
+    // A resource qualifies only if all its dependencies do. It needs the values that it uses itself, and those that its
+    // dependencies need.
     let mut creates: BTreeMap<ResourceAddress, BTreeSet<OutputKey>> = BTreeMap::new();
     for step in planned.plan.applies.iter().filter(|step| is_harmless(step, template)) {
-        let inherited: Option<Vec<_>> = step.needs.iter().map(|need| creates.get(need)).collect();
-        let Some(inherited) = inherited else { continue };
+        let values_of_dependencies: Option<Vec<_>> =
+            step.needs.iter().map(|need| creates.get(need)).collect();
+        let Some(values_of_dependencies) = values_of_dependencies else { continue };
         let direct_values = root_uses.iter().filter(|used| used.is_in(&step.address)).map(|used| &used.key);
-        let values = direct_values.chain(inherited.into_iter().flatten()).cloned().collect();
+        let values = direct_values.chain(values_of_dependencies.into_iter().flatten()).cloned().collect();
         creates.insert(step.id.clone(), values);
     }
 
@@ -144,7 +163,7 @@ fn early_start(
     }
 
     let reads = stack.reads();
-    let all_uses = uses(deployment, &reads, &upstream.all);
+    let all_uses = uses_of_upstream_values(deployment, &reads, &upstream.all);
     Ok(Some(EarlyStart {
         creates,
         barriers: upstream.barriers.clone(),
@@ -179,7 +198,11 @@ impl Use<'_> {
 }
 
 /// Returns the imports and output reads whose values come from the `upstream` stacks.
-fn uses<'r>(deployment: &Deployment, reads: &'r Reads, upstream: &BTreeSet<RecordKey>) -> Vec<Use<'r>> {
+fn uses_of_upstream_values<'r>(
+    deployment: &Deployment,
+    reads: &'r Reads,
+    upstream: &BTreeSet<RecordKey>,
+) -> Vec<Use<'r>> {
     let imports = &deployment.planned.plan.imports;
     let account = deployment.stack.routing.account.as_str();
     let mut uses = Vec::new();

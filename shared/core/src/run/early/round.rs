@@ -3,6 +3,9 @@
 //! The stack's *turn* comes when its *producers*, the stacks that it depends on, are deployed. Until then, the
 //! producers *offer* each output as soon as it exists. In each round, `resolve` plans the resources whose values are
 //! available, and `provision` creates them. *Barriers* are the stacks that have to finish before the first round.
+//!
+//! An [`EarlyStart`] is made once for each such stack. Its `creates` map each early resource to the outputs that it
+//! needs, its `needs` are the direct producers, and its `sources` are the stacks whose values the templates use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +50,8 @@ impl Producers {
         }
     }
 
-    fn has(&self, value: &OutputKey) -> bool {
+    /// Whether an output can be used: its stack has been deployed, or offers it already.
+    fn has_value(&self, value: &OutputKey) -> bool {
         self.has_succeeded(&root_stack_of(&value.producer))
             || self.offered(&value.producer).is_some_and(|offered| offered.outputs.contains_key(&value.name))
     }
@@ -85,7 +89,8 @@ impl EarlyStart {
         if !self.barriers.iter().all(|key| producers.has_succeeded(key)) {
             return BTreeSet::new();
         }
-        let ready = self.creates.iter().filter(|(_, values)| values.iter().all(|value| producers.has(value)));
+        let ready =
+            self.creates.iter().filter(|(_, values)| values.iter().all(|value| producers.has_value(value)));
         ready.map(|(id, _)| id.clone()).collect()
     }
 
@@ -107,6 +112,8 @@ impl EarlyStart {
         let plan = &mut planned.plan;
         plan.applies.retain(|step| self.creates.contains_key(&step.id));
         plan.nested.clear();
+
+        // Only the root stack, which has the empty path, remains. It changes no export yet.
         planned.parts.retain(|path, _| path.is_empty());
         for part in planned.parts.values_mut() {
             part.difference = Difference::default();

@@ -42,6 +42,7 @@ pub struct DataGuard {
     pub allowed: Vec<String>,
 }
 
+/// A plan that somebody has reviewed, and that the run has to match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ApprovedPlan {
     /// What the plan of each stack was made from, by the id of the stack.
@@ -73,6 +74,7 @@ impl Guards {
         }
     }
 
+    /// Whether the stack may lose data only in the resources that `--allow-data-loss` names.
     pub(crate) fn guards_data(&self, key: &RecordKey) -> bool {
         self.data.refuses_loss || self.rules.guards_data(key)
     }

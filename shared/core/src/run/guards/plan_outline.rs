@@ -77,10 +77,13 @@ impl PlanOutline {
         now.steps.iter().all(|step| self.allows_operation(step) && self.allows_removal(step))
     }
 
+    /// Returns the approved steps for the same logical id as `step`.
     fn steps_for<'s>(&'s self, step: &'s StepOutline) -> impl Iterator<Item = &'s StepOutline> {
         self.steps.iter().filter(|approved| approved.address == step.address)
     }
 
+    /// Whether the operation of a current step was approved. The approved step must have started from the same state,
+    /// unless an open call has changed that state since.
     fn allows_operation(&self, step: &StepOutline) -> bool {
         use Operation::{Adopt, Check, Create, Delete, Note, Replace, Retain, Update};
 
@@ -102,6 +105,7 @@ impl PlanOutline {
         }
     }
 
+    /// Whether the approved plan allows what a current step does to the resource that it replaces or removes.
     fn allows_removal(&self, step: &StepOutline) -> bool {
         let Some(removal) = &step.removal else { return true };
 
@@ -140,6 +144,8 @@ impl StepOutline {
 }
 
 impl Removal {
+    /// Whether this approved removal allows the current one: it concerns the same resource in the same way, and loses
+    /// no more data.
     fn covers(&self, now: &Self) -> bool {
         self.identity == now.identity
             && self.is_retained == now.is_retained

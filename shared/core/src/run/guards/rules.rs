@@ -24,7 +24,7 @@ const FORMAT_VERSION: u64 = 1;
 const MAX_LISTED: usize = 10;
 const LONGEST_REASON: usize = 500;
 
-/// Each list has patterns of stack names.
+/// The rules of an installation. Each list has glob patterns of stack names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Rules {

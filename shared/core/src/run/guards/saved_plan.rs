@@ -25,7 +25,7 @@ use crate::run::id_in_run;
 use crate::stack_plan::Plan;
 use crate::state::Record;
 
-const OTHER_RECORD: &str = "the state of the stack has changed since the plan was made";
+const RECORD_HAS_CHANGED: &str = "the state of the stack has changed since the plan was made";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SavedPlan {
@@ -46,10 +46,15 @@ impl Format for SavedPlan {
 /// The digests of everything that decides the plan of a stack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Basis {
+    /// The state records of the stack.
     record: Digest,
+    /// The values that the stack reads from stacks outside of the run.
     imports: Digest,
+    /// The values that were looked up in the account, such as SSM parameters.
     lookups: Digest,
+    /// The templates and the other settings.
     templates: Digest,
+    /// The planned operation of each resource.
     steps: Digest,
     /// The ids of the *readers* (stacks that use `Fn::GetStackOutput`) that may lose a resource by this plan. Plans
     /// of earlier versions of cdkd lack this field.
@@ -74,15 +79,19 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
     let id = id.ok_or_else(|| {
         forms::DEPLOY.wrong_field("planId", "a plan id of 40 characters, as printed with the plan")
     })?;
+
+    // Reduce the input to the fields that are forbidden beside `planId`: those that decide what changes, except the
+    // ones about data loss. Fields with default values are not serialized, so any field that remains in the JSON is an
+    // error.
     let Options { dry_run, publish_only, .. } = given.start.options;
     given.start.allow_data_loss.clear();
 
-    let mut others = planned_part(given);
-    others.start.options =
-        Options { dry_run, publish_only, on_data_loss: OnDataLoss::Allow, ..others.start.options };
-    let others = json!(others);
-    let options = others["options"].as_object().into_iter().flat_map(|options| options.keys());
-    match options.chain(others.as_object().into_iter().flat_map(|fields| fields.keys())).next() {
+    let mut forbidden = planned_part(given);
+    forbidden.start.options =
+        Options { dry_run, publish_only, on_data_loss: OnDataLoss::Allow, ..forbidden.start.options };
+    let forbidden = json!(forbidden);
+    let options = forbidden["options"].as_object().into_iter().flat_map(|options| options.keys());
+    match options.chain(forbidden.as_object().into_iter().flat_map(|fields| fields.keys())).next() {
         Some(field) => Err(Error::new(
             Code::InvalidInput,
             format!("`{field}` cannot be set when a saved plan is deployed"),
@@ -144,6 +153,8 @@ impl SavedPlan {
         let mut input = given.clone();
         input["planId"] = Value::Null;
         input["options"]["requireApproval"] = json!(Approval::Never);
+
+        // Saved objects and lists are merged into the given ones. Any other saved value replaces the given one.
         for (field, saved) in self.input.as_object().into_iter().flatten() {
             match (&mut input[field], saved) {
                 (Value::Object(options), Value::Object(saved)) => options.extend(saved.clone()),
@@ -160,6 +171,7 @@ impl SavedPlan {
     }
 }
 
+/// Returns the plan id for the bytes of a plan: the beginning of their digest.
 pub(crate) fn id_of(body: &[u8]) -> String {
     Digest::compute(body).to_string().chars().take(PLAN_ID_LENGTH).collect()
 }
@@ -262,7 +274,7 @@ impl Basis {
         };
 
         let parts = [
-            (has_other_record, OTHER_RECORD),
+            (has_other_record, RECORD_HAS_CHANGED),
             (self.imports != now.imports, "a value that it imports has changed"),
             (self.lookups != now.lookups, "a value that it looks up in the AWS account has changed"),
             (self.templates != now.templates, "its template or the location of its assets has changed"),
@@ -283,7 +295,7 @@ pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey,
             .get(&id_in_run(key))
             .map_or(Some("it was not planned"), |planned| planned.change(now))?;
         let error = outdated(&format!("{key}: {change}"));
-        Some(if change == OTHER_RECORD { with_changed_stack(error, key) } else { error })
+        Some(if change == RECORD_HAS_CHANGED { with_changed_stack(error, key) } else { error })
     });
     Error::all(changed.collect())
 }

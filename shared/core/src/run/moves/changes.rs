@@ -7,6 +7,9 @@
 //! 2. Once all departures are saved, [`arrivals`] are written straight into the records, where other stacks can see
 //!    them. From this write on, the resource belongs to its new stack.
 //! 3. The deploy of the stacks finishes the moves. Moves that are undone after an alarm end with [`returns`] instead.
+//!
+//! [`Change::Later`] adds a pending delete to a record, and [`Change::Forget`] removes one. A move *crosses* if it goes
+//! to another stack.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +32,8 @@ use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 /// Returns the changes of the first phase for the stack `key`.
 pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     let put = |(address, state): (ResourceAddress, ResourceState)| Change::Put { address, state };
+
+    // Record the nested stacks into which resources are going to move, if they are new.
     let nested: IndexMap<_, _> =
         moves.iter().filter(|moved| moved.enters(key)).flat_map(|moved| &moved.nested).collect();
     let mut changes: Vec<Change> = tree::missing(record, nested).into_iter().map(put).collect();
@@ -39,7 +44,7 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     }
 
     // Returns the id that a dependency has after the moves within this stack.
-    let renamed = |id: ResourceAddress| {
+    let id_after_moves = |id: ResourceAddress| {
         // If two resources have swapped their ids already, the dependencies have their new names too.
         let is_swapped = |moved: &Move| record.view(&id).is_some_and(|state| state.id() != moved.physical_id);
         let rename = outgoing
@@ -49,7 +54,7 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     };
 
     // Returns the change that puts a resource at its new id, or marks it as departed to another stack.
-    let leave = |id: &ResourceAddress, state: ResourceState, leaving: &Move| {
+    let change_for_move = |id: &ResourceAddress, state: ResourceState, leaving: &Move| {
         if leaving.crosses() {
             Change::Later(pending(id, &state.departed(&leaving.to)))
         } else {
@@ -58,25 +63,31 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     };
 
     // A resource that left in an earlier run but has not arrived may get another destination.
-    for (left, to) in record.departures() {
+    for (departure, to) in record.departures() {
         let is_redirected = |moved: &&&Move| {
-            moved.from.address() == left.address() && moved.physical_id == left.state.id() && moved.to != to
+            moved.from.address() == departure.address()
+                && moved.physical_id == departure.state.id()
+                && moved.to != to
         };
         if let Some(leaving) = outgoing.iter().find(is_redirected) {
-            changes
-                .extend([Change::Forget(left.clone()), leave(left.address(), left.state.clone(), leaving)]);
+            changes.extend([
+                Change::Forget(departure.clone()),
+                change_for_move(departure.address(), departure.state.clone(), leaving),
+            ]);
         }
     }
 
     // One resource may take the logical id that another leaves, so all removals come before the insertions.
-    let mut placed = Vec::new();
+    let mut insertions = Vec::new();
     for (id, recorded) in record.resource_states() {
         if evicts(key, moves, id, recorded) {
             continue;
         }
 
         let mut state = recorded.clone();
-        state.set_dependencies(&recorded.dependency_list().into_iter().map(renamed).collect::<Vec<_>>());
+        state.set_dependencies(
+            &recorded.dependency_list().into_iter().map(id_after_moves).collect::<Vec<_>>(),
+        );
         let Some(leaving) =
             outgoing.iter().find(|moved| moved.from.address() == id && moved.physical_id == state.id())
         else {
@@ -93,9 +104,9 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
             state.add_former_outputs(outputs_naming(key, record, id, recorded));
         }
         changes.push(Change::Remove { address: id.to_owned() });
-        placed.push(leave(id, state, leaving));
+        insertions.push(change_for_move(id, state, leaving));
     }
-    changes.extend(placed);
+    changes.extend(insertions);
     changes
 }
 
@@ -127,6 +138,8 @@ fn outputs_naming(
     address: &ResourceAddress,
     state: &ResourceState,
 ) -> ReadValues {
+    // Nothing is deleted here. `DeletedResources` is used because it can find the id and the attributes of a resource
+    // in a value.
     let resource =
         DeletedResources::new(record, [address.to_owned()].into(), &[(address, String::new(), state)]);
     let outputs = record.outputs().into_iter().filter(|(_, value)| resource.found_in(value).next().is_some());
@@ -144,14 +157,14 @@ fn outputs_naming(
 
 /// Returns the resources that have departed from a stack in these moves, each with its move.
 pub fn in_transit(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<(Move, ResourceState)> {
-    let with_move = record.departures().into_iter().filter_map(|(left, to)| {
+    let with_move = record.departures().into_iter().filter_map(|(departure, to)| {
         let is_move_of_resource = |moved: &&Move| {
             moved.leaves(key)
-                && moved.from.address() == left.address()
+                && moved.from.address() == departure.address()
                 && moved.to == to
-                && moved.physical_id == left.state.id()
+                && moved.physical_id == departure.state.id()
         };
-        Some((moves.iter().find(is_move_of_resource)?.clone(), left.state))
+        Some((moves.iter().find(is_move_of_resource)?.clone(), departure.state))
     });
     with_move.collect()
 }
@@ -165,36 +178,40 @@ pub fn arrivals(
 ) -> Vec<Change> {
     let mut changes = Vec::new();
     // Maps each resource of the stack to the arriving resources that it refers to.
-    let mut used = IndexMap::<&ResourceAddress, Vec<ResourceAddress>>::new();
+    let mut arrivals_by_user = IndexMap::<&ResourceAddress, Vec<ResourceAddress>>::new();
     for (moved, state) in
         in_transit.iter().filter(|(moved, _)| moved.enters(key) && record.view(moved.to.address()).is_none())
     {
         // If the resource returns to this stack, the record may still have its departure.
-        let earlier = record.departures().into_iter().filter(|(left, _)| left.state.has_same_id(state));
-        let earlier: Vec<_> = earlier.map(|(left, _)| left).collect();
+        let earlier_departures =
+            record.departures().into_iter().filter(|(departure, _)| departure.state.has_same_id(state));
+        let earlier_departures: Vec<_> = earlier_departures.map(|(departure, _)| departure).collect();
         // Its earlier dependencies in this stack apply again, as far as they still exist.
         let mut dependencies: Vec<ResourceAddress> =
-            earlier.iter().flat_map(|left| left.state.dependency_list()).collect();
+            earlier_departures.iter().flat_map(|departure| departure.state.dependency_list()).collect();
         dependencies.retain(|address| record.view(address).is_some());
-        changes.extend(earlier.into_iter().map(Change::Forget));
-        let came_along = |address: &ResourceAddress| {
+        changes.extend(earlier_departures.into_iter().map(Change::Forget));
+
+        // Of its dependencies in the old stack, only those remain that move to this stack too.
+        let new_id_if_moved_along = |address: &ResourceAddress| {
             let found = moves.iter().find(|other| {
                 other.enters(key) && other.from.stack == moved.from.stack && other.from.address() == *address
             });
             found.map(|moved| moved.to.address().clone())
         };
         let mut state = state.clone().arrived(&moved.from, &moved.to);
-        dependencies.extend(state.dependency_list().iter().filter_map(came_along));
+        dependencies.extend(state.dependency_list().iter().filter_map(new_id_if_moved_along));
         state.set_dependencies(&dependencies);
         if moved.crosses() {
             for user in users_of(record, moved.to.address(), &state) {
-                used.entry(user).or_default().push(moved.to.address().clone());
+                arrivals_by_user.entry(user).or_default().push(moved.to.address().clone());
             }
         }
         changes.push(Change::Put { address: moved.to.address().clone(), state });
     }
 
-    for (user, arrived) in used {
+    // Let each user depend on the arrived resources, so that it is deleted before them.
+    for (user, arrived) in arrivals_by_user {
         let Some(mut state) = record.resource(user) else { continue };
         let dependencies: IndexSet<ResourceAddress> =
             state.dependency_list().into_iter().chain(arrived).collect();
@@ -217,11 +234,11 @@ pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Chang
         changes.push(Change::Put { address, state });
     }
 
-    for (left, to) in record.departures() {
+    for (departure, to) in record.departures() {
         let is_moved_resource =
-            |moved: &Move| moved.leaves(key) && moved.to == to && moved.physical_id == left.state.id();
+            |moved: &Move| moved.leaves(key) && moved.to == to && moved.physical_id == departure.state.id();
         if reversed.iter().any(is_moved_resource) {
-            changes.push(Change::Forget(left));
+            changes.push(Change::Forget(departure));
         }
     }
     changes
@@ -243,6 +260,7 @@ pub(super) fn users_of<'r>(
     address: &ResourceAddress,
     arriving: &ResourceState,
 ) -> Vec<&'r ResourceAddress> {
+    // Nothing is deleted here. `DeletedResources` is used because it knows the names that identify a resource.
     let resource = DeletedResources::new(record, BTreeSet::new(), &[(address, String::new(), arriving)]);
     let is_name = |text: &str| resource.identities().any(|name| contains_name(text, name));
     let dependencies_of = |address: &ResourceAddress| {

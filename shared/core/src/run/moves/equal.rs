@@ -4,6 +4,8 @@
 //! The planner evaluates the stacks ([`Mover::evaluate`]) and calls [`Mover::move_equal`] until nothing moves any
 //! more. Each removed resource is paired with each added one, the pairs are ranked by likeness, and unambiguous pairs
 //! move. A *snapshot* (a resource that captures others, such as a Lambda version) can be judged only with the plans.
+//!
+//! A *vacancy* is a logical id that the templates have and the record does not, and a *leaver* is the reverse.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -127,13 +129,14 @@ struct Pair<'m> {
     rank: (Likeness, Distance),
     candidate: Move,
     source: &'m MovingStack,
+    /// Why the move cannot be made, if something prevents it.
     obstacle: Option<String>,
 }
 
 impl Mover {
     /// Whether a resource that may move disappears while one of its type appears. Otherwise nothing has to be evaluated.
     pub fn has_candidates(&self) -> bool {
-        self.has_vacancy_for(|_| true)
+        self.has_vacancy_for(|_any_type| true)
     }
 
     /// Whether [`Self::move_after_plans`] may find anything.
@@ -146,6 +149,7 @@ impl Mover {
 
     /// Whether a resource of an included type disappears while one of the same type appears, and may move unlisted.
     fn has_vacancy_for(&self, includes_type: impl Fn(&ResourceType) -> bool) -> bool {
+        // Moves that no file lists are wanted with `--moves auto`, for a renamed stack, and to finish earlier moves.
         let is_asked = self.is_auto
             || self
                 .stacks
@@ -212,8 +216,9 @@ impl Mover {
     /// Moves each removed resource that matches exactly one of the `newcomers`, unless that newcomer has another
     /// match. Returns whether anything moved, in which case the stacks have to be evaluated again.
     pub fn move_equal(&mut self, newcomers: &[Newcomer]) -> bool {
-        let (mut moves, ambiguities, blocked) =
-            choose(self.pairs(newcomers, |from, to, likeness| self.may_move(from, to, likeness)));
+        let (mut moves, ambiguities, blocked) = choose_moves(
+            self.candidate_pairs(newcomers, |from, to, likeness| self.may_move(from, to, likeness)),
+        );
         self.ambiguities = ambiguities;
         self.blocked = blocked;
         // A resource that can have only one owner may move only if it keeps that owner, which only the plans
@@ -238,12 +243,12 @@ impl Mover {
             let RemovedResource { id, state, .. } = removed;
             let AddedResource { target, new } = added;
             let keeps_id = id.logical_id() == new.id.logical_id();
-            let is_of_api = snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
+            let is_api_deployment = snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
 
             // If the record does not say what the snapshot has captured, its new logical id may stand for new
             // content. Only the move of another resource is a different explanation.
             let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
-            let plan = if is_comparable && (keeps_id || !is_of_api) {
+            let plan = if is_comparable && (keeps_id || !is_api_deployment) {
                 plans.iter().find(|plan| plan.key == target.key)
             } else {
                 None
@@ -262,7 +267,7 @@ impl Mover {
             }
         };
 
-        let (moves, ..) = choose(self.pairs(newcomers, is_current));
+        let (moves, ..) = choose_moves(self.candidate_pairs(newcomers, is_current));
         let has_moved = !moves.is_empty();
         self.make(moves);
         has_moved
@@ -276,6 +281,7 @@ impl Mover {
             return !has_hashed_id(id, state.type_name());
         }
 
+        // Snapshots are left to `move_snapshots`. Pinned resources move only if a mapping file lists them.
         if snapshot(state.type_name()).is_some()
             || source.pinned.contains(id)
             || target.pinned.contains(&new.id)
@@ -283,8 +289,8 @@ impl Mover {
             return false;
         }
 
-        let is_in_stage = source.stage.is_some() && source.stage == target.stage;
-        if self.is_auto && is_in_stage || source.successor.as_ref() == Some(&target.key.stack) {
+        let is_in_same_stage = source.stage.is_some() && source.stage == target.stage;
+        if self.is_auto && is_in_same_stage || source.successor.as_ref() == Some(&target.key.stack) {
             return true;
         }
 
@@ -297,7 +303,7 @@ impl Mover {
 
         // A resource that configures another one follows the move of that resource, if it cannot exist twice or
         // cannot stay.
-        let is_bound = likeness == Likeness::SameName
+        let has_to_follow = likeness == Likeness::SameName
             || companion(state.type_name()).is_some()
             || source.reason.leaves();
         let has_moved = |need: &ResourceAddress| {
@@ -306,11 +312,11 @@ impl Mover {
             // A rename within a stack has changed the dependencies on record too.
             moves.any(|moved| moved.from.address() == need || !moved.crosses() && moved.to.address() == need)
         };
-        is_bound && !holds_data(state.type_name()) && state.depends_on().any(has_moved)
+        has_to_follow && !holds_data(state.type_name()) && state.depends_on().any(has_moved)
     }
 
     /// Returns all eligible pairs of a removed resource and a similar added one.
-    fn pairs(
+    fn candidate_pairs(
         &self,
         newcomers: &[Newcomer],
         is_eligible: impl Fn(RemovedResource<'_>, AddedResource<'_>, Likeness) -> bool,
@@ -347,7 +353,7 @@ impl Mover {
 }
 
 /// Returns the moves that have no rival of the same rank, what is ambiguous, and the moves that something prevents.
-fn choose(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, String)>) {
+fn choose_moves(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, String)>) {
     let mut moves = Vec::new();
     let mut ambiguities = Vec::new();
     let mut blocked = Vec::new();
@@ -449,6 +455,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
         schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [name.as_str()])
     };
 
+    // Otherwise the likeness depends on which properties differ: none, only the tags, or any of a companion.
     match differing.as_slice() {
         [] if has_same_nested_id => Some(Likeness::SameNestedId),
         [only] if is_tags(only) && has_same_nested_id => Some(Likeness::SameNestedIdButForTags),

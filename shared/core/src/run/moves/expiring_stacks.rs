@@ -22,7 +22,8 @@ pub fn inherit(stacks: &mut [UnplannedStack], moves: &[Move]) {
     for (stack, expiry) in stacks.iter_mut().zip(expiries) {
         let Some(expires_at) = expiry else { continue };
         stack.inherited_expiry = expiry;
-        note_deploy(&mut stack.record, false, &stack.stack.pseudo.stack_id);
+        let was_stored = false;
+        note_deploy(&mut stack.record, was_stored, &stack.stack.pseudo.stack_id);
         note_inherited(&mut stack.record, &stack.stack.inputs.config, expires_at);
     }
 }
@@ -62,6 +63,8 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
         latest = latest.max(Some(deploy.expiry()?));
     }
 
+    // If the input sets an expiry too, treat the stack as an existing one (`false`), whose expiry can only be extended
+    // or removed.
     match config.expiry {
         Some(request) => request.lifetime.applied(latest, false, request.requested_at),
         None => latest,
@@ -71,15 +74,18 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
 /// Returns an error for each resource that is imported into an expiring stack, or moves there from a permanent stack.
 pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
     let hint = "deploy with `--expire-in never` to remove the expiry, or put the resource into another stack";
-    let lasts =
+    let is_permanent =
         |stack: &&UnplannedStack| stack.record.deploy().is_none_or(|deploy| deploy.expires_at.is_none());
     let mut errors = Vec::new();
     for stack in stacks.iter().filter(|stack| stack.stack.inputs.config.expires_at(&stack.record).is_some()) {
         let key = stack.key();
-        let is_lasting = |moved: &&Move| stacks.iter().filter(|stack| moved.leaves(stack.key())).all(lasts);
+        let comes_from_permanent_stack =
+            |moved: &&Move| stacks.iter().filter(|stack| moved.leaves(stack.key())).all(is_permanent);
 
-        for Move { from, .. } in
-            moves.iter().filter(|moved| moved.enters(key) && !moved.leaves(key)).filter(is_lasting)
+        for Move { from, .. } in moves
+            .iter()
+            .filter(|moved| moved.enters(key) && !moved.leaves(key))
+            .filter(comes_from_permanent_stack)
         {
             let message = format!(
                 "`{from}` cannot move to {key}, because that stack is set to expire, and the resource would then be \

@@ -44,6 +44,7 @@ impl Mover {
         former.filter_map(|stack| self.refusal_of(stack, allowed)).collect()
     }
 
+    /// Returns the refusal for one former stack, if it would lose resources that it must not lose.
     fn refusal_of(&self, stack: &MovingStack, allowed: &[String]) -> Option<Error> {
         let name = &stack.key.stack;
         let deploy = stack.record.deploy().unwrap_or_default();
@@ -61,6 +62,8 @@ impl Mover {
                 remaining.iter().map(|(id, _)| format!("--allow-data-loss {}", stack.location(id))).collect();
             flags.join(" ")
         };
+
+        // `successor` is the new name of the stack, if the mapping file renames it as a whole.
         let (why, hint) = match &stack.successor {
             None if !stack.record.was_deployed() && departures.is_empty() => (
                 "its failed first deploy left resources that may hold data:".to_owned(),

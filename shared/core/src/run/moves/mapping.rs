@@ -23,9 +23,9 @@ impl Entry {
     fn parse(from: &str, to: &str) -> Result<Self> {
         let location = |text: &str| {
             let (stack, id) = text.split_once('.').unwrap_or((text, ""));
-            let is_whole = !from.contains('.') && !to.contains('.');
+            let renames_stack = !from.contains('.') && !to.contains('.');
             match stack.parse() {
-                Ok(stack) if id.is_empty() == is_whole => {
+                Ok(stack) if id.is_empty() == renames_stack => {
                     Ok(ResourceLocation { stack, logical_id: id.to_owned() })
                 }
                 _ => Err(malformed(text)),
@@ -44,8 +44,10 @@ pub(super) fn malformed(text: &str) -> Error {
         .hint("write the name of the stack in AWS, a dot, and the logical id; in a nested stack, `Stack.Nested~LogicalId`")
 }
 
+/// The entries of all mapping files, as a run in one account and region sees them.
 #[derive(Clone, Debug, Default)]
 pub struct Mapping {
+    /// The entries for this account and region.
     pub own: Vec<Entry>,
     /// The entries for other accounts and regions, each with the name of its environment.
     pub foreign: Vec<(Entry, String)>,
@@ -84,6 +86,7 @@ impl Mapping {
         entry: &Entry,
         is_in_app: impl Fn(&ResourceLocation) -> bool,
     ) -> ResourceLocation {
+        // The next location comes from an entry for this resource, or else from a rename of its stack.
         let next = |location: &ResourceLocation| {
             let listed = self.own.iter().find(|entry| entry.from == *location).map(|entry| entry.to.clone());
             let renamed =
@@ -92,6 +95,8 @@ impl Mapping {
                 .or(renamed
                     .map(|entry| ResourceLocation { stack: entry.to.stack.clone(), ..location.clone() }))
         };
+
+        // The limit ends a cycle, such as two resources that swap their ids.
         let mut chain = std::iter::successors(Some(entry.to.clone()), next).take(self.own.len() + 1);
         chain.find(is_in_app).unwrap_or_else(|| entry.to.clone())
     }

@@ -8,6 +8,12 @@
 //!
 //! The function `resolve` decides the moves, `save-state` writes them to the real records with [`changes`], and
 //! `lifecycle::between_stacks::moves` protects the resources in between. `former` handles renamed stacks.
+//!
+//! The order of calls is: [`Mover::new`], [`Mover::take_input`], [`Mover::add_partner`] for each partner,
+//! [`Mover::move_listed`], the rounds of `equal`, and at last [`Mover::account_for_entries`] and [`Mover::refusals`].
+//!
+//! Until a move between stacks is finished, the old record has a *departure* (a pending delete that names the
+//! destination), and the state in the new record has an *arrival* (which names the origin).
 
 pub mod changes;
 mod equal;
@@ -50,6 +56,7 @@ use crate::state::tree::NESTED;
 use crate::state::{PendingDelete, Record, ResourceLocation, ResourceState};
 use crate::template::Template;
 
+/// The move of one deployed resource to another logical id or stack of its region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Move {
@@ -195,8 +202,8 @@ impl Moves {
     }
 }
 
-#[derive(Clone, Debug)]
 /// A stack of the run, with a copy of its record in which the moves are made.
+#[derive(Clone, Debug)]
 struct MovingStack {
     key: RecordKey,
     reason: StackReason,
@@ -293,9 +300,11 @@ pub struct Mover {
     stacks: Vec<MovingStack>,
     /// The records of stacks outside of the run that take part in unfinished or listed moves.
     partners: Vec<(RecordKey, Record)>,
+    /// The entries of the mapping files, once for each region of the run.
     mappings: Vec<(Mapping, Region)>,
     /// Whether equal resources move although no mapping file lists them.
     pub is_auto: bool,
+    /// The moves that have been made in the copies of the records so far.
     pub moves: Vec<Move>,
     /// The groups of equal resources for which the last round could not decide the moves.
     pub ambiguities: Vec<Ambiguity>,
@@ -326,9 +335,9 @@ impl Mover {
 
         mover.move_back();
         if Safeguard::ResumeMoves.is_on() {
-            mover.make(mover.unfinished());
+            mover.make(mover.moves_to_resume());
         }
-        mover.find_strays();
+        mover.update_strays();
         Ok(mover)
     }
 
@@ -385,9 +394,10 @@ impl Mover {
     /// Adds the record of one of the [partners](Self::partners).
     pub fn add_partner(&mut self, key: RecordKey, record: Record) {
         self.partners.push((key, record));
-        self.find_strays();
+        self.update_strays();
     }
 
+    /// Returns the record of a stack of the run, or of a partner.
     fn record_of(&self, stack: &StackName, region: &Region) -> Option<&Record> {
         let in_run = self.stacks.iter().map(|stack| (&stack.key, &stack.record));
         let mut records = in_run.chain(self.partners.iter().map(|(key, record)| (key, record)));
@@ -395,13 +405,15 @@ impl Mover {
     }
 
     /// Updates the `strays` of all stacks.
-    fn find_strays(&mut self) {
+    fn update_strays(&mut self) {
         let strays_of = |stack: &MovingStack| {
             let has_arrived = |state: &ResourceState, to: &ResourceLocation| {
                 // The resource may have come back under another id, in a run that died before it could remove the
                 // departure.
                 stack.record.owns(state)
-                    || self.record_of(&to.stack, &stack.key.region).is_some_and(|moving| moving.owns(state))
+                    || self
+                        .record_of(&to.stack, &stack.key.region)
+                        .is_some_and(|destination| destination.owns(state))
             };
 
             let left = stack.record.departures().into_iter().filter(|(left, to)| {
@@ -483,12 +495,12 @@ impl Mover {
     }
 
     /// Returns the moves that complete or reverse the interrupted moves of earlier runs.
-    fn unfinished(&self) -> Vec<Move> {
+    fn moves_to_resume(&self) -> Vec<Move> {
         let mut moves = Vec::new();
         for stack in &self.stacks {
             // The new stack may be deployed already. The move is unfinished as long as the old stack has the
             // departure.
-            let origin = |state: &ResourceState| {
+            let origin_from_departure = |state: &ResourceState| {
                 let former = state.former_stack()?;
                 let departures = self.record_of(&former, &stack.key.region)?.departures();
                 let (left, _) = departures.into_iter().find(|(left, _)| left.state.has_same_id(state))?;
@@ -498,7 +510,8 @@ impl Mover {
             // An interrupted move can end in two ways. It is reversed if the templates no longer have the new id, and
             // it is completed if the resource has left but not arrived.
             let to_reverse = stack.leavers().filter_map(|(id, state)| {
-                let from = state.arrival().map(|arrival| arrival.from).or_else(|| origin(&state))?;
+                let from =
+                    state.arrival().map(|arrival| arrival.from).or_else(|| origin_from_departure(&state))?;
                 Some((id.to_owned(), from, state))
             });
 
@@ -509,6 +522,9 @@ impl Mover {
                 .map(|(left, to)| (left.address().clone(), to, left.state));
             for (id, to, state) in to_reverse.chain(to_complete) {
                 let Some(target) = self.stack(&stack.key.region, &to) else { continue };
+
+                // Only the states in `to_complete` have a destination. Such a move is completed only if the resource
+                // has not arrived, and the old stack does not want it back.
                 let is_unfinished = state.destination().is_none()
                     || !target.record.owns(&state) && !stack.wanted.contains_key(&id);
                 let is_taken =
@@ -525,6 +541,7 @@ impl Mover {
         moves
     }
 
+    /// Returns the stack of the run that a location is in, or `None` for a stack outside of the run.
     fn stack(&self, region: &Region, location: &ResourceLocation) -> Option<&MovingStack> {
         self.stacks.iter().find(|stack| stack.key.region == *region && stack.key.stack == location.stack)
     }
@@ -565,6 +582,7 @@ impl Mover {
             return Some(format!("`{other}` refers to the same physical resource"));
         }
 
+        // A resource cannot move on to a third stack while its previous move is unfinished.
         let former = state.former_stack().filter(|former| *former != target.key.stack)?;
         let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(state);
         is_unfinished.then(|| format!("its earlier move from the stack `{former}` is not finished"))
@@ -584,17 +602,17 @@ impl Mover {
             }
         }
 
-        let left: Vec<_> = self
+        let in_transit: Vec<_> = self
             .stacks
             .iter()
             .flat_map(|moving| changes::in_transit(&moving.key, &moving.record, &self.moves))
             .collect();
         for MovingStack { key, record, .. } in &mut self.stacks {
-            for change in changes::arrivals(key, record, &left, &self.moves) {
+            for change in changes::arrivals(key, record, &in_transit, &self.moves) {
                 change.apply(record);
             }
         }
-        self.find_strays();
+        self.update_strays();
     }
 }
 

@@ -21,6 +21,7 @@ impl Mover {
         has_moved
     }
 
+    /// Whether no planned step links the resource of a move to a new owner.
     fn keeps_owner(&self, candidate: &Move, plans: &[Plan]) -> bool {
         let owners = self.owners(candidate);
         // If a stack could not be planned here, the final plan reports its error.

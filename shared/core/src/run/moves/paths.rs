@@ -37,18 +37,19 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
         for (from, to) in entries {
             // A file may collect the moves of several deploys, and then only the last destination is in the app.
             let chain = successors(Some(to), |location| entries.get(*location)).take(entries.len());
-            let last = chain.last().unwrap_or(to);
+            let final_destination = chain.last().unwrap_or(to);
 
             let old = resolver.in_last_deploy(from).or_else(|| resolver.in_app(from));
             let new = resolver.in_app(to).or_else(|| resolver.in_last_deploy(to));
-            let names_stack = [from, to, last].into_iter().any(|location| resolver.is_stack(location));
+            let names_stack =
+                [from, to, final_destination].into_iter().any(|location| resolver.is_stack(location));
 
             if names_stack && old.is_none() && new.is_none() {
                 by_logical_id.insert(resolver.stack_name(from), resolver.stack_name(to));
             } else {
                 by_logical_id.insert(
-                    old.unwrap_or_else(|| resolver.unmatched_location(from, last)),
-                    new.unwrap_or_else(|| resolver.unmatched_location(to, last)),
+                    old.unwrap_or_else(|| resolver.unmatched_location(from, final_destination)),
+                    new.unwrap_or_else(|| resolver.unmatched_location(to, final_destination)),
                 );
             }
         }
@@ -115,6 +116,7 @@ impl Resolver<'_> {
         }
     }
 
+    /// Returns the name in AWS for a location that names a whole stack, by its construct path or by that name.
     fn stack_name(&self, location: &str) -> String {
         if !is_path(location) {
             return location.to_owned();
@@ -135,6 +137,7 @@ impl Resolver<'_> {
         None
     }
 
+    /// Returns `Stack.LogicalId` for a construct path in the deployed templates.
     fn in_last_deploy(&self, path: &str) -> Option<String> {
         if !is_path(path) {
             return None;

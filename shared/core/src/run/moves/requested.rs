@@ -3,6 +3,9 @@
 //! An entry such as `"Old.Table": "New.Table"` gives a deployed resource another logical id or stack in the state
 //! records, so that the deploy does not delete and create it. Each entry is checked against the records and the
 //! templates.
+//!
+//! A *leaver* is a recorded resource that the templates no longer have, a *vacancy* is the reverse, and `wanted` lists
+//! the resources of the templates.
 
 use std::collections::BTreeSet;
 
@@ -39,14 +42,14 @@ impl Mover {
     /// Returns `CannotMove` for a move that cannot be made. The deploy would otherwise delete the resource.
     pub fn move_listed(&mut self) -> Result<()> {
         let mut moves: Vec<Move> = Vec::new();
-        let mut successors = Vec::new();
+        let mut renamed_stacks = Vec::new();
         for (mapping, region) in &self.mappings {
             for entry in &mapping.own {
                 let to = self.destination(mapping, region, entry);
                 let Some(source) = self.stack(region, &entry.from) else { continue };
                 if entry.renames_stack() {
                     if source.reason.leaves() && self.stack(region, &to).is_some() {
-                        successors.push((source.key.clone(), to.stack));
+                        renamed_stacks.push((source.key.clone(), to.stack));
                     }
                     continue;
                 }
@@ -54,23 +57,23 @@ impl Mover {
                 let is_listed = |address: &ResourceAddress| {
                     mapping.own.iter().any(|entry| entry.from == source.location(address))
                 };
-                for new in self.moves_for_entry(source, entry.from.address(), &to, is_listed)? {
-                    if moves.iter().any(|moved| moved.overlaps(&new) && *moved != new) {
+                for new_move in self.moves_for_entry(source, entry.from.address(), &to, is_listed)? {
+                    if moves.iter().any(|moved| moved.overlaps(&new_move) && *moved != new_move) {
                         return Err(refused(
-                            &new.from,
-                            &new.to,
+                            &new_move.from,
+                            &new_move.to,
                             "another move has the same source or destination",
                         )
                         .hint("list each source and each destination only once in the mapping file"));
                     }
-                    if !moves.contains(&new) {
-                        moves.push(new);
+                    if !moves.contains(&new_move) {
+                        moves.push(new_move);
                     }
                 }
             }
         }
 
-        for (key, name) in successors {
+        for (key, name) in renamed_stacks {
             for stack in self.stacks.iter_mut().filter(|stack| stack.key == key) {
                 stack.successor = Some(name.clone());
             }
@@ -79,6 +82,7 @@ impl Mover {
         Ok(())
     }
 
+    /// Returns where an entry leads: the first location in its chain of moves that the templates of the run have.
     pub(super) fn destination(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> ResourceLocation {
         mapping.destination(entry, |location| {
             self.stack(region, location).is_some_and(|moving| {
@@ -120,6 +124,7 @@ impl Mover {
             .hint("correct the new logical id in the mapping file, or list the resources of the nested stack one by one"));
         };
 
+        // Each resource of the old nested stack keeps its relative address below the new one.
         let inside =
             source.leavers().filter(|(inner, state)| inner.is_inside(address) && state.type_name() != NESTED);
         let pairs = inside.filter(|(inner, _)| !is_listed(inner)).filter_map(|(inner, state)| {
@@ -149,7 +154,7 @@ impl Mover {
         let Some(target) = self.stack(region, to) else {
             return Err(not_in_run(&from, to, to, region));
         };
-        let why = match target.vacancy(to.address()) {
+        let obstacle = match target.vacancy(to.address()) {
             Some(type_name) if type_name == state.type_name() => {
                 self.obstacle(source, address, state, target)
             }
@@ -171,8 +176,8 @@ impl Mover {
             }
         };
 
-        match why {
-            Some(why) => Err(refused(&from, to, &why)
+        match obstacle {
+            Some(obstacle) => Err(refused(&from, to, &obstacle)
                 .hint("correct this move in the mapping file, or remove it from the file")),
             None => Ok(describe(source, address, target, to.address(), state)),
         }
@@ -187,6 +192,7 @@ fn needs_plan(address: &ResourceAddress, state: &ResourceState, to: &ResourceLoc
         || snapshot(type_name).is_some() && address.logical_id() != to.address().logical_id()
 }
 
+/// Returns the error for a move whose end `missing` is in a stack that the run does not have.
 pub(super) fn not_in_run(
     from: &ResourceLocation,
     to: &ResourceLocation,

@@ -2,6 +2,8 @@
 //!
 //! Until its new stack is deployed, a moved resource still depends on resources of the old stack, and others there
 //! depend on it. Only the record of the old stack knows the order in which they can be deleted.
+//!
+//! The old record has a *departure* for such a resource: a pending delete that names its destination.
 
 use indexmap::IndexMap;
 
@@ -14,21 +16,21 @@ use crate::state::{PendingDelete, Record, ResourceLocation};
 pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>) -> Vec<Move> {
     let mut moves: Vec<Move> = Vec::new();
     for (old, record) in stacks {
-        for (left, to) in record.departures() {
+        for (departure, to) in record.departures() {
             let new = RecordKey::new(to.stack.clone(), old.region.clone());
             let Some((_, new_record)) = stacks.iter().find(|(key, _)| **key == new) else { continue };
             let old_location =
-                ResourceLocation { stack: old.stack.clone(), logical_id: left.address().to_string() };
-            let Some(from) = current_location(&left, &old_location, &to, new_record) else { continue };
+                ResourceLocation { stack: old.stack.clone(), logical_id: departure.address().to_string() };
+            let Some(from) = current_location(&departure, &old_location, &to, new_record) else { continue };
 
             // A retained resource stays in AWS, so it does not matter which stack has it.
             let is_retained = retained.all || retained.listed.iter().any(|id| is_name_of(id, &to));
-            let physical_id = left.state.id();
+            let physical_id = departure.state.id();
 
             // The type is compared too, because a bucket and its policy have the same physical id.
             let is_already_reversed = moves.iter().any(|moved| {
                 moved.region == old.region
-                    && moved.type_name == left.state.type_name()
+                    && moved.type_name == departure.state.type_name()
                     && moved.physical_id == physical_id
             });
 
@@ -40,7 +42,7 @@ pub fn reversed_moves(stacks: &[(&RecordKey, &Record)], retained: &Retained<'_>)
                 region: old.region.clone(),
                 from,
                 to: old_location,
-                type_name: left.state.type_name().to_owned(),
+                type_name: departure.state.type_name().to_owned(),
                 physical_id: physical_id.to_owned(),
                 nested: IndexMap::new(),
                 displaces: false,
@@ -57,16 +59,18 @@ fn is_name_of(name: &str, location: &ResourceLocation) -> bool {
 /// Returns the location from which a departed resource moves back, or `None` if its new stack has been deployed with
 /// it.
 fn current_location(
-    left: &PendingDelete,
+    departure: &PendingDelete,
     old_location: &ResourceLocation,
     to: &ResourceLocation,
     new_record: &Record,
 ) -> Option<ResourceLocation> {
-    if !new_record.owns(&left.state) {
+    if !new_record.owns(&departure.state) {
         // The resource has never arrived, so no other stack would delete it.
         return Some(old_location.clone());
     }
-    let state = new_record.view(to.address()).filter(|state| state.has_same_id(&left.state))?;
+    let state = new_record.view(to.address()).filter(|state| state.has_same_id(&departure.state))?;
+
+    // An arrival is `published` once the new stack has been deployed with the resource.
     state.arrival().is_some_and(|arrival| !arrival.published).then(|| to.clone())
 }
 

@@ -20,7 +20,7 @@ use crate::state::ResourceLocation;
 /// How many entries a note names.
 const MAX_LISTED: usize = 5;
 
-/// Why an entry needs no move.
+/// Why an entry needs no move. [`Reason::in_words`] explains each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
     Done,
@@ -86,12 +86,18 @@ impl Mover {
         let mut unmade = UnmadeEntries::default();
         let mut errors = Vec::new();
         let mut skipped: BTreeMap<(&RecordKey, Reason), Vec<String>> = BTreeMap::new();
-        let mut applicable = Vec::new();
-        let Some(first) = self.stacks.first() else { return Ok(unmade) };
+        let mut entries_for_run = Vec::new();
+        let Some(first_stack) = self.stacks.first() else { return Ok(unmade) };
+
+        // Sort each entry into made, skipped or mistaken. `entry` is the listed one, with the final destination of a
+        // chain of moves.
         for (mapping, region) in &self.mappings {
-            for given in &mapping.own {
-                let entry = Entry { from: given.from.clone(), to: self.destination(mapping, region, given) };
+            for listed in &mapping.own {
+                let entry =
+                    Entry { from: listed.from.clone(), to: self.destination(mapping, region, listed) };
                 let Some(stack) = self.stack(region, &entry.to).or(self.stack(region, &entry.from)) else {
+                    // An entry without dots renames a stack. If its "stack" is a deployed logical id, the user has
+                    // forgotten the stack name.
                     let is_logical_id =
                         |stack: &MovingStack| stack.record.view(entry.from.stack.as_str()).is_some();
                     if entry.renames_stack() && self.stacks.iter().any(is_logical_id) {
@@ -100,10 +106,10 @@ impl Mover {
                     continue;
                 };
 
-                applicable.push(given);
-                match self.reason(mapping, region, &entry) {
+                entries_for_run.push(listed);
+                match self.reason_to_skip(mapping, region, &entry) {
                     Ok(Some(reason)) => {
-                        skipped.entry((&stack.key, reason)).or_default().push(given.to_string());
+                        skipped.entry((&stack.key, reason)).or_default().push(listed.to_string());
                         if reason == Reason::Done
                             && entry.from != entry.to
                             && self.is_deployed(region, &entry.from)
@@ -116,8 +122,9 @@ impl Mover {
                 }
             }
 
-            let missed = mapping.foreign.iter().filter(|(entry, _)| self.would_move(region, entry));
-            errors.extend(missed.map(|(Entry { from, to }, environment)| {
+            // An entry for another account or region is a mistake if it would have moved a resource here.
+            let misaddressed = mapping.foreign.iter().filter(|(entry, _)| self.would_move(region, entry));
+            errors.extend(misaddressed.map(|(Entry { from, to }, environment)| {
                 let why =
                     format!("the mapping file lists this move for {environment}, but this deploy goes to {account}/{region}");
                 refused(from, to, &why)
@@ -126,16 +133,18 @@ impl Mover {
         }
 
         Error::all(errors)?;
-        let others = self
+        let entries_for_other_stacks = self
             .mappings
             .iter()
             .flat_map(|(mapping, _)| &mapping.own)
-            .filter(|entry| !applicable.contains(entry));
+            .filter(|entry| !entries_for_run.contains(entry));
 
-        for entry in others.map(ToString::to_string).collect::<indexmap::IndexSet<_>>() {
-            skipped.entry((&first.key, Reason::OtherStacks)).or_default().push(entry);
+        for entry in entries_for_other_stacks.map(ToString::to_string).collect::<indexmap::IndexSet<_>>() {
+            skipped.entry((&first_stack.key, Reason::OtherStacks)).or_default().push(entry);
         }
 
+        // Write one note for each stack and reason, but only if the skipped entries may explain something in this
+        // deploy.
         for ((key, reason), entries) in skipped {
             let may_matter = match reason {
                 Reason::Done => !unmade.doubtful.is_empty(),
@@ -159,7 +168,7 @@ impl Mover {
                 "the mapping file has no move for account {account} in {}, so nothing in it applies to this deploy",
                 regions.join(" or ")
             );
-            unmade.notes.entry(first.key.clone()).or_default().push(note);
+            unmade.notes.entry(first_stack.key.clone()).or_default().push(note);
         }
         Ok(unmade)
     }
@@ -201,7 +210,7 @@ impl Mover {
     }
 
     /// Returns why an entry needs no move, or `None` if the run makes it.
-    fn reason(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Result<Option<Reason>> {
+    fn reason_to_skip(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Result<Option<Reason>> {
         let Entry { from, to } = entry;
         let refuse = |why: &str, hint: &str| Err(refused(from, to, why).hint(hint));
         let is_made =
@@ -223,6 +232,7 @@ impl Mover {
             );
         }
 
+        // `app_has_source` and `app_has_destination` are `None` for a stack outside of the run.
         match (is_at_source, app_has_source) {
             // A listed resource that has left the template and has not moved is a snapshot (such as a Lambda version)
             // or a nested stack.
@@ -273,6 +283,8 @@ impl Mover {
             stack.key.region == *region && (!is_source_stack_known || stack.key.stack == from.stack)
         });
 
+        // The resources that the deploy would delete, each with whether it has the type of the destination. A similar
+        // id wins over an equal type.
         let leavers: Vec<(ResourceLocation, bool)> = stacks
             .flat_map(|stack| stack.leavers().map(move |(id, state)| (stack.location(id), state)))
             .filter(|(_, state)| snapshot(state.type_name()).is_none() && !from.address().is_empty())

@@ -13,9 +13,11 @@ use crate::state::Provenance;
 
 /// Tracks which values of a deploy are certain. The stacks are added in deploy order.
 pub struct Certainty {
+    /// The stacks that the run deploys. The values of all other stacks are certain.
     stacks: Vec<RecordKey>,
     /// The names of the outputs and exports whose planned values are certain, by stack or nested stack.
     values: BTreeMap<RecordKey, BTreeSet<String>>,
+    /// Whether any stack that was added so far may change something.
     has_changes: bool,
 }
 
@@ -81,6 +83,8 @@ fn rerouted_exports(stack: &UnplannedStack) -> BTreeSet<String> {
     if !stack.has_left_over_imports() {
         return BTreeSet::new();
     }
+
+    // `through` lists the stacks through which the value of a resource has come.
     let is_passed_on = |origin: &Provenance| origin.resources.values().any(|through| !through.is_empty());
     let origins = stack.records().flat_map(|(_, record)| record.origins());
     origins.filter(|(_, values)| values.iter().any(is_passed_on)).map(|(name, _)| name.clone()).collect()

@@ -62,6 +62,9 @@ impl FoundStack {
                  also covers any resource that it created, so nothing has to be done"
             )
         }));
+
+        // `record` also has the resources of the nested stacks. The intent (what the destroy takes from other stacks)
+        // needs one record for each stack, so `extract` reduces a copy to the resources of the root.
         let mut by_path: BTreeMap<StackPath, Record> = nested.clone();
         by_path.insert(StackPath::ROOT, extract(&record, &StackPath::ROOT, record.clone()));
         let intent = destroy_intent(&key, &by_path, retained);

@@ -35,6 +35,8 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
         return Vec::new();
     }
 
+    // Collect the leftovers that stay, because their delete needs a consent that the input does not give. What they
+    // depend on stays too.
     let mut leftovers = Vec::new();
     for (address, state) in stack.record.resource_states().chain(stack.record.pending_resources()) {
         if needs_consent(state) && !state.is_custom_leftover() && !stack.allowed_leftovers.contains(address) {
@@ -54,6 +56,8 @@ fn held_by_leftovers_of(stack: &UnplannedStack) -> Vec<String> {
             user == ResourceAddress::detached().as_str() || leftovers.contains(&path.join(user))
         };
 
+        // Each imported value lists the resources behind it, and the `users` in this stack. If the users are unknown, a
+        // leftover may be one.
         for value in holds::on_record(record).into_values().flatten() {
             if value.users.is_none_or(|users| users.iter().any(is_leftover)) {
                 held.extend(value.resources.into_keys());

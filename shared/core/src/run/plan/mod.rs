@@ -72,6 +72,7 @@ pub struct RunPlan<'c> {
     /// The followers (stacks that are in the run only to get new values) that are not deployed after all, each with a
     /// warning if it keeps an old value. They are treated as stacks outside of the run.
     pub left_alone: BTreeMap<RecordKey, Option<String>>,
+    /// The keys of `stacks`, for quick lookups.
     keys: BTreeSet<RecordKey>,
 }
 
@@ -85,22 +86,26 @@ pub struct StackPlan {
     pub work: Work,
 }
 
+/// The plan of a stack, with what it was made from.
 pub enum Work {
     Deploy(Box<Deployment>),
     Destroy(Box<Destruction>),
 }
 
+/// A stack that is deployed: its templates and records (`stack`), and the plan that was made from them (`planned`).
 pub struct Deployment {
     pub stack: UnplannedStack,
     pub planned: Planned,
 }
 
+/// A stack of a destroy, with the plan of its deletes.
 pub struct Destruction {
     account: Account,
     /// The record of the stack, with the resource states of nested stacks.
     record: Record,
     nested: BTreeMap<StackPath, Record>,
     plan: Plan,
+    /// The exports and resources that the destroy takes away from other stacks.
     intent: StackIntent,
 }
 

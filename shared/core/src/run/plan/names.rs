@@ -84,7 +84,8 @@ pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack],
             matches.extend(called.map(|address| (position, address.clone())));
         }
 
-        // A name allows nothing if it matches several resources, as a logical id does in the stacks of two stages.
+        // The conversion succeeds only for exactly one match. A name allows nothing if it matches several resources, as
+        // a logical id does in the stacks of two stages.
         if let Ok([(position, address)]) = <[_; 1]>::try_from(Vec::from_iter(matches)) {
             stacks[position].allowed_leftovers.push(address);
         }

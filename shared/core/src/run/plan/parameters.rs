@@ -38,6 +38,7 @@ impl WrittenParameters {
         for (lookup, value) in self.0.get(key).into_iter().flatten() {
             match value {
                 Some(value) => lookups.extend([(lookup.clone(), value.clone())]),
+                // The plan then treats the value as unknown.
                 None => {
                     lookups.note_missing(lookup);
                 }
@@ -104,10 +105,12 @@ impl RunPlan<'_> {
     }
 }
 
+/// Returns the name that the SSM parameter of a step has in the template, or `None` for any other type.
 fn desired_name(step: &Step) -> Option<&str> {
     step.desired[facts(&step.type_name).plan.parameter_name?].as_str()
 }
 
+/// Returns the name of the SSM parameter that a step deletes, if it does.
 fn deleted_name(step: &Step) -> Option<&str> {
     let before = step.before.as_ref()?;
     let deletes = match step.operation {

@@ -32,11 +32,15 @@ pub struct RunPlanner<'c> {
     pub dropped: DroppedExports,
     /// The records of the stacks that [`Self::keys_of_former_producers`] names.
     pub former_producers: FormerProducers,
+    /// The exports that stay for their importers, although their templates no longer have them.
     retired: DroppedExports,
+    /// Tracks which planned values cannot change any more during the run.
     certainty: Certainty,
     /// Whether the run removes an export or a resource that other stacks may use.
     takes_away: bool,
+    /// The plan or the error of each stack that was added and not dropped.
     planned: Vec<Result<Deployment>>,
+    /// The dropped followers, each with a warning if it keeps an old value.
     left_alone: BTreeMap<RecordKey, Option<String>>,
 }
 
@@ -96,8 +100,10 @@ impl<'c> RunPlanner<'c> {
             }
             Ok(planned) => {
                 self.takes_away |= !planned.deleted.is_empty();
-                self.certainty.add(&stack, planned, !planned.plan.has_steps());
+                let is_idle = !planned.plan.has_steps();
+                self.certainty.add(&stack, planned, is_idle);
 
+                // Make the planned outputs available to the stacks that are planned next.
                 for (path, part) in &planned.parts {
                     self.planned_stacks.plan(&path.record_key(&key), &part.listing);
                 }
@@ -119,6 +125,7 @@ impl<'c> RunPlanner<'c> {
         keys
     }
 
+    /// Drops a follower from the run.
     fn leave_alone(&mut self, key: RecordKey, warning: Option<String>) {
         self.certainty.leave_out(&key);
         self.left_alone.insert(key, warning);
@@ -150,6 +157,7 @@ impl<'c> RunPlanner<'c> {
             stacks.push(StackPlan { paths, basis, work: Work::Deploy(Box::new(deployment)) });
         }
 
+        // The run may have to watch the alarms of its followers too.
         let mut guards = config.deploy()?.guards.clone();
         if config.deploy()?.watches_followers() {
             let followers = stacks.iter().filter(|stack| stack.reason() == StackReason::Follower);

@@ -68,6 +68,7 @@ pub struct WaitingRun {
     pub since: Timestamp,
     /// The deadline, at which the run stops waiting.
     pub until: Timestamp,
+    /// Whether the run replaces earlier waiting deploys whose stacks it includes.
     pub supersede: bool,
     /// The ARN of the execution that replaces this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -136,6 +137,7 @@ impl WaitingRun {
         Self { until: now, ..Self::while_publishing(position, Vec::new(), now) }
     }
 
+    /// Whether the run is still reading its assembly, and so does not know its stacks yet.
     pub const fn is_reading(&self) -> bool {
         self.stacks.is_empty()
     }

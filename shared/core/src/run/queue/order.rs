@@ -56,13 +56,13 @@ impl Uses {
         let stacks: BTreeSet<RecordKey> = stacks.into_iter().collect();
         let stacks: Vec<RecordKey> = stacks.into_iter().collect();
         let position = |key: &RecordKey| stacks.binary_search(&root_stack_of(key)).ok();
-        let source = |stack: &str, region: &str| position(&RecordKey::parse(stack, region).ok()?);
+        let position_by_name = |stack: &str, region: &str| position(&RecordKey::parse(stack, region).ok()?);
 
         let [mut by_import, mut by_reversed_move, mut by_move, mut by_output_read, mut by_dependency] =
             std::array::from_fn(|_| BTreeSet::new());
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((position(key)?, record))).collect();
-        let (mut held, mut exported) = if Safeguard::OrderByHolds.is_on() {
+        let (mut by_used_value, mut by_exported_value) = if Safeguard::OrderByHolds.is_on() {
             consumers_and_owners(&stacks, &records)
         } else {
             (Pairs::new(), Pairs::new())
@@ -71,36 +71,40 @@ impl Uses {
         // A destroy removes all exports before its first delete, so the edges of exported values get the lowest
         // priority there.
         if operation != RunOperation::Destroy {
-            held.append(&mut exported);
+            by_used_value.append(&mut by_exported_value);
         }
 
         let by_moved_output = readers_of_moved_resources(&records);
         for &(user, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
-            let sources =
-                imports.iter().filter_map(|import| source(&import.source_stack, &import.source_region));
+            let sources = imports
+                .iter()
+                .filter_map(|import| position_by_name(&import.source_stack, &import.source_region));
             by_import.extend(sources.map(|producer| (user, producer)));
 
             // The old stack of a move has to give up the resource before the new stack may delete it.
             let destinations = record.departures().into_iter().map(|(_, to)| to.stack);
             let region = stacks[user].region.as_str();
-            by_move.extend(destinations.filter_map(|to| Some((user, source(to.as_str(), region)?))));
+            by_move
+                .extend(destinations.filter_map(|to| Some((user, position_by_name(to.as_str(), region)?))));
             if operation == RunOperation::Destroy {
                 // A destroy reverses an unfinished move, so the new stack uses a resource of the old one.
                 let arrivals = record.resource_states().filter_map(|(_, state)| state.arrival());
                 let origins = arrivals.filter(|arrival| !arrival.published).map(|arrival| arrival.from.stack);
-                by_reversed_move
-                    .extend(origins.filter_map(|from| Some((user, source(from.as_str(), region)?))));
+                by_reversed_move.extend(
+                    origins.filter_map(|from| Some((user, position_by_name(from.as_str(), region)?))),
+                );
             }
 
             let outputs = record.reads::<OutputRead>().unwrap_or_default();
-            let sources = outputs.iter().filter_map(|read| source(&read.source_stack, &read.source_region));
+            let sources =
+                outputs.iter().filter_map(|read| position_by_name(&read.source_stack, &read.source_region));
             by_output_read.extend(sources.map(|producer| (user, producer)));
 
             let dependencies = record.reads::<Dependency>().unwrap_or_default();
-            let sources = dependencies
-                .iter()
-                .filter_map(|dependency| source(&dependency.source_stack, &dependency.source_region));
+            let sources = dependencies.iter().filter_map(|dependency| {
+                position_by_name(&dependency.source_stack, &dependency.source_region)
+            });
             by_dependency.extend(sources.map(|producer| (user, producer)));
         }
 
@@ -114,18 +118,19 @@ impl Uses {
                     .any(|(stack_index, record)| *stack_index == new && builds_on_arrivals(record))
         });
 
+        // Add the edges by priority. An edge that would close a cycle is skipped.
         let empty = vec![BTreeSet::new(); stacks.len()];
         let mut uses =
             Self { producers: empty.clone(), users: empty.clone(), reach: empty, ranks: Vec::new(), stacks };
         for (user, producer) in [
             by_import,
             by_reversed_move,
-            held,
+            by_used_value,
             by_move,
             by_output_read,
             by_moved_output,
             by_dependency,
-            exported,
+            by_exported_value,
         ]
         .into_iter()
         .flatten()
@@ -135,7 +140,7 @@ impl Uses {
             }
         }
 
-        uses.ranks = uses.rank();
+        uses.ranks = uses.compute_ranks();
         uses
     }
 
@@ -150,14 +155,14 @@ impl Uses {
                 self.add(user, producer);
             }
         }
-        self.ranks = self.rank();
+        self.ranks = self.compute_ranks();
         self
     }
 
     /// Returns the stacks of the run that use this one, and its rank.
     pub fn users_and_rank(&self, key: &RecordKey) -> (Vec<&RecordKey>, usize) {
         let Ok(stack_index) = self.stacks.binary_search(key) else { return (Vec::new(), 0) };
-        (self.named(&self.users[stack_index]), self.ranks[stack_index])
+        (self.keys_at(&self.users[stack_index]), self.ranks[stack_index])
     }
 
     /// Returns the stacks in levels, consumers first. A level has the stacks of one rank in the order of
@@ -165,17 +170,17 @@ impl Uses {
     pub fn levels(&self) -> Vec<Vec<Needs<'_>>> {
         let mut levels = vec![Vec::new(); self.ranks.iter().max().map_or(0, |highest| highest + 1)];
         for (stack_index, key) in self.stacks.iter().enumerate() {
-            levels[self.ranks[stack_index]].push((key, self.named(&self.direct(stack_index))));
+            levels[self.ranks[stack_index]].push((key, self.keys_at(&self.direct_producers(stack_index))));
         }
         levels
     }
 
-    fn named(&self, positions: &BTreeSet<usize>) -> Vec<&RecordKey> {
+    fn keys_at(&self, positions: &BTreeSet<usize>) -> Vec<&RecordKey> {
         positions.iter().map(|stack_index| &self.stacks[*stack_index]).collect()
     }
 
     /// Returns the stacks that a stack uses, without those that it also uses through others.
-    fn direct(&self, stack_index: usize) -> BTreeSet<usize> {
+    fn direct_producers(&self, stack_index: usize) -> BTreeSet<usize> {
         let all = &self.producers[stack_index];
         let indirect = |index: usize| all.iter().any(|other| *other != index && self.reaches(*other, index));
         all.iter().copied().filter(|other| !indirect(*other)).collect()
@@ -186,6 +191,7 @@ impl Uses {
         from == to || self.reach[from].contains(&to)
     }
 
+    /// Adds an edge, and updates what each stack reaches.
     fn add(&mut self, user: usize, producer: usize) {
         self.producers[user].insert(producer);
         self.users[producer].insert(user);
@@ -201,7 +207,7 @@ impl Uses {
         }
     }
 
-    fn rank(&self) -> Vec<usize> {
+    fn compute_ranks(&self) -> Vec<usize> {
         // A stack reaches more stacks than any stack that it uses. So this sort puts the users of a stack before it.
         let mut order: Vec<usize> = (0..self.stacks.len()).collect();
         order.sort_by_key(|stack_index| Reverse(self.reach[*stack_index].len()));
@@ -227,10 +233,13 @@ fn builds_on_arrivals(record: &Record) -> bool {
 /// the resource may have moved since.
 fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (Pairs, Pairs) {
     let region = |stack_index: usize| stacks.get(stack_index).map(|key| &key.region);
+
+    // First find the stack that has each resource (by its fingerprint), and each export name. A stack to which a
+    // resource has moved wins over a stack that has only exported it at some time.
     let mut owners = BTreeMap::new();
     let mut exporters = BTreeMap::new();
     for &(stack_index, record) in records {
-        let moved = record
+        let arrived = record
             .resource_states()
             .chain(record.pending_resources())
             .filter(|(_, state)| state.former_stack().is_some() && state.destination().is_none());
@@ -239,12 +248,14 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (
             owners.entry((region(stack_index), exposed_resource)).or_insert(stack_index);
         }
 
-        owners.extend(moved.map(|(_, state)| ((region(stack_index), fingerprint(state)), stack_index)));
+        owners.extend(arrived.map(|(_, state)| ((region(stack_index), fingerprint(state)), stack_index)));
         exporters.extend(
             record.reserved_names().into_iter().map(|name| ((region(stack_index), name), stack_index)),
         );
     }
 
+    // Then link each stack to the owners of the resources behind its imported values (`holds`) and its exported values
+    // (`origins`), and to the exporters of the names that it has imported through CloudFormation.
     let mut held = Pairs::new();
     let mut exported = Pairs::new();
     for &(stack_index, record) in records {

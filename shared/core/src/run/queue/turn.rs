@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::run::{Document, document};
 
-/// The pass over the stacks of a run in which they take turns.
+/// The pass over the stacks of a run in which they take turns. After an alarm, `Restore` reverts the updates, and
+/// `Undo` then deletes what the run has created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Phase {
@@ -56,8 +57,9 @@ pub struct Signal {
 
 document!(Signal, "signal.json", execution);
 
-/// Returns whether a stack may start, or `None` if it has to wait. `before` has the outcome of each stack that it
-/// waits for: whether that stack succeeded, or `None` if it has not finished.
+/// Returns `Some(true)` if a stack may start, `Some(false)` if it never will because a predecessor has failed, and
+/// `None` if it has to wait. `before` has the outcome of each predecessor: whether it succeeded, or `None` if it has
+/// not finished.
 pub fn may_go(before: &[Option<bool>]) -> Option<bool> {
     if before.contains(&Some(false)) {
         return Some(false);

@@ -2,7 +2,7 @@
 //! Step Functions execution. Each wave is a child execution with up to 100 stacks.
 //!
 //! The state machine of such a run has empty lists of stacks, and a document in S3, the [`WaveQueue`], has them
-//! instead. [`WaveQueue::complete`] puts the lists into the payload of a step, and [`WaveQueue::absorb`] takes them
+//! instead. [`WaveQueue::fill_payload`] puts the lists into the payload of a step, and [`WaveQueue::take_lists_from`] takes them
 //! out of its response. [`WaveQueue::next_wave`] picks the next stacks. For a small run,
 //! `statemachine/expressions.yaml` makes the same decisions.
 
@@ -19,8 +19,9 @@ use crate::run::documents::config::StackOfLevel;
 use crate::run::documents::result::{Outcome, StackSummary};
 use crate::run::{Document as _, StackRef, document, id_in_run};
 
-/// The most stacks of a run, and below, of an adoption from CloudFormation.
+/// The most stacks of a run.
 pub const MOST_STACKS: usize = 1000;
+/// The most stacks of an adoption from CloudFormation.
 pub const MOST_ADOPTED: usize = 400;
 /// The most stacks of a wave, and of a run that needs no waves.
 pub const STACKS_PER_WAVE: usize = 100;
@@ -43,7 +44,8 @@ pub fn check_size(stacks: usize, most: usize) -> Result<()> {
     .detail("stackCount", stacks))
 }
 
-/// The pass over the stacks to which a wave belongs.
+/// The pass over the stacks to which a wave belongs. `Recover` finishes the work of interrupted runs. After an alarm,
+/// `Restore` reverts the updates, and `Undo` then deletes what the run has created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Pass {
@@ -70,15 +72,19 @@ pub struct WaveQueue {
 
 document!(WaveQueue, "roster", execution);
 
+/// One stack of the run, and how far it has come.
 #[serde_with::apply(Option => #[serde(default, skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Entry {
     r#ref: StackRef,
+    /// The ids of the stacks that have to be deployed before this one.
     needs: Vec<String>,
-    /// The position in the order of the clean-up. `users` are the stacks whose records import from this one.
+    /// The position in the order of the clean-up.
     rank: usize,
+    /// The ids of the stacks whose records import from this one.
     users: Vec<String>,
+    /// The summary of the stack for the result of the run, once it has one.
     row: Option<StackSummary>,
     progress: Progress,
     /// Whether the stack was in a wave of the current pass, or was skipped.
@@ -130,6 +136,7 @@ pub struct StackEnd {
     /// The stack. It is missing after a failed recovery.
     pub r#ref: Option<StackRef>,
     pub succeeded: bool,
+    /// The id of the stack, if it stays locked for a later pass, such as the clean-up.
     pub held: Option<String>,
     pub cleaned_up: Option<String>,
     pub row: Option<StackSummary>,
@@ -137,7 +144,7 @@ pub struct StackEnd {
 
 /// What `begin` says about a stack.
 #[derive(Deserialize)]
-struct Locked {
+struct LockedStack {
     r#ref: StackRef,
     #[serde(default)]
     rank: usize,
@@ -168,7 +175,7 @@ impl WaveQueue {
     }
 
     /// Fills the lists of a payload. The payload's field `which` may select a subset of the stacks.
-    pub fn complete(&self, payload: &mut Value) {
+    pub fn fill_payload(&self, payload: &mut Value) {
         let refs = |is_selected: fn(&Entry) -> bool| -> Value {
             self.stacks.values().filter(|entry| is_selected(entry)).map(|entry| json!(entry.r#ref)).collect()
         };
@@ -190,7 +197,8 @@ impl WaveQueue {
 
     /// Moves the lists of a response into the queue. A list that the state machine tests for emptiness keeps its
     /// first item.
-    pub fn absorb(&mut self, response: &mut Value) -> Result<()> {
+    pub fn take_lists_from(&mut self, response: &mut Value) -> Result<()> {
+        // Returns the items of a list in the response, and leaves only the first `keep` of them there.
         let mut take = |field: &str, keep: usize| match response.get_mut(field) {
             Some(Value::Array(items)) => {
                 let kept = items.iter().take(keep).cloned().collect();
@@ -201,9 +209,9 @@ impl WaveQueue {
 
         take("levels", 0);
         for stack in take("stacks", 0) {
-            let Locked { r#ref, rank, users } = match stack.get("ref") {
+            let LockedStack { r#ref, rank, users } = match stack.get("ref") {
                 Some(_) => parse(&stack)?,
-                None => Locked { r#ref: parse(&stack)?, rank: 0, users: Vec::new() },
+                None => LockedStack { r#ref: parse(&stack)?, rank: 0, users: Vec::new() },
             };
             let entry = self.entry(&r#ref.key())?;
             entry.r#ref = r#ref;
@@ -235,7 +243,7 @@ impl WaveQueue {
     }
 
     /// Notes how the stacks of a wave have ended.
-    pub fn note(&mut self, ends: Vec<StackEnd>) -> Result<()> {
+    pub fn note_ends(&mut self, ends: Vec<StackEnd>) -> Result<()> {
         let pass = self.pass;
         for end in ends {
             let Some(r#ref) = end.r#ref else { continue };
@@ -270,6 +278,7 @@ impl WaveQueue {
 
     /// Returns the next wave of one pass. The wave is empty if all stacks have finished that pass.
     pub fn next_wave_of(&mut self, pass: Pass, per_wave: usize) -> Vec<Item> {
+        // When a new pass begins, every stack gets another turn.
         if self.pass.replace(pass) != Some(pass) {
             self.stacks.values_mut().for_each(|entry| entry.had_turn = false);
         }
@@ -286,6 +295,9 @@ impl WaveQueue {
                 Pass::CleanUp => &entry.users,
                 Pass::Undo | Pass::Destroy => dependents,
             };
+
+            // The state machine orders the stacks within a wave. Predecessors in earlier waves have ended, so their
+            // outcome is checked here.
             let (after, in_earlier_waves): (Vec<String>, Vec<String>) =
                 predecessors.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
 
@@ -313,6 +325,7 @@ impl WaveQueue {
                     is_needed,
                 };
 
+                // The id is also added to the `followers` of each predecessor, with two quotes and a comma.
                 size += bytes(&item) + item.after.len() * (id.len() + 3);
                 if wave.len() >= per_wave || size > BYTES_OF_STACKS && !wave.is_empty() {
                     break;
@@ -429,7 +442,7 @@ mod tests {
             waves.push(wave.iter().map(shown).collect::<Vec<_>>().join(" "));
             let ends =
                 wave.iter().map(|item| StackEnd { r#ref: Some(item.r#ref.clone()), ..end(pass, item) });
-            queue.note(ends.collect()).unwrap();
+            queue.note_ends(ends.collect()).unwrap();
         }
     }
 
@@ -454,7 +467,7 @@ mod tests {
         for (failing, last) in [("", "n0!"), ("n1", "n0")] {
             let mut queue = queue(&[vec![], vec![0]], 1);
             let producer = json!({ "ref": { "stack": "n0", "region": "us-east-1" }, "rank": 1, "users": ["n1/us-east-1"] });
-            queue.absorb(&mut json!({ "stacks": [producer] })).unwrap();
+            queue.take_lists_from(&mut json!({ "stacks": [producer] })).unwrap();
             let end = |pass: Pass, item: &Item| match pass {
                 Pass::Deploy => {
                     StackEnd { succeeded: true, held: Some(item.id.clone()), ..StackEnd::default() }
@@ -473,7 +486,7 @@ mod tests {
             let mut queue = queue(&[vec![], vec![0], vec![1], vec![]], 1);
             let wave = queue.next_wave_of(Pass::Deploy, 4);
             queue
-                .note(
+                .note_ends(
                     wave.iter()
                         .map(|item| StackEnd { r#ref: Some(item.r#ref.clone()), ..holds(item) })
                         .collect(),
@@ -503,7 +516,7 @@ mod tests {
         let waves = play(&mut queue, Pass::Deploy, STACKS_PER_WAVE, succeeds_unless(""));
         assert_eq!(waves.iter().map(|wave| wave.split(' ').count()).sum::<usize>(), 300);
         let mut response = json!({ "answer": { "stacks": vec!["x".repeat(998); 150] } });
-        queue.absorb(&mut response).unwrap();
+        queue.take_lists_from(&mut response).unwrap();
         assert_eq!(
             (response["answer"]["stacks"].as_array().unwrap().len(), &response["answer"]["stackCount"]),
             (100, &json!(150))

@@ -38,6 +38,7 @@ pub trait LogReader {
 /// A run, and the incomplete runs directly before it that share a stack with it.
 #[derive(Clone, Debug)]
 pub struct Attempts<'l> {
+    /// The newest attempt, as a pair of the run and its summary.
     pub last: ReadRun<'l>,
     /// The newest comes first.
     pub earlier: Vec<ReadRun<'l>>,
@@ -68,8 +69,9 @@ impl<'l> Attempts<'l> {
         Ok(attempts)
     }
 
-    /// Returns the attempts of the latest deploy, if the run `first` is the earliest of them. Clients and saved plans
-    /// identify attempts by their earliest run.
+    /// Returns the attempts that begin with the run `first`, if they are the latest deploy of their stacks. Returns
+    /// `None` if a later deploy of these stacks does not go back to that attempt. Clients and saved plans identify
+    /// attempts by their earliest run.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -85,6 +87,8 @@ impl<'l> Attempts<'l> {
         let latest_in_stacks = later_deploys().find(|other| !other.changed.is_disjoint(&stacks));
         let latest_of_owner = later_deploys().find(|other| other.owner == run.owner);
 
+        // An incomplete run may have been retried. Collect the attempts of each possible last retry, and see whether
+        // they begin with this run.
         if !log.is_marked_complete(run) {
             for last in [latest_of_owner, latest_in_stacks].into_iter().flatten() {
                 let attempts =
@@ -117,6 +121,7 @@ impl<'l> Attempts<'l> {
             return Ok(None);
         }
 
+        // The runs after `previous` that concern its stacks are its retries. They have to be attempts too.
         let previous_stacks = connected_stacks(named, &summary);
         let between: Vec<&LoggedRun> = runs()
             .filter(|run| run.at > previous.at && self.all().all(|(attempt, _)| attempt != run))
@@ -172,13 +177,15 @@ impl<'l> Attempts<'l> {
         std::iter::once(&self.last).chain(&self.earlier)
     }
 
+    /// Returns the earliest attempt.
     pub fn first(&self) -> &'l LoggedRun {
         self.earlier.last().unwrap_or(&self.last).0
     }
 
     /// Returns the moment before each attempt.
     pub fn points(&self) -> Vec<RollbackPoint> {
-        self.all().map(|(run, _)| run.point(true)).collect()
+        let is_before = true;
+        self.all().map(|(run, _)| run.point(is_before)).collect()
     }
 
     /// Returns one run that stands for all attempts. It describes each stack as the earliest attempt found it.
@@ -217,6 +224,8 @@ impl<'l> Attempts<'l> {
         log: &'l Log,
         reader: &R,
     ) -> Result<Option<String>, R::Error> {
+        // If a change is still live in a named stack, there is something to roll back, and so no notice. Otherwise
+        // collect the other stacks with live changes.
         let mut still_changed = BTreeSet::new();
         for (run, _) in self.all() {
             for (stack, key, _) in entries_of(run, log) {
@@ -243,6 +252,7 @@ impl<'l> Attempts<'l> {
             )));
         }
 
+        // Everything was undone, so the last deploy before the attempts is live.
         let mut earlier =
             log.runs.iter().filter(|run| run.at < self.first().at && run.kind != RunKind::Redeploy);
         let Some(live) = earlier.find(|run| !run.changed.is_disjoint(&stacks)).filter(|run| run.is_deploy())
@@ -367,6 +377,8 @@ fn connected_stacks(named: &NamedStacks, summary: &DeploySummary) -> BTreeSet<Re
     let mut producers: BTreeSet<RecordKey> =
         summary.keys().into_iter().filter(|key| named.have(key)).collect();
     let mut consumers = producers.clone();
+
+    // Grow both sets until neither changes.
     loop {
         let count_before = producers.len() + consumers.len();
 
@@ -409,7 +421,8 @@ pub(super) async fn is_confirmed<R: LogReader>(
 
 /// Returns the history entries of a run, each with its stack and with the next entry of that stack.
 fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<(&'l RecordKey, &'l EntryKey, Option<&'l EntryKey>)> {
-    let point = run.point(true);
+    let is_before = true;
+    let point = run.point(is_before);
 
     let mut run_entries = Vec::new();
     for (stack, history) in &log.histories {
@@ -436,6 +449,7 @@ pub(super) async fn is_complete<R: LogReader>(
         return Ok(true);
     }
 
+    // First check the stacks that the run was to change, but that have no entry of it.
     for stack in summary.stacks.iter().filter(|stack| stack.changes && !run.changed.contains(&stack.key())) {
         // A missing entry proves nothing unless there is an older one, because old history may have been deleted.
         let first = log.histories.get(&stack.key()).and_then(|history| history.entries.first());
@@ -453,6 +467,8 @@ pub(super) async fn is_complete<R: LogReader>(
             continue;
         }
 
+        // The deploy of a stack has succeeded if the next run, or the present record, shows another revision than this
+        // run found.
         let afterwards = match next {
             Some(next) => next.before.clone(),
             None => present_revision(stack, reader.read_record(stack).await?.as_deref()),
@@ -461,9 +477,10 @@ pub(super) async fn is_complete<R: LogReader>(
             continue;
         }
 
+        // The revision is unchanged. That is a failure, unless the run has deployed the same revision again.
         let stored = reader.read_entry(stack, key).await?;
-        let had_other_revision = stored.entry.revision.map_or(Before::New, Before::Revision) != key.before;
-        if had_other_revision || stored.is_rolled_back || summary.marks_completion {
+        let wanted_other_revision = stored.entry.revision.map_or(Before::New, Before::Revision) != key.before;
+        if wanted_other_revision || stored.is_rolled_back || summary.marks_completion {
             return Ok(false);
         }
     }

@@ -113,6 +113,7 @@ impl CommitSearch<'_> {
     }
 }
 
+/// Returns the first of `runs` that has succeeded in all of its stacks. The newest run comes first.
 async fn newest_complete<'r, 'l, R: LogReader>(
     commit: &str,
     runs: &'r [ReadRun<'l>],

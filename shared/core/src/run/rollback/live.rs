@@ -2,6 +2,8 @@
 //! in only some of their stacks. `cdkdctl` shows both, so that users know what a rollback would undo.
 //!
 //! A *revision* is the templates and settings with which a stack was deployed.
+//!
+//! Each history entry says which revision its run has found (`before`), and which one it was to deploy.
 
 use std::collections::BTreeSet;
 
@@ -83,11 +85,13 @@ pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<
     Ok(partial)
 }
 
+/// Returns the history entries of a stack from the time of `run` on, including that of `run` itself.
 fn entries_since<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> &'l [EntryKey] {
     let entries = log.histories.get(stack).map(|history| history.entries.as_slice()).unwrap_or_default();
     entries.split_at(entries.partition_point(|entry| entry.time() < run.at)).1
 }
 
+/// Whether a complete run has changed the stack since `run`. Runs that only repeat its stored templates do not count.
 fn has_complete_run_since(stack: &RecordKey, run: &LoggedRun, log: &Log) -> bool {
     let entries = entries_since(stack, run, log).iter();
     let mut chosen = entries.filter(|entry| !matches!(entry.occasion, RunKind::Redeploy | RunKind::Follow));
@@ -109,6 +113,8 @@ async fn is_overtaken<R: LogReader>(
         }
     }
 
+    // Deploys that found nothing to change count too. A run at the end of time makes `is_confirmed` look at all of
+    // them.
     let end_of_log = LoggedRun { at: Timestamp::MAX, ..run.clone() };
     is_confirmed(run, summary, &end_of_log, log, reader).await
 }
@@ -129,6 +135,8 @@ async fn as_partial_deploy<R: LogReader>(
         if !planned.changes && !run.changed.contains(&stack) || has_complete_run_since(&stack, run, log) {
             continue;
         }
+
+        // A stack without an entry of this run was not reached.
         let Some(key) = entries_since(&stack, run, log).first().filter(|key| run.point(true).is_of(key))
         else {
             unfinished.insert(stack);
@@ -137,6 +145,9 @@ async fn as_partial_deploy<R: LogReader>(
 
         let stored = reader.read_entry(&stack, key).await?;
         let present = present_revision(&stack, reader.read_record(&stack).await?.as_deref());
+
+        // The stack has either the revision of this run, or still the earlier one. A stack with a third revision is
+        // ignored.
         if !stored.is_rolled_back && present == stored.entry.revision.map_or(Before::New, Before::Revision) {
             is_live = true;
             finished.insert(stack);

@@ -43,6 +43,7 @@ pub fn before_run<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>, run: &str
     NextCommand::rollback_to(stacks, &format!("{run}{BEFORE}"))
 }
 
+/// Returns an error with the code `CannotRollBack`.
 pub fn refusal(message: impl Into<String>) -> Error {
     Error::new(Code::CannotRollBack, message)
 }
@@ -103,6 +104,7 @@ impl RollbackPoint {
     /// # Errors
     /// Returns `CannotRollBack` if the history may lack one of them.
     pub fn rolled_back<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
+        // The entry of the target run itself stays, unless the point is just before that run.
         let stays =
             |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.time() <= self.at };
         let (kept, rolled_back) = history.entries.split_at(history.entries.partition_point(stays));

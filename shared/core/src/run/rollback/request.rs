@@ -49,17 +49,21 @@ impl<'l> Target<'l> {
         let stacks = &search.stacks;
         let (run, point) =
             log.find(&CommitSearch { app, stacks }.resolve(rollback_to, log, reader).await?)?;
-        let named = (run, reader.read_summary(run).await?);
+        let named_run = (run, reader.read_summary(run).await?);
+
+        // If the named run begins the last deploy, going back before it means the same as `previous`.
         if point.is_before
-            && let Some(attempts) = Attempts::beginning_with(&named, stacks, log, reader).await?
+            && let Some(attempts) = Attempts::beginning_with(&named_run, stacks, log, reader).await?
         {
             return Ok(Self::before(attempts));
         }
-        Ok(Self { attempts: Attempts::only(named), point, is_last_deploy: false })
+        Ok(Self { attempts: Attempts::only(named_run), point, is_last_deploy: false })
     }
 
+    /// Returns the target that undoes the last deploy with all of its attempts.
     fn before(attempts: Attempts<'l>) -> Self {
-        Self { point: attempts.first().point(true), attempts, is_last_deploy: true }
+        let is_before = true;
+        Self { point: attempts.first().point(is_before), attempts, is_last_deploy: true }
     }
 
     /// Returns the rollback that adds the other stacks of the deploy to the named ones, if any of them has changed since.

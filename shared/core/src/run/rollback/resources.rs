@@ -100,7 +100,7 @@ impl StackToRestore {
     }
 
     /// Returns the resources of the earlier deploy, if the history or the record lists them.
-    fn listed(&self) -> Option<ResourceIdentities> {
+    fn listed_earlier_resources(&self) -> Option<ResourceIdentities> {
         match self.rolled_back.first() {
             _ if self.revision.is_none() => Some(ResourceIdentities::new()),
             Some((_, first)) => first.found.clone(),
@@ -113,7 +113,7 @@ impl StackToRestore {
 #[derive(Clone, Debug)]
 struct Trace {
     /// The location before the moves of the rolled-back runs.
-    first: ResourceLocation,
+    original: ResourceLocation,
     /// The last create, replacement or adoption by a rolled-back run, if there was one.
     last_step: Option<Operation>,
 }
@@ -174,9 +174,11 @@ impl<'p> Replay<'p> {
         replay
     }
 
+    /// Returns the trace of the resource that is now at a location. It is empty if no rolled-back run has touched the
+    /// location.
     fn trace(&self, now: &ResourceLocation) -> Trace {
         let found = self.traces.iter().find(|(location, _)| location == now);
-        found.map_or_else(|| Trace { first: now.clone(), last_step: None }, |(_, trace)| trace.clone())
+        found.map_or_else(|| Trace { original: now.clone(), last_step: None }, |(_, trace)| trace.clone())
     }
 
     fn set_trace(&mut self, now: ResourceLocation, trace: Trace) {
@@ -185,6 +187,7 @@ impl<'p> Replay<'p> {
         self.traces.push((now, trace));
     }
 
+    /// Replays the moves and the changes of one history entry.
     fn apply_entry(&mut self, stack: &StackName, stored: &'p StoredEntry) {
         for Moved { from, to } in &stored.entry.moves {
             // A move is listed by every run until one succeeds, so a repetition is skipped.
@@ -203,7 +206,7 @@ impl<'p> Replay<'p> {
             // If a rolled-back run had already put another resource here, the retained resource is not that of the
             // earlier deploy.
             if change.retained.is_some() && trace.last_step.is_none() {
-                self.retaining_changes.push((trace.first.clone(), change));
+                self.retaining_changes.push((trace.original.clone(), change));
             }
 
             if matches!(change.operation, Operation::Create | Operation::Replace | Operation::Adopt) {
@@ -218,8 +221,9 @@ impl<'p> Replay<'p> {
         // it back without a conflict of names.
         let mut earlier_stacks = BTreeMap::new();
         for (name, stack) in &self.stacks {
-            earlier_stacks
-                .extend(stack.listed().into_iter().flatten().map(|(_, identity)| (identity, *name)));
+            earlier_stacks.extend(
+                stack.listed_earlier_resources().into_iter().flatten().map(|(_, identity)| (identity, *name)),
+            );
         }
         let is_elsewhere = |(now, state, _): (ResourceLocation, &ResourceState, Trace)| {
             earlier_stacks.get(&identity_of(state)).is_some_and(|earlier_stack| **earlier_stack != now.stack)
@@ -242,24 +246,24 @@ impl<'p> Replay<'p> {
 
     /// Returns the resources that a stack had in the earlier deploy.
     fn resources(&self, name: &StackName, stack: &StackToRestore) -> ResourceIdentities {
-        if let Some(listed) = stack.listed() {
+        if let Some(listed) = stack.listed_earlier_resources() {
             return listed;
         }
         // Without a list, only a resource that no rolled-back run has created, replaced or adopted is certain to
         // be the earlier one.
         let mut resources = ResourceIdentities::new();
         for (_, state, trace) in
-            self.current().filter(|(_, _, trace)| trace.first.stack == *name && trace.last_step.is_none())
+            self.current().filter(|(_, _, trace)| trace.original.stack == *name && trace.last_step.is_none())
         {
-            if stack.earlier_type(trace.first.address()) == Some(state.type_name()) {
-                resources.insert(trace.first.address().clone(), identity_of(state));
+            if stack.earlier_type(trace.original.address()) == Some(state.type_name()) {
+                resources.insert(trace.original.address().clone(), identity_of(state));
             }
         }
         resources
     }
 
-    /// Returns how a resource has last left a stack. A move to another stack of the rollback is skipped, because what
-    /// happened in that stack matters.
+    /// Returns what became of a resource when it last left a stack: it was deleted, retained or moved. Moves between
+    /// stacks of the rollback are skipped, because what happened in the new stack matters.
     fn removal(&self, identity: &str) -> Option<&'p Removal> {
         let all = || self.entries.iter().rev().filter_map(|(_, stored)| stored.removed.get(identity));
         all().find(
@@ -267,6 +271,7 @@ impl<'p> Replay<'p> {
         )
     }
 
+    /// Whether the log has a history for a stack of this region. A destroy deletes the history.
     fn has_history(&self, name: &StackName, log: &Log) -> bool {
         log.histories.contains_key(&RecordKey::new(name.clone(), self.region.clone()))
     }
@@ -298,7 +303,8 @@ impl<'p> Replay<'p> {
 
         // Old history entries list no resources. Their planned changes still give the physical ids of the
         // retained ones.
-        let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
+        let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed_earlier_resources().is_none())
+        else {
             return retained;
         };
         for (first, change) in self.retaining_changes.iter().filter(|(first, _)| first.stack == *name) {
@@ -385,25 +391,31 @@ impl<'p> Replay<'p> {
     /// middle of the move.
     fn refusals_of_arrivals(&self, point: &RollbackPoint, log: &Log) -> Vec<Error> {
         let mut errors = Vec::new();
-        for (now, state, trace) in self.current().filter(|(now, _, trace)| trace.first.stack != now.stack) {
-            let source = self.stacks.get(&trace.first.stack);
+        for (now, state, trace) in self.current().filter(|(now, _, trace)| trace.original.stack != now.stack)
+        {
+            // `source` is the stack from which the resource came, if that stack is in the rollback. There is no problem
+            // if the resource need not go back (it is a snapshot, or not the earlier resource any more), or if it is
+            // traced back there.
+            let source = self.stacks.get(&trace.original.stack);
             let is_disposable = trace.last_step.is_some() || snapshot(state.type_name()).is_some();
-            if source.is_some_and(|source| is_disposable || source.listed().is_none()) {
+            if source.is_some_and(|source| is_disposable || source.listed_earlier_resources().is_none()) {
                 continue;
             }
 
+            // There is no problem either if some stack of the rollback keeps the resource.
             let had_address =
                 |stack: &&StackToRestore| stack.earlier_type(now.address()) == Some(state.type_name());
             let is_listed = |stack: &StackToRestore| {
                 stack
-                    .listed()
-                    .is_some_and(|listed| listed.values().any(|listed| *listed == identity_of(state)))
+                    .listed_earlier_resources()
+                    .is_some_and(|listed| listed.values().any(|identity| *identity == identity_of(state)))
             };
 
             // If a rolled-back run has created a resource here, it is not the one that had moved here.
             let is_created_here = trace.last_step == Some(Operation::Create);
-            let keeps_address =
-                |stack: &&StackToRestore| had_address(stack) && (stack.listed().is_none() || is_created_here);
+            let keeps_address = |stack: &&StackToRestore| {
+                had_address(stack) && (stack.listed_earlier_resources().is_none() || is_created_here)
+            };
             let stays = self.stacks.values().copied().any(is_listed)
                 || self.stacks.get(&now.stack).is_some_and(keeps_address);
             if stays {
@@ -414,15 +426,15 @@ impl<'p> Replay<'p> {
                 let message = format!(
                     "the rollback would return to a time when `{now}` was still being moved from `{}`. Afterwards, neither stack \
                      would have the resource",
-                    trace.first
+                    trace.original
                 );
-                let run = self.last_kept_run(&trace.first.stack, point, log).unwrap_or("RUN");
+                let run = self.last_kept_run(&trace.original.stack, point, log).unwrap_or("RUN");
                 errors.push(refusal(message).hint(hint_of_earlier_move(run)));
             } else {
                 let message = format!(
                     "the rollback would have to move a resource back: `{now}` was moved from `{}`, and that stack is not part of \
                      the rollback",
-                    trace.first
+                    trace.original
                 );
                 errors.push(refusal(message).hint(
                     "add that stack to the command, even if it has been renamed since; or deploy the earlier version \
@@ -439,12 +451,13 @@ impl<'p> Replay<'p> {
         name: &StackName,
         rollback_resources: &RollbackResources,
     ) -> Vec<Error> {
-        let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed().is_none()) else {
+        let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed_earlier_resources().is_none())
+        else {
             return Vec::new();
         };
         let mut errors = Vec::new();
-        for (_, state, trace) in self.current().filter(|(.., trace)| trace.first.stack == *name) {
-            let id = trace.first.address();
+        for (_, state, trace) in self.current().filter(|(.., trace)| trace.original.stack == *name) {
+            let id = trace.original.address();
             let type_name = state.type_name();
             let was_retained = trace.last_step == Some(Operation::Replace)
                 && holds_data(type_name)
@@ -455,7 +468,7 @@ impl<'p> Replay<'p> {
                 let message = format!(
                     "`{}` was replaced and the earlier {type_name} was retained; the rollback needs the physical id of \
                      the retained one, which cdkd did not save",
-                    trace.first
+                    trace.original
                 );
                 let hint = format!(
                     "look up the physical id in AWS, and add `--adopt {name}:{id}=ID`; to keep the current resource, \

@@ -5,6 +5,9 @@
 //! history with one entry for each run that changed it. The entries after the point are undone, and the oldest of
 //! them names the revision to restore. `read-assembly` reads the histories, and asks [`RollbackScope`] about each
 //! stack.
+//!
+//! In a run, a stack is *chosen* if it was selected itself, and not only included as a dependency. The *owner* of a run
+//! is a digest of its app, or of its caller if the app has no name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +29,7 @@ use crate::state::Record;
 /// The target deploy of a rollback, and the other facts that decide which stacks take part.
 pub struct RollbackScope<'a> {
     pub log: &'a Log,
+    /// The target deploy.
     pub run: &'a LoggedRun,
     pub summary: &'a DeploySummary,
     pub point: RollbackPoint,
@@ -65,6 +69,8 @@ fn owner_of(record: &Record, rolled_back: &[(EntryKey, StoredEntry)]) -> Option<
 }
 
 impl<'a> RollbackScope<'a> {
+    /// Whether the target deploy has changed a stack. If the user has named that deploy, its unchanged stacks count
+    /// too.
     fn is_in_target_deploy(&self, key: &RecordKey) -> bool {
         self.run.changed.contains(key) || !self.is_last && self.summary.stack(key).is_some()
     }
@@ -207,7 +213,7 @@ impl<'a> RollbackScope<'a> {
         record: &Record,
         rolled_back: &[(EntryKey, StoredEntry)],
     ) -> Option<String> {
-        let why = if self.is_other_stack(key, rolled_back) {
+        let why = if self.is_namesake(key, rolled_back) {
             "cdkd stopped managing it after that deploy, and the current stack with that name has a separate history"
                 .to_owned()
         } else if self.is_of_other_app(key, record, rolled_back) {
@@ -221,7 +227,9 @@ impl<'a> RollbackScope<'a> {
         Some(self.left_behind(key, &why))
     }
 
-    fn is_other_stack(&self, key: &RecordKey, rolled_back: &[(EntryKey, StoredEntry)]) -> bool {
+    /// Whether the present stack only has the name of the one in the target deploy, which was destroyed or pruned
+    /// since.
+    fn is_namesake(&self, key: &RecordKey, rolled_back: &[(EntryKey, StoredEntry)]) -> bool {
         let Some((first, _)) = rolled_back.first() else { return false };
         let is_member = self.summary.stack(key).is_some_and(|stack| self.existed(stack));
         // The stack existed at the rollback point, yet a later run found no stack. So it was destroyed in between,
@@ -230,23 +238,26 @@ impl<'a> RollbackScope<'a> {
             return true;
         }
 
-        // A pruned stack is still the same if its own app or a rollback has brought it back.
+        // Look for a run that has removed the stack (its entry has no revision), followed by one that has created it
+        // again. It is still the same stack if its own app or a rollback has brought it back.
         rolled_back.windows(2).any(|pair| {
-            let [(_, last), (next, created)] = pair else { return false };
+            let [(_, removing), (next, created)] = pair else { return false };
             let is_of_app =
                 |other: RecordKey| other != *key && self.summary.chosen().any(|stack| stack.key() == other);
-            let is_same_app = match (&created.entry.app, &last.entry.app) {
+            let is_same_app = match (&created.entry.app, &removing.entry.app) {
                 (Some(app), Some(earlier)) => app == earlier,
                 _ => created.entry.keys().any(is_of_app),
             };
 
-            last.entry.revision.is_none()
+            removing.entry.revision.is_none()
                 && !matches!(next.before, Before::Revision(_))
                 && next.occasion != RunKind::Rollback
                 && !is_same_app
         })
     }
 
+    /// Whether another app than that of the target deploy owns the stack now, so that the rollback has to leave it
+    /// alone.
     fn is_of_other_app(
         &self,
         key: &RecordKey,
@@ -254,8 +265,8 @@ impl<'a> RollbackScope<'a> {
         rolled_back: &[(EntryKey, StoredEntry)],
     ) -> bool {
         let owner = owner_of(record, rolled_back);
-        let member = self.summary.stack(key);
-        let is_chosen = member.is_none_or(|stack| !stack.is_dependency);
+        let in_target_deploy = self.summary.stack(key);
+        let is_chosen = in_target_deploy.is_none_or(|stack| !stack.is_dependency);
 
         // The caller's app is accepted as owner only for a deploy from before the app had a name, or for named
         // stacks. Otherwise the rollback of a pull request, started in the folder of the app, would roll back
@@ -266,7 +277,7 @@ impl<'a> RollbackScope<'a> {
         let has_same_owner = owner == self.summary.app
             || is_of_caller
             || owner.is_none() && is_chosen
-            || self.names_stacks() && member.is_some_and(|stack| stack.app == owner);
+            || self.names_stacks() && in_target_deploy.is_some_and(|stack| stack.app == owner);
 
         // A stack of another app is rolled back if only this app has deployed it since, as a dependency.
         let is_by_app = |entry: &EntryKey| {
@@ -332,6 +343,7 @@ impl<'a> RollbackScope<'a> {
         keys.filter(|key| !self.log.histories.contains_key(key)).collect()
     }
 
+    /// Returns the warning about a stack that is not rolled back.
     pub fn left_behind(&self, key: &RecordKey, why: &str) -> String {
         format!("{key} is not rolled back with the other stacks of the deploy `{}`: {why}", self.run.name)
     }

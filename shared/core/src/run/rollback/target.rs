@@ -65,7 +65,7 @@ impl Log {
 
     /// Returns the stacks that a run has changed, or was about to change. The latter have no history entry of the run
     /// if they were destroyed since, or never created.
-    fn touched(&self, read: &ReadRun<'_>) -> BTreeSet<RecordKey> {
+    fn touched_stacks(&self, read: &ReadRun<'_>) -> BTreeSet<RecordKey> {
         let (run, summary) = read;
         let would_have_entry = |key: &RecordKey| {
             self.histories
@@ -155,7 +155,7 @@ impl LastDeploy {
         log: &'l Log,
         reader: &R,
     ) -> std::result::Result<Attempts<'l>, R::Error> {
-        let last = self.last(log, reader).await?;
+        let last = self.find_last_run(log, reader).await?;
         if matches!(self.deployer, Deployer::Caller(_)) {
             self.check_has_one_app(&last, log, reader).await?;
         }
@@ -166,7 +166,8 @@ impl LastDeploy {
         Ok(attempts)
     }
 
-    async fn last<'l, R: LogReader>(
+    /// Returns the newest deploy that matches the deployer and the stacks.
+    async fn find_last_run<'l, R: LogReader>(
         &self,
         log: &'l Log,
         reader: &R,
@@ -189,6 +190,8 @@ impl LastDeploy {
 
     /// Returns the deploys that may match, judging by their keys in the log. The newest comes first.
     fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
+        // The *horizon* of an app is the time since which its histories have all of its runs. All stacks count as
+        // deployed here.
         let horizons = log.horizons(|_| true);
         let recorded_since = self.stacks.recorded_since(log);
         // A run has no entry in a stack that it has failed to create, or that has been destroyed since.
@@ -198,6 +201,8 @@ impl LastDeploy {
             may_lack_any && recorded_since.is_none_or(|since| run.at <= since)
         };
 
+        // Likely runs are always candidates. Runs that merely may match are added only up to the limit. `insert` is
+        // true for the first, and so the newest, run of each owner.
         let mut candidates = Vec::new();
         let mut owners = BTreeSet::new();
         for run in log.runs.iter().filter(|run| run.is_deploy() && self.is_by_deployer(run) != Some(false)) {
@@ -223,6 +228,7 @@ impl LastDeploy {
         }
     }
 
+    /// Whether a run has a history entry in one of the named stacks.
     fn has_stacks(&self, run: &LoggedRun) -> bool {
         run.changed.iter().any(|key| self.stacks.have(key))
     }
@@ -239,7 +245,7 @@ impl LastDeploy {
             stream::iter(runs.iter().copied()).map(read).buffered(CONCURRENT_READS).try_collect().await?;
 
         deploys.retain(|deploy| {
-            self.has_made(&deploy.1) && log.touched(deploy).iter().any(|key| self.stacks.have(key))
+            self.has_made(&deploy.1) && log.touched_stacks(deploy).iter().any(|key| self.stacks.have(key))
         });
         Ok(deploys)
     }
@@ -255,7 +261,8 @@ impl LastDeploy {
         let mut owners = BTreeSet::new();
         let mut stacks = BTreeSet::new();
 
-        // All unnamed apps of a caller have the same owner, so only their stacks tell them apart.
+        // To save reads, first look only at the newest run of each owner. All unnamed apps of a caller have the same
+        // owner, so the newest run of each of their stacks is included too.
         let mut latest = Vec::new();
         for run in &candidates {
             let mut is_latest = owners.insert(&run.owner);
@@ -279,6 +286,7 @@ impl LastDeploy {
         Ok(check_one_app(log, &self.read_matching(&candidates, log, reader).await?)?)
     }
 
+    /// Whether the deployer has made the run with this summary.
     fn has_made(&self, summary: &DeploySummary) -> bool {
         match &self.deployer {
             Deployer::Anybody | Deployer::AppOfStacks => true,
@@ -308,7 +316,7 @@ impl LastDeploy {
         reader: &R,
     ) -> std::result::Result<(), R::Error> {
         let (deploy, _) = attempts.last;
-        let mut unchecked = log.touched(&attempts.last);
+        let mut unchecked = log.touched_stacks(&attempts.last);
         unchecked.retain(|key| self.stacks.have(key));
 
         // For each stack, only the newest rollback matters.
@@ -353,6 +361,7 @@ fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
         stacks: BTreeSet<RecordKey>,
     }
 
+    // Group the deploys into apps, the oldest deploy first.
     let mut apps: Vec<App<'_>> = Vec::new();
     for (run, summary) in deploys.iter().rev() {
         let mut app = App {
@@ -373,6 +382,7 @@ fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
         apps.push(app);
     }
 
+    // The app of the newest deploy always counts, and the others only if they still have a stack.
     apps.reverse();
     let mut apps = apps.into_iter();
     let latest = apps.next();

@@ -55,6 +55,8 @@ impl DeployedRevision {
 
         let ids: Vec<LogicalId> = forget.iter().filter_map(|name| name.parse().ok()).collect();
         let mut forgotten = member.given_up.clone();
+
+        // `remove_from` edits the template, and returns the names of the resources that it has removed.
         for (path, template) in &mut revision.templates {
             forgotten.extend(Forgotten { ids: &ids, known: &Recorded(record), path }.remove_from(template)?);
         }

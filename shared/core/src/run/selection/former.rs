@@ -60,6 +60,7 @@ impl RunStacks {
     }
 }
 
+/// Returns the regions of the selected stacks.
 pub(super) fn regions(records: &Records) -> BTreeSet<&Region> {
     records.iter().map(|(key, _)| &key.region).collect()
 }

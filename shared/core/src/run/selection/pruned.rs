@@ -19,7 +19,8 @@ use crate::run::selection::pruning::Pruning;
 /// Returns the deployed stacks that belong to an app, and that its assembly does not have.
 pub(super) fn candidates(app: &str, selection: &Selection, references: &[Extract<'_>]) -> Vec<RecordKey> {
     let move_sources = BTreeSet::new();
-    let pruning = Pruning::new(app, false, selection, &move_sources);
+    let prunes = false;
+    let pruning = Pruning::new(app, prunes, selection, &move_sources);
     pruning.candidates(references).into_iter().cloned().collect()
 }
 

@@ -3,6 +3,9 @@
 //! A stack has left if its record names the app, but the assembly no longer has the stack. With `--prune`, it is
 //! destroyed if the run deploys its CDK stage. Otherwise it gets a notice, or moves its resources if it looks
 //! renamed. `docs/guides/previews.md` has the details.
+//!
+//! The order of calls is: `new`, `note_new_stacks`, `keep_for_moves` (only with `--moves auto`), `candidates`, and then
+//! `decide` for each candidate. An [`Extract`] is the short form of a state record, with its app and its references.
 
 use std::collections::BTreeSet;
 
@@ -18,16 +21,18 @@ use crate::state::Record;
 
 /// The stacks that an app with a name has now, and those of them that a run deploys.
 pub(crate) struct Pruning<'p> {
+    /// The name of the app.
     name: &'p str,
     /// Whether the input has `--prune`. Otherwise the stacks only get a notice.
     is_asked_for: bool,
+    /// All stacks that the app has now.
     app: &'p BTreeSet<RecordKey>,
     /// The stacks that the run deploys from the app, each with its stage.
     deployed: Vec<(RecordKey, &'p str)>,
     /// The stacks that are in the run already, because their resources move.
     move_sources: &'p BTreeSet<RecordKey>,
     /// The stacks outside of the run that may be the new names of others, each with its stage.
-    successors: Vec<(&'p RecordKey, &'p str)>,
+    unselected_new_stacks: Vec<(&'p RecordKey, &'p str)>,
     /// Whether the input has `--moves auto`.
     has_auto_moves: bool,
     /// The stacks of the run that have no record yet.
@@ -57,7 +62,7 @@ impl<'p> Pruning<'p> {
             app: &selection.app,
             deployed,
             move_sources,
-            successors: Vec::new(),
+            unselected_new_stacks: Vec::new(),
             has_auto_moves: false,
             new: Vec::new(),
         }
@@ -75,7 +80,7 @@ impl<'p> Pruning<'p> {
         let known = records.iter().map(|(key, _)| *key).chain(self.deployed.iter().map(|(key, _)| key));
         let known: BTreeSet<&RecordKey> = known.collect();
         let new = selection.unselected.iter().filter(|(key, _)| !known.contains(key));
-        self.successors = new.map(|(key, stage)| (key, stage.as_str())).collect();
+        self.unselected_new_stacks = new.map(|(key, stage)| (key, stage.as_str())).collect();
         self.has_auto_moves = true;
     }
 
@@ -127,22 +132,22 @@ impl<'p> Pruning<'p> {
         let stacks_of_stage: BTreeSet<RecordKey> = stacks_of_stage.map(|(key, _)| key.clone()).collect();
         let may_be_new_name =
             |(new, stage): &&(&RecordKey, &str)| *stage == app.stage && new.region == key.region;
-        let successor = self.successors.iter().find(may_be_new_name);
+        let unselected_successor = self.unselected_new_stacks.iter().find(may_be_new_name);
 
         // A deploy prunes only its own stages: `deploy 'Dev/*' --prune` must not destroy a stack of `Prod`.
-        let is_destroyed = self.is_asked_for && !stacks_of_stage.is_empty() && successor.is_none();
+        let is_destroyed = self.is_asked_for && !stacks_of_stage.is_empty() && unselected_successor.is_none();
         let mut new = self.new.iter().filter(|new| new.stage == app.stage && new.region == key.region);
-        let renamed = new.find(|new| is_renamed(record, &new.template)).map(|new| &new.name);
+        let new_name = new.find(|new| is_renamed(record, &new.template)).map(|new| &new.name);
         let mut reason = is_destroyed.then_some(StackReason::Leaving);
         let outcome = if is_destroyed {
             "this deploy destroys the stack".to_owned()
-        } else if let Some(new) = renamed
+        } else if let Some(new) = new_name
             && self.has_auto_moves
-            && successor.is_none()
+            && unselected_successor.is_none()
         {
             reason = Some(StackReason::MoveSource);
             format!("the stack is removed once its resources have moved to `{new}`")
-        } else if let Some((new, _)) = successor {
+        } else if let Some((new, _)) = unselected_successor {
             format!(
                 "the stack is kept, because its resources may belong to the new stack {new}, which is \
                  not selected; add that stack to the deploy"
@@ -152,7 +157,7 @@ impl<'p> Pruning<'p> {
                 "the stack is kept, because no stack of its stage is selected; if it is no longer needed, run {}",
                 NextCommand::destroy([key])
             )
-        } else if let Some(new) = renamed {
+        } else if let Some(new) = new_name {
             format!("if it was renamed to `{new}`, add `--moves auto` to this deploy to keep its resources")
         } else {
             "the stack stays deployed; `--prune` destroys it".to_owned()
@@ -200,7 +205,7 @@ mod tests {
             app: &app,
             deployed,
             move_sources: &[key("Renamed")].into(),
-            successors: Vec::new(),
+            unselected_new_stacks: Vec::new(),
             has_auto_moves: false,
             new: Vec::new(),
         });

@@ -43,6 +43,8 @@ impl StackInputs {
                 Ok((path.clone(), Template::parse(body, path.record_key(&key).stack.as_str())?))
             })
             .collect::<Result<IndexMap<_, _>>>()?;
+
+        // The root template has the empty path. The others belong to nested stacks.
         let template = templates.shift_remove("").unwrap_or_default();
         Ok(Self { key, config, template, nested: nest(templates), documents })
     }

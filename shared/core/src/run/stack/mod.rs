@@ -89,13 +89,18 @@ impl DeployedTemplates {
 /// A stack with all that its plan is made from, except what it reads from other stacks.
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct UnplannedStack {
+    /// The templates and settings of this run, with the values of their parameters.
     pub stack: BoundStack,
     /// The record as the run found it, with the resource states of nested stacks. It is a new one if the
     /// stack is not on record.
     pub record: Record,
+    /// The records of the nested stacks, by their paths.
     nested: BTreeMap<StackPath, Record>,
+    /// Whether the stack had a record before the run.
     pub(crate) on_record: bool,
+    /// The templates and settings of the last deploy.
     pub(crate) deployed: DeployedTemplates,
+    /// The account and region, and what else decides which provider handles a resource.
     pub routing: Routing,
     /// The text from which the ids of new nested stacks are made.
     seed: String,
@@ -201,6 +206,8 @@ impl UnplannedStack {
 
     /// Returns the stack with its nested stacks.
     pub(crate) fn tree(&self) -> Result<StackTree<'_>> {
+        // The id of a nested stack is the recorded one, or else the one from CloudFormation in an adoption, or else a
+        // new one.
         self.stack.tree(|path| {
             if let Some(state) = self.record.resource(path).filter(|state| state.type_name() == NESTED) {
                 return state.id().to_string();
@@ -282,7 +289,8 @@ impl UnplannedStack {
         if path.is_root() { self.on_record.then_some(&self.record) } else { self.nested.get(path) }
     }
 
-    /// Returns the record at a path as the plan compares with it: see [`before`]. Retired exports are left out.
+    /// Returns the record of the stack or nested stack at a path, as the starting point of the plan: with the exports
+    /// that [`before`] restores, and without the retired ones.
     pub(crate) fn before(&self, path: &StackPath) -> Option<Record> {
         self.record_at(path).map(|record| without(before(record), self.retire.keys()))
     }

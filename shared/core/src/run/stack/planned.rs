@@ -30,7 +30,9 @@ pub struct Planned {
 /// The effects of a plan on the imports and exports of one stack of the tree.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StackChanges {
+    /// The outputs and exports that the stack will have.
     pub listing: OutputEntries,
+    /// How its exports differ from the recorded ones.
     pub difference: Difference,
     /// What the stack reads from others, as its record will list it.
     pub reads: imports::Reads,
@@ -72,6 +74,8 @@ impl StackChanges {
 impl Planned {
     pub fn new(plan: Plan, parts: IndexMap<StackPath, StackChanges>, record: &Record) -> Self {
         let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
+
+        // Collect the deleted resources that an export has ever referred to, and relate them to the withdrawn exports.
         let deleted = DeletedResources::exposed(plan.steps(), record)
             .named_by(&withdrawn)
             .inferred(&withdrawn, &plan.inferred);

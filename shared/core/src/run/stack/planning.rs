@@ -91,6 +91,7 @@ impl UnplannedStack {
         self.keep_retired(tree, &mut plan)?;
         self.spare_leftovers(&mut plan);
 
+        // Mark the steps whose resources an export has referred to, because other stacks may use their values.
         Exposure::from_records(self.records().map(|(_, record)| record))
             .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
         // The record remembers earlier values of exports. They stay until a scan of the consumers shows that no stack
@@ -140,6 +141,7 @@ impl UnplannedStack {
             // A retired export that returns to the template may have the same value, but refer to other resources.
             certain.retain(|name| !retired.contains_key(name.as_str()));
 
+            // Find the resources that each output refers to, in the new template or in the deployed one.
             let references_in = |template: &Template| {
                 listing.references(&template.output_references(&stack.conditions)).within(path)
             };
@@ -233,8 +235,8 @@ fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
 
 /// Notes in a listing which outputs may change, and returns the keys of those that cannot.
 ///
-/// `evaluate` computes the outputs while it treats the values with some likelihood of change as unknown. If that
-/// fails, all outputs are assumed to depend on these values.
+/// `evaluate` computes the outputs, and treats each value as unknown whose change is at least as likely as its
+/// argument. If that fails, all outputs are assumed to depend on these values.
 fn find_changing_outputs(
     listing: &mut OutputEntries,
     evaluate: impl Fn(ChangeLikelihood) -> Result<IndexMap<String, template::OutputValue>>,
@@ -242,6 +244,9 @@ fn find_changing_outputs(
     let known = listing.entries.iter().filter(|(_, entry)| entry.value.stored().is_ok());
     let mut certain: BTreeSet<String> = known.map(|(key, _)| key.clone()).collect();
 
+    // The first round treats the most values as unknown, and each later round fewer. So an output ends up with the most
+    // likely change that affects it. If it depends only on values that are expected to stay, it is uncertain, but is
+    // not listed in `may_change`.
     for likelihood in
         [ChangeLikelihood::Unexpected, ChangeLikelihood::OnReplacement, ChangeLikelihood::OnUpdate]
     {

@@ -34,7 +34,8 @@ pub fn check_is_deployed(key: &RecordKey, config: &StackConfig, deployed: Option
     Err(with_changed_stack(Error::new(Code::PlanOutdated, message).hint("run the command again"), key))
 }
 
-/// Returns what [`StackConfig::expected_revision`] is for a record.
+/// Returns the digest of the revision that a record names, or an empty string, as in
+/// [`StackConfig::expected_revision`].
 pub fn named_revision(record: Option<&Record>) -> String {
     record.and_then(|record| record.deploy()?.revision).map(|digest| digest.to_string()).unwrap_or_default()
 }
@@ -120,6 +121,8 @@ impl UnplannedStack {
             return;
         }
 
+        // Any other run spares three kinds of leftovers: those older than what a rollback reverses, those whose delete
+        // lacks the user's consent, and those whose values the leftovers of other stacks use.
         let mut spared = match self.rollback_resources() {
             Some(rollback_resources) => SparedLeftovers::for_rollback(&plan.deletes, rollback_resources),
             None => SparedLeftovers::default(),
@@ -146,6 +149,9 @@ impl UnplannedStack {
 
         let tree = self.tree()?;
         let deploy = self.record.deploy().unwrap_or_default();
+
+        // A removal is expected if the run releases the resource (the template lists it as *forgotten*), or sets
+        // parameters.
         let is_asked_for = |step: &Step| {
             let (path, logical_id) = step.address.parts();
             let lists_as_forgotten =
@@ -162,17 +168,18 @@ impl UnplannedStack {
         // The stuck deletes are computed anew, because the plan omits the leftovers that stay, but may delete
         // resources that waited for them.
         let stuck = stuck(&deletes_in(&tree, &self.record)?);
-        let is_unexpected = |step: &&Step| {
+        let is_unexpected_removal = |step: &&Step| {
             // The resources of a nested stack that is deleted have steps of their own.
             (step.operation == Operation::Retain
                 || step.operation == Operation::Delete && step.type_name != NESTED)
+                // The id differs from the address only for a pending delete, which is expected.
                 && step.id == step.address
                 && !deploy.has_left_over(&step.id)
                 && !stuck.contains(&step.id)
                 && !is_asked_for(step)
         };
 
-        let Some(step) = planned.plan.deletes.iter().find(is_unexpected) else { return Ok(()) };
+        let Some(step) = planned.plan.deletes.iter().find(is_unexpected_removal) else { return Ok(()) };
         let code = if config.reason == StackReason::Follower {
             Code::StackHasActiveImportsError
         } else {

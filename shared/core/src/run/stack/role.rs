@@ -31,8 +31,8 @@ pub fn for_recovery(record: &Record, has_open_calls: bool) -> Option<RoleArn> {
     }
 }
 
-/// Notes the role of a run before its first call. Returns whether the records have to be saved. `stack_id` is for a stack that has no
-/// id on record.
+/// Writes the role of a run into the record, before the run's first AWS call. Returns whether the records have to be
+/// saved. `stack_id` is for a stack that has no id on record.
 pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) -> bool {
     let before = records.record.deploy().unwrap_or_default();
     if before.attempt.as_ref().map_or(&before.role, |attempt| &attempt.role).as_ref() == role {

@@ -50,7 +50,8 @@ fn unknown() -> Reason {
     Reason::Other("known after the deploy".to_owned())
 }
 
-fn text() -> Node {
+/// Returns a value that is known to be a string, but whose content is unknown.
+fn unknown_text() -> Node {
     let mut text = Text::default();
     text.push(Piece::Unknown(unknown()));
     Node::Text(text)
@@ -58,7 +59,7 @@ fn text() -> Node {
 
 impl Resources for Unknown {
     fn reference(&self, _: &ResourceAddress) -> Node {
-        text()
+        unknown_text()
     }
 
     fn attribute(&self, _: &ResourceAddress, _: &str) -> Result<Node> {
@@ -68,10 +69,10 @@ impl Resources for Unknown {
 
 impl Imports for Unknown {
     fn import(&self, _: &ExportName) -> Result<Node> {
-        Ok(text())
+        Ok(unknown_text())
     }
 
     fn output(&self, _: &OutputRead) -> Result<Node> {
-        Ok(text())
+        Ok(unknown_text())
     }
 }

@@ -77,14 +77,14 @@ impl Keep {
     /// Returns what to keep of a stack in which a run has ended with this error. A refusal before the stack was
     /// `started` is not a failed deploy.
     pub fn after_error(error: &Error, started: bool) -> Self {
-        let left = UnfinishedState::from_error(error);
-        if left == UnfinishedState::NotStarted {
+        let state = UnfinishedState::from_error(error);
+        if state == UnfinishedState::NotStarted {
             return Self::Attempt(UnfinishedState::RolledBack);
         }
 
         let is_refused =
-            matches!(error.kind(), Kind::Input | Kind::Refused) && left == UnfinishedState::Failed;
-        if is_refused && !started { Self::JournalWithoutClaims } else { Self::Attempt(left) }
+            matches!(error.kind(), Kind::Input | Kind::Refused) && state == UnfinishedState::Failed;
+        if is_refused && !started { Self::JournalWithoutClaims } else { Self::Attempt(state) }
     }
 }
 
@@ -100,7 +100,7 @@ pub struct StackProgress {
 
 /// Returns the summary of each stack when an error ends the whole run, and which changes to keep. An unfinished
 /// stack has failed if it was started, if the error names it, or if it is the only one.
-pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, Keep)> {
+pub fn abort_all(stacks: &[StackProgress], error: &Error) -> Vec<(StackSummary, Keep)> {
     // Unlike `details()`, this includes the stack in the location of the error.
     let details = &error.cause()["details"];
     let is_named_in_error = |key: &RecordKey| {
@@ -109,16 +109,16 @@ pub fn abort_all(parts: &[StackProgress], error: &Error) -> Vec<(StackSummary, K
     };
 
     let mut summaries = Vec::new();
-    for part in parts {
-        summaries.push(if let Some(summary) = &part.ended {
+    for stack in stacks {
+        summaries.push(if let Some(summary) = &stack.ended {
             (summary.clone(), Keep::JournalWithoutClaims)
-        } else if is_named_in_error(&part.key) || parts.len() == 1 {
+        } else if is_named_in_error(&stack.key) || stacks.len() == 1 {
             let outcome = UnfinishedState::from_error(error).outcome();
-            (StackSummary::new(&part.key, outcome), Keep::after_error(error, part.started))
-        } else if part.started {
-            (StackSummary::new(&part.key, Outcome::Failed), Keep::Attempt(UnfinishedState::Failed))
+            (StackSummary::new(&stack.key, outcome), Keep::after_error(error, stack.started))
+        } else if stack.started {
+            (StackSummary::new(&stack.key, Outcome::Failed), Keep::Attempt(UnfinishedState::Failed))
         } else {
-            (StackSummary::new(&part.key, Outcome::NotStarted), Keep::JournalWithoutClaims)
+            (StackSummary::new(&stack.key, Outcome::NotStarted), Keep::JournalWithoutClaims)
         });
     }
     summaries
@@ -153,7 +153,7 @@ pub struct ClosedStack {
 /// An `open` call may have created a resource. The record then stays even if it is empty, because it has the imports and the role.
 pub fn close_unfinished(
     records: &mut StackRecords,
-    left: Option<UnfinishedState>,
+    unfinished_state: Option<UnfinishedState>,
     begun: Option<&Begun>,
     open: &[Open],
 ) -> ClosedStack {
@@ -166,21 +166,21 @@ pub fn close_unfinished(
 
     for (path, record) in records.own_mut() {
         export_state::unclaim(record);
-        if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
+        if let (Some(UnfinishedState::RolledBack), Some(begun)) = (unfinished_state, begun) {
             exports_again |= !export_state::republish_except(record, begun.withdrawn(path)).is_empty();
-            if is_as_before && let Some(found) = begun.reads.get(path) {
-                record_imports(record, found, Save::RolledBack);
+            if is_as_before && let Some(earlier_reads) = begun.reads.get(path) {
+                record_imports(record, earlier_reads, Save::RolledBack);
             }
         }
     }
 
     let record = &mut records.record;
-    if let (Some(UnfinishedState::RolledBack), Some(begun)) = (left, begun) {
+    if let (Some(UnfinishedState::RolledBack), Some(begun)) = (unfinished_state, begun) {
         record.set_staged(begun.is_staged);
     }
 
     // A stack whose deletes are pending counts as deployed, and one that is rolled back has no failed attempt.
-    match (left, record.deploy()) {
+    match (unfinished_state, record.deploy()) {
         (Some(UnfinishedState::DeletesPending), Some(deploy)) => {
             record.set_deploy(&Deploy { deployed: true, ..deploy });
         }

@@ -15,7 +15,8 @@ use crate::timestamp::Timestamp;
 /// for a stack of another tool.
 pub fn note_first_deploy(records: &mut StackRecords, stack_id: &str) {
     if records.stored(&StackPath::ROOT).is_none() && !records.record.is_empty() {
-        note_deploy(&mut records.record, false, stack_id);
+        let was_stored = false;
+        note_deploy(&mut records.record, was_stored, stack_id);
     }
 }
 

@@ -52,13 +52,17 @@ pub fn all_deletes(plan: &Plan, record: &Record) -> DeletedResources {
     deletes_of(plan, record, |step| !step.retains())
 }
 
+/// Returns the resources of the included steps that the clean-up deletes: those that have left the template, and the
+/// old resources of replacements, which are pending deletes by now.
 fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> DeletedResources {
     let is_pending_delete = |step: &&Step| {
         step.before.as_ref().is_some_and(|old| {
             record.pending_resources().any(|(id, state)| id == step.address && state.is_same_resource(old))
         })
     };
-    // A pending delete is left out if a step has reused its resource.
+
+    // A step whose id differs from its address deletes a pending delete. It is left out if another step has reused that
+    // resource.
     let deletes = plan.deletes.iter().filter(|step| step.id == step.address || is_pending_delete(step));
     let replaced =
         plan.applies.iter().filter(is_pending_delete).filter(|step| !plan.spared_leftovers.is_held(step));
@@ -66,6 +70,7 @@ fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> D
     DeletedResources::from_steps(steps.filter(|step| is_included(step)), record)
 }
 
+/// Describes, for the scan for consumers, that a stack removes the exports `names` and deletes the resources `deleted`.
 fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, deleted: DeletedResources) -> StackIntent {
     let lost: Vec<_> = names.iter().map(|name| Withdrawal { name: name.clone(), why: why.clone() }).collect();
     StackIntent {

@@ -32,7 +32,8 @@ pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, 
     let awaits_clean_up = !cleaned && (exports_left || plan.awaits_exports());
     let is_complete = !awaits_clean_up && !evaluation.left_over;
     record_reads(records, plan, evaluation, is_complete);
-    record_deploy(records, plan, evaluation, true);
+    let has_succeeded = true;
+    record_deploy(records, plan, evaluation, has_succeeded);
     records.record.finish_arrivals();
     evaluation.left_over || exports_left
 }

@@ -12,6 +12,8 @@ impl Plan {
     /// Counts the operations that took place. `record` is the record after the deploy, and `ended` has the reports of
     /// the finished steps. A delete that is still pending is not counted.
     pub fn counts_after(&self, record: &Record, ended: &[DoneStep]) -> Counts {
+        // The real operation of each create and update, or `None` if nothing has changed. `Note` means that only the
+        // record has changed.
         let applied = self.applies.iter().map(|step| match (&step.before, record.resource(&step.id)) {
             (Some(before), Some(now)) if !matches!(step.operation, Operation::Adopt | Operation::Note) => {
                 if before.is_replaced_by(&now) {

@@ -195,6 +195,7 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
             cause
         };
         if fits(&with_summaries(0)) || room == 0 {
+            // Search for the highest number of summaries that still fits.
             let counts: Vec<usize> = (1..=short_summaries.len()).collect();
             return with_summaries(counts.partition_point(|count| fits(&with_summaries(*count)))).to_string();
         }

@@ -198,8 +198,11 @@ pub fn publish(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation)
         retain_spared(&mut records.record, plan);
     }
     record_outputs(records, plan, evaluation, &plan.coordination.exports_kept_until_clean_up);
-    record_reads(records, plan, evaluation, false);
-    record_deploy(records, plan, evaluation, false);
+
+    // The deletes are still to come, so the deploy has not succeeded yet.
+    let is_complete = false;
+    record_reads(records, plan, evaluation, is_complete);
+    record_deploy(records, plan, evaluation, is_complete);
 }
 
 /// Gives the policy `Retain` to the resources that a rollback leaves in AWS. If its clean-up does not run, no later
@@ -210,6 +213,7 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
     {
         let Some(planned) = step.pending() else { continue };
 
+        // The step is about a live resource if its id is its address, and otherwise about a pending delete.
         if step.id == step.address {
             let Some(mut state) = record.resource(&step.id) else { continue };
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
@@ -256,11 +260,14 @@ pub(crate) fn record_outputs(
     for (path, record) in records.own_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
 
-        // An export that a failed run has withdrawn returns as a retired one, if the plan keeps its resources.
+        // An export that a failed run has withdrawn returns as a retired one (which stays for its importers), if the
+        // plan keeps its resources. The others stay withdrawn.
         let mut lost: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
         lost.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
         export_state::republish_except(record, &lost);
 
+        // Replace the outputs. The earlier values are remembered first, because consumers may still use them. `origins`
+        // are the resources behind each value.
         export_state::remember_old_values(record, published, &plan.untraced);
         export_state::publish(record, published, held.iter().chain(plan.retired.keys()));
         origins::update(record, &published.origins, &plan.inferred);
@@ -279,11 +286,13 @@ pub(crate) fn record_outputs(
             .any(|name| !published.export_names.contains(ExportName::borrowed(name)));
     }
 
-    // Resources that have left the record need not be remembered.
+    // Add the resources that the new outputs and the imports of existing resources expose.
     exposed.extend(
         Exposure::from_records(records.own().map(|(_, record)| record)).into_fingerprints(&records.record),
     );
     exposed.extend(evaluation.adopted.iter().cloned());
+
+    // Resources that have left the record need not be remembered.
     if !exposed.is_empty() && plan.steps().any(Step::removes) {
         exposed = &exposed & &fingerprints(&records.record).collect();
     }
@@ -327,6 +336,8 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
 
         record_imports(record, reads, save);
         export_state::forget_superseded(record, &plan.untraced);
+
+        // Without new provenances, this keeps the recorded ones of the export values that remain.
         origins::update(record, &Provenances::new(), &Provenances::new());
     }
 }
@@ -379,9 +390,10 @@ pub(crate) fn record_deploy(
 
     // The revision changes together with the outputs, so that the outputs of a record always belong to the revision
     // that it names.
-    let earlier = if deployed || Safeguard::SwitchRevisionWithOutputs.is_on() { None } else { earlier };
+    let revision_to_keep =
+        if deployed || Safeguard::SwitchRevisionWithOutputs.is_on() { None } else { earlier };
     let new = evaluation.revision.as_ref().map(|revision| revision.digest.clone());
-    if let Some(digest) = earlier.or(new) {
+    if let Some(digest) = revision_to_keep.or(new) {
         records.switch_to(digest);
     }
 }

@@ -38,7 +38,8 @@ pub struct AssetStorages<'a> {
     keys: BTreeMap<Region, Keys>,
 }
 
-/// The user's own buckets and repositories to which the installation may publish.
+/// The buckets and repositories that the user provides, and to which the installation may publish. They belong neither
+/// to cdkd nor to `cdk bootstrap`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnStorage<'a> {
     /// Their names, or globs for them.
@@ -180,8 +181,8 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
         let mut template: Value = serde_json::from_slice(template).map_err(|_| {
             Error::new(Code::InvalidTemplate, format!("the template of stack `{name}` is not JSON"))
         })?;
-        let done = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
-        missing.extend(done.missing.into_iter().map(|(id, reference)| {
+        let outcome = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
+        missing.extend(outcome.missing.into_iter().map(|(id, reference)| {
             let text = format!(
                 "the code or content of `{id}` is `{reference}`, which is not an asset of the assembly"
             );
@@ -191,7 +192,8 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
                 .location(&TemplateLocation::stack(name.as_str()).at(id))
         }));
 
-        for (id, reference) in done.left {
+        // `left` are the other references into the asset storage that match no asset. They were left unchanged.
+        for (id, reference) in outcome.left {
             rewritten.warnings.push(format!(
                 "`{id}` of stack `{name}` refers to `{reference}`, which is not an asset of the assembly, so cdkd does \
                  not publish it and leaves the reference unchanged; make sure that it exists"

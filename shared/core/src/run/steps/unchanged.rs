@@ -64,10 +64,13 @@ impl UnchangedStacks {
 /// Returns the errors of [`Evaluation::evaluate`].
 pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(StackSummary, StackReport)>> {
     let plan = &planned.plan;
-    let is_current = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
+    let has_current_format = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
     let is_stable = stabilizing_resources(&stack.record).is_empty();
     let has_work = plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.reason().leaves();
-    if has_work || plan.stored_templates.is_empty() || !(is_current && is_stable && stack.is_idle(planned)) {
+    if has_work
+        || plan.stored_templates.is_empty()
+        || !(has_current_format && is_stable && stack.is_idle(planned))
+    {
         return Ok(None);
     }
 
@@ -83,7 +86,10 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     let stored =
         stack.records().map(|(path, record)| (path.to_owned(), extract(&stack.record, path, record.clone())));
     let mut records = StackRecords::new(stack.key(), stored.collect());
-    if commit(&mut records, plan, &evaluation, true) || !records.writes(false).is_empty() {
+    let is_cleaned_up = true;
+    let rewrites_all = false;
+    let has_leftovers = commit(&mut records, plan, &evaluation, is_cleaned_up);
+    if has_leftovers || !records.writes(rewrites_all).is_empty() {
         return Ok(None);
     }
 

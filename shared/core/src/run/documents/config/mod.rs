@@ -59,6 +59,7 @@ pub enum Task {
     Destroy(DestroyTask),
 }
 
+/// What a deploy has to do: its options, its guards, and the settings of its stacks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "StoredTask", into = "StoredTask")]
 pub struct DeployTask {
@@ -67,6 +68,7 @@ pub struct DeployTask {
     pub requests: ResourceRequests,
     pub pending_outputs: PendingOutputs,
     pub kind: RunKind,
+    /// What the caller says about the run, such as who has started it, and from which commit.
     pub claims: Claims,
     pub stacks: Vec<StackConfig>,
     /// Only in a dry run: the saved plan so far. Planning completes and stores it, so that it can be deployed later.
@@ -98,6 +100,7 @@ impl ResourceRequests {
     }
 }
 
+/// The options of a destroy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct DestroyTask {
     /// The resources to leave in AWS, in whichever stacks have them.
@@ -425,6 +428,7 @@ impl StackConfig {
 
     /// Returns the settings that decide the plan of the stack. Saved plans have a digest of exactly this form.
     pub fn planned_part(&self) -> Value {
+        // A stack gets the same plan whether it is selected or included as a dependency.
         let reason = if self.reason == StackReason::Dependency { StackReason::Chosen } else { self.reason };
         // The expiry is left out, because it is counted from the deploy, not from the plan.
         serde_json::json!(Self {
@@ -470,6 +474,8 @@ impl StackConfig {
     /// Returns the expiry from the input, if the stack already has an expiry and the requested one takes its place.
     pub fn extended_expiry(&self, record: &Record) -> Option<Timestamp> {
         let ExpiryRequest { lifetime, requested_at } = self.expiry?;
+
+        // The requested expiry by itself: the one that a new stack without an earlier expiry would get.
         let requested = lifetime.applied(None, true, requested_at)?;
         (record.expiry().is_some() && self.expires_at(record) == Some(requested)).then_some(requested)
     }

@@ -30,6 +30,7 @@ use crate::run::{StackReason, id_in_run};
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::AppMembership;
 
+/// The stored form of [`DeployTask`].
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct StoredTask {
@@ -46,6 +47,7 @@ pub(super) struct StoredTask {
     stacks: Vec<StackConfig>,
 }
 
+/// The guards and the requests of a deploy, which the JSON has in one object.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the stored form cannot change")]
@@ -179,6 +181,7 @@ fn required_options<'de, D: serde::Deserializer<'de>>(
 #[serde_with::apply(
     Option => #[serde(default, skip_serializing_if = "Option::is_none")],
 )]
+/// The stored form of [`StackConfig`], whose fields are explained there. Several flags stand for its `reason`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the stored form cannot change")]
@@ -227,6 +230,7 @@ struct StoredOwnership {
 }
 
 impl StoredStack {
+    /// Converts the flags back. The order matters, because a pruned stack has `is_former` too.
     const fn reason(&self) -> StackReason {
         if self.ownership.is_pruned {
             StackReason::Leaving

@@ -76,7 +76,7 @@ impl Bound {
     /// Returns `PlanOutdated`.
     pub fn enforce(&self, plan: &mut Plan) -> Result<()> {
         for step in &mut plan.applies {
-            step.refuses_replacement |= self.loses_more(step) && is_left_to_aws(step);
+            step.refuses_replacement |= self.has_unapproved_loss(step) && is_left_to_aws(step);
         }
 
         let excess = |step: &Step| Some(exceeded(plan, &step.address, self.excess(step)?));
@@ -93,13 +93,16 @@ impl Bound {
         Ok(())
     }
 
-    fn loses_more(&self, step: &Step) -> bool {
+    /// Whether a step may lose data, although it did not in the approved plan.
+    fn has_unapproved_loss(&self, step: &Step) -> bool {
         is_loss(step) && !self.losses.contains(&step.id)
     }
 
     /// Describes what a step does beyond the bound, if anything.
     fn excess(&self, step: &Step) -> Option<&'static str> {
-        if self.loses_more(step) || !self.only_data && step.removes() && !self.steps.contains(&step.id) {
+        if self.has_unapproved_loss(step)
+            || !self.only_data && step.removes() && !self.steps.contains(&step.id)
+        {
             return Some(if step.phase == Phase::Apply {
                 "may be replaced"
             } else {
@@ -112,6 +115,8 @@ impl Bound {
         }
 
         let changes = self.changes.as_ref()?;
+
+        // Compare the approved operation of the resource (`None` if it had no step) with the current one.
         match (changes.operations.get(&step.id), step.operation) {
             (Some(&approved), operation) if approved == operation => None,
             (_, Operation::Create) => Some("is created"),
@@ -136,6 +141,7 @@ fn is_loss(step: &Step) -> bool {
 #[serde(rename_all = "camelCase")]
 pub struct ReviewedPermissions {
     lookups: LookupResults,
+    /// The digest of each widened permission.
     widened: Vec<Digest>,
 }
 
@@ -163,6 +169,7 @@ impl ReviewedPermissions {
 
 /// Returns the id of the resource and a digest for each permission that a plan widens.
 fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddress, Digest)> {
+    // The empty map says that no input is uncertain: the properties are taken as they are planned.
     let entries =
         permission_changes::widened(plan, &permission_changes::denying(record).collect(), &BTreeMap::new());
     entries.into_iter().map(|permission| {

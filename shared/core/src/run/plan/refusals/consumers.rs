@@ -3,6 +3,9 @@
 //! As in CloudFormation, an export in use cannot be removed. cdkd also refuses to delete a resource whose value a
 //! consumer still uses. Consumers in the same run do not refuse the plan: the export is *held*, that is kept until
 //! they are deployed and the clean-up runs. `judge` calls these checks.
+//!
+//! A `part` is the effect of a plan on the exports of a stack or of one nested stack. A stack *claims* the names that
+//! it begins to export, and *withdraws* the exports that it removes or whose resources it replaces.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +52,8 @@ impl RunPlan<'_> {
             errors.extend(self.check_names(&path.record_key(key), &part.difference.claims, external).err());
         }
 
-        errors.extend(check_importers(key, external, |_| false).err());
+        // A deploy destroys no CloudFormation stack, so every importer there counts.
+        errors.extend(check_importers(key, external, |_importer| false).err());
         match self.held_exports(deployment, external) {
             Ok(held) => {
                 // An export that another stack of the run already has is not held. Otherwise the two clean-ups could
@@ -97,26 +101,27 @@ impl RunPlan<'_> {
         let key = stack.key();
         scan::check_locks(key, external.locks.iter().copied(), external.now)?;
         let is_in_this_run = |consumer: &Consumer| self.has(&consumer.key);
-        let names = deployment.lost_exports();
-        let mut exports = Vec::new();
-        if !names.is_empty() {
+        let lost_names = deployment.lost_exports();
+        let mut to_hold = Vec::new();
+        if !lost_names.is_empty() {
             let difference = planned.difference();
-            let found = scan::consumers(key, Some(&names), external.records.iter().copied())?;
-            exports = held(&difference, &found, is_in_this_run);
+            let found = scan::consumers(key, Some(&lost_names), external.records.iter().copied())?;
+            to_hold = held(&difference, &found, is_in_this_run);
             scan::refuse(key, &found.without(is_in_this_run), Intent::Withdraw(&difference.lost()))?;
         }
 
         if !planned.deleted.is_empty() {
             let mut found = dependents::find(key, &planned.deleted, external.records.iter().copied())?;
-            // Stacks of this run get their new values before the clean-up deletes anything. Only a retired
-            // export keeps its old value.
+
+            // Drop the dependents that do not refuse the plan. Stacks of this run get their new values before the
+            // clean-up deletes anything. Only a retired export keeps its old value.
             found.take(|dependent| {
-                let keeps_it = dependent.how == How::Exports && self.retires(&dependent.consumer);
-                is_in_this_run(&dependent.consumer) && !keeps_it
+                let keeps_old_value = dependent.how == How::Exports && self.retires(&dependent.consumer);
+                is_in_this_run(&dependent.consumer) && !keeps_old_value
             });
             found.refuse(key)?;
         }
-        Ok(exports)
+        Ok(to_hold)
     }
 
     /// Whether a stack of the run keeps this export as a retired one.
@@ -145,6 +150,8 @@ pub fn check_destroy(
     let mut scans = BTreeMap::new();
     let mut errors = Vec::new();
     for StackIntent { key, deleted, .. } in producers {
+        // Find the importers of all exports (`None`) and the users of the deleted resources. Those in this destroy do
+        // not count.
         let found = scan::consumers(key, None, external.records.iter().copied())?;
         scans.insert(key.clone(), found.without(|consumer| is_in_this_run(&consumer.key)));
         if !deleted.is_empty() {

@@ -44,6 +44,7 @@ impl Loss<'_> {
         self.names().qualified(&self.step.address)
     }
 
+    /// Says in words how the data would be lost. The most specific explanation comes first.
     fn message(&self) -> String {
         let step = self.step;
         let name = self.name();
@@ -162,6 +163,7 @@ impl RunPlan<'_> {
         guarded().filter(|loss| !is_allowed(loss)).collect()
     }
 
+    /// Returns the guarded losses of a stack, including those that the input allows.
     fn guarded_losses<'p>(&self, stack: &'p StackPlan, scope: Scope) -> Vec<Loss<'p>> {
         let guards_data = scope == Scope::AllStacks || self.guards.guards_data(stack.key());
         // A destroy is meant to remove everything, so only a deploy is checked for protected and moved
@@ -169,6 +171,8 @@ impl RunPlan<'_> {
         let is_deploy = stack.deployment().is_some();
         let rollback_resources =
             stack.deployment().and_then(|deployment| deployment.stack.rollback_resources());
+
+        // A rollback is meant to remove a store that the earlier deploy did not have.
         let is_rolled_back = |step: &Step, store: &ResourceState| {
             rollback_resources.is_some_and(|rollback_resources| !rollback_resources.has(&step.id, store))
         };
@@ -195,14 +199,14 @@ impl RunPlan<'_> {
         let step = loss.step;
         let id = &step.address;
 
-        if let Some(old) = retyped_store(step) {
-            if kind_of(old.type_name()) != kind_of(&step.type_name) {
+        if let Some(old_store) = retyped_store(step) {
+            if kind_of(old_store.type_name()) != kind_of(&step.type_name) {
                 return Some("undo the change of type, or ".to_owned());
             }
 
             return Some(format!(
                 "to keep it, deploy the app with `--adopt {stack}:{id}={}`; otherwise ",
-                old.id(),
+                old_store.id(),
                 stack = key.stack
             ));
         }

@@ -25,10 +25,12 @@ use crate::state::Record;
 /// The resources of a dependent stack that have to be updated before another stack deletes what they refer to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Users {
+    /// The dependent stack.
     pub key: RecordKey,
     ids: BTreeSet<ResourceAddress>,
 }
 
+/// Whether properties contain the id or an attribute of one of the `deleted` resources.
 fn names_any(properties: &Value, deleted: &DeletedResources) -> bool {
     json::strings(properties).any(|text| deleted.found_in(&text.into()).next().is_some())
 }
@@ -82,10 +84,14 @@ impl StackPlan {
     pub(super) fn may_strand_dependents(&self) -> bool {
         let is_parameter = |step: &&Step| facts(&step.type_name).plan.parameter_name.is_some();
         let parameters = self.plan().steps().filter(is_parameter).filter_map(|step| step.before.as_ref());
-        let exports = self.plan().steps().flat_map(regional_exports::published).map(|(_, value)| value);
-        let values: Value =
-            parameters.map(|state| &state.properties()["Value"]).chain(exports).cloned().collect();
-        self.deletes_leftovers() || self.may_delete() && names_any(&values, &self.deleted())
+        let regional_export_values =
+            self.plan().steps().flat_map(regional_exports::published).map(|(_, value)| value);
+        let published_values: Value = parameters
+            .map(|state| &state.properties()["Value"])
+            .chain(regional_export_values)
+            .cloned()
+            .collect();
+        self.deletes_leftovers() || self.may_delete() && names_any(&published_values, &self.deleted())
     }
 }
 

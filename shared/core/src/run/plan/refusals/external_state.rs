@@ -98,7 +98,7 @@ pub struct ExternalState<'s> {
     pub alarm: Option<Result<AlarmProblem>>,
     /// The response of the review function or why there is none, once [`Verdict::reviewer`](crate::run::plan::Verdict::reviewer) was asked.
     pub review: Option<Result<Value, String>>,
-    /// The time.
+    /// The time at which the plan is checked.
     pub now: Timestamp,
 }
 
@@ -109,7 +109,10 @@ impl ExternalState<'_> {
 }
 
 impl RunPlan<'_> {
+    /// Lists what has to be read before this plan can be checked and shown. Reading all records is costly, so it is
+    /// asked for only if a check or a view uses them.
     pub fn required_reads(&self, timing: Timing) -> RequiredReads {
+        // A user sees the plan of a dry run, and the review function may see any plan.
         let is_shown = self.is_dry_run() || self.guards.rules.function.is_some();
         let predictions = self.guards.stops_to_ask || self.is_dry_run();
         let mut required = RequiredReads { predictions, ..RequiredReads::default() };
@@ -189,6 +192,7 @@ impl StackPlan {
 }
 
 impl RequiredReads {
+    /// Adds the reads that the checks of a stack's exports need.
     fn add_deployment(&mut self, deployment: &Deployment, timing: Timing) {
         let Deployment { stack, planned } = deployment;
         self.locks |= deployment.takes_from_others();

@@ -82,6 +82,7 @@ impl Verdict {
         if is_about_stack { scan::together(errors) } else { Error::all(errors) }
     }
 
+    /// Adds refusals of the whole run. Callers also pass an `Option`, where `None` means that the check has passed.
     fn refuse(&mut self, errors: impl IntoIterator<Item = Error>) {
         self.refusals.extend(errors.into_iter().map(|error| Refusal { stack: None, error }));
     }
@@ -146,6 +147,7 @@ fn not_imported(key: &RecordKey) -> Error {
              to return the stack to CloudFormation, run {}", NextCommand::release([key]).alone()))
 }
 
+/// Runs the checks, and collects their results in `verdict`.
 struct Judge<'j> {
     plan: &'j RunPlan<'j>,
     external: &'j ExternalState<'j>,
@@ -155,10 +157,11 @@ struct Judge<'j> {
 }
 
 impl Judge<'_> {
+    /// Runs the checks that only a deploy needs, and fills in `Verdict::stacks`.
     fn check_deploy_stacks(&mut self, task: &DeployTask) {
         let plan = self.plan;
         self.verdict.refuse(task.refusals_as_errors());
-        self.verdict.refuse(plan.protections());
+        self.verdict.refuse(plan.refusals_of_protected_stacks());
         self.verdict.refuse(plan.lost_parameters());
         self.verdict.refuse(
             plan.stacks.iter().flat_map(|stack| regional_exports::refusals(stack.plan(), stack.record())),
@@ -166,6 +169,7 @@ impl Judge<'_> {
         let stranded = plan.stranded_snapshots();
         self.verdict.refuse(stranded.iter().filter_map(StrandedSnapshot::refusal));
 
+        // A stack cannot be removed while it shares a moved resource with a *partner*, a stack outside of the run.
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
             for (other, partner_record) in &self.external.partners {
                 self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, partner_record));
@@ -184,7 +188,7 @@ impl Judge<'_> {
 
         for stack in &plan.stacks {
             let Some(deployment) = stack.deployment() else { continue };
-            let mut prepared = self.prepared(stack, deployment);
+            let mut prepared = self.prepare_stack(stack, deployment);
             if !plan.is_dry_run() {
                 prepared.warnings.extend(warnings_of(&stranded, stack.key()));
                 prepared.warnings.extend(plan.warnings_of_alarms(stack));
@@ -193,12 +197,14 @@ impl Judge<'_> {
 
             let errors = plan.check_consumers(deployment, self.external, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
-            let removal = if task.requests.only_forgets {
+
+            // A run that only releases resources or reverts drift must not change anything else.
+            let side_effect_check = if task.requests.only_forgets {
                 check_forgetting(stack.plan()).and_then(|()| deployment.stack.check_giving_up(stack.plan()))
             } else {
                 deployment.stack.check_revert(stack.plan())
             };
-            let checked = removal.and_then(|()| deployment.stack.check_repeat(&deployment.planned));
+            let checked = side_effect_check.and_then(|()| deployment.stack.check_repeat(&deployment.planned));
             self.verdict.refuse_stack(stack.key(), checked.err());
 
             if prepared != PreparedStack::default() {
@@ -213,7 +219,7 @@ impl Judge<'_> {
     }
 
     /// Returns what the steps of a stack have to know, apart from its exports.
-    fn prepared(&self, stack: &StackPlan, deployment: &Deployment) -> PreparedStack {
+    fn prepare_stack(&self, stack: &StackPlan, deployment: &Deployment) -> PreparedStack {
         let plan = self.plan;
         let key = stack.key();
         let mut warnings = plan.moves.notes(key);
@@ -256,6 +262,7 @@ impl Judge<'_> {
         }
     }
 
+    /// Runs the checks that only a destroy needs.
     fn check_destroy_stacks(&mut self, task: &DestroyTask) {
         let plan = self.plan;
         let external = self.external;
@@ -314,7 +321,7 @@ impl Judge<'_> {
                 affect different stacks that read its outputs";
             self.verdict.refuse([Error::new(Code::PlanOutdated, message).hint(HINT_OF_DESTROY)]);
         }
-        self.verdict.refuse(plan.protections());
+        self.verdict.refuse(plan.refusals_of_protected_stacks());
     }
 
     /// Adds what AWS will probably refuse. Only a dry run reports that; a real deploy lets AWS decide.
@@ -356,6 +363,8 @@ impl Judge<'_> {
         }
         self.check_saved_plan_rule(&changing);
 
+        // An alarm that is missing or has gone off refuses the run. Its hint names the changing stacks that were
+        // deployed before.
         let mut deployed = Vec::new();
         for stack in plan.stacks.iter().filter(|stack| stack.record().was_deployed()) {
             deployed.extend(changing.iter().find(|key| *key == stack.key()).cloned());
@@ -365,6 +374,8 @@ impl Judge<'_> {
             Ok(problem) => problem.before_deploy(&deployed),
             Err(error) => error,
         }));
+
+        // The review function comes last. The first verdict only asks for its response, and the second one uses it.
         let Some(function) = guards.rules.reviewer(&changing) else { return };
         match self.external.review.clone().map(verdict) {
             Some(Ok(())) => self.verdict.notices.push("the review function allows this plan".to_owned()),
@@ -407,13 +418,13 @@ impl RunPlan<'_> {
     /// Returns the plan id of a destroy: a digest of its steps, of the `AWS::StackId` of each stack, and of the
     /// stacks that lose a value.
     fn id_of_destroy(&self, external: &ExternalState<'_>) -> String {
-        let mut bound = BTreeMap::new();
+        let mut facts_by_stack = BTreeMap::new();
         for stack in &self.stacks {
             let stack_id =
                 stack.record().deploy().filter(|deploy| deploy.deployed).map(|deploy| deploy.stack_id);
-            bound.insert(stack.key().to_string(), (stack_id, self.losing_readers(stack, external)));
+            facts_by_stack.insert(stack.key().to_string(), (stack_id, self.losing_readers(stack, external)));
         }
-        id_of(json!([self.id_of_steps(), bound]).to_string().as_bytes())
+        id_of(json!([self.id_of_steps(), facts_by_stack]).to_string().as_bytes())
     }
 
     /// Whether `given` is the plan id of this destroy. The id of the steps alone is accepted too, because earlier
@@ -422,12 +433,13 @@ impl RunPlan<'_> {
         [self.id_of_destroy(external), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
     }
 
+    /// Returns a digest of only the steps of a destroy.
     fn id_of_steps(&self) -> String {
         id_of_destroy(self.stacks.iter().map(StackPlan::plan))
     }
 
-    fn protections(&self) -> impl Iterator<Item = Error> {
-        self.stacks.iter().filter_map(|stack| self.protection(stack))
+    fn refusals_of_protected_stacks(&self) -> impl Iterator<Item = Error> {
+        self.stacks.iter().filter_map(|stack| self.refusal_if_protected(stack))
     }
 
     /// Returns the command that repeats this rollback after another deploy. A plain rollback would then undo that
@@ -446,7 +458,7 @@ impl RunPlan<'_> {
 
     /// Refuses to remove a stack with termination protection (requirement P13). The source stack of a move is checked
     /// with the moves.
-    fn protection(&self, stack: &StackPlan) -> Option<Error> {
+    fn refusal_if_protected(&self, stack: &StackPlan) -> Option<Error> {
         if stack.reason() != StackReason::Leaving {
             return None;
         }

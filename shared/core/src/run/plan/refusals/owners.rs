@@ -46,10 +46,15 @@ impl StackPlan {
         };
         let is_leftover = |step: &Step| step.before.as_ref().is_some_and(needs_consent);
         let mut steps: Vec<&Step> = self.plan().steps().filter(deletes).collect();
+
+        // The id of a step differs from its address only for a pending delete, the old resource of an earlier
+        // replacement.
         steps.retain(|step| step.id == step.address || is_leftover(step));
         if !self.reason().leaves() && !steps.iter().any(|step| destroys_data(step)) {
             return Vec::new();
         }
+
+        // `false` sorts first.
         steps.sort_by_key(|step| (!is_leftover(step), !destroys_data(step)));
 
         let doomed = |step: &Step| {
@@ -66,6 +71,7 @@ impl StackPlan {
 }
 
 impl RunPlan<'_> {
+    /// Runs all checks of this file.
     pub(super) fn refusals_of_owners(&self, external: &ExternalState<'_>) -> Vec<Error> {
         let mut errors: Vec<Error> = external
             .in_cloudformation
@@ -74,15 +80,15 @@ impl RunPlan<'_> {
             .collect();
         errors.extend(self.stacks.iter().filter_map(new_owner_of_dependency));
         if self.config.action() == Action::Expire {
-            errors.extend(self.stacks.iter().flat_map(imported_resources));
+            errors.extend(self.stacks.iter().flat_map(refusals_of_imported_resources));
         }
-        errors.extend(self.lost_protections());
+        errors.extend(self.refusals_of_lost_protections());
         errors
     }
 
     /// Refuses to move a resource with data from a stack that the rule `NamedDataLossStacks` protects to one that it
     /// does not, unless `--allow-data-loss` names the resource.
-    fn lost_protections(&self) -> Vec<Error> {
+    fn refusals_of_lost_protections(&self) -> Vec<Error> {
         let mut errors = Vec::new();
         for moved in self.moves.decided.iter().filter(|moved| holds_data(&moved.type_name)) {
             let [from, to] = [&moved.from, &moved.to]
@@ -150,7 +156,7 @@ fn new_owner_of_dependency(stack: &StackPlan) -> Option<Error> {
 }
 
 /// Refuses to delete imported resources when a stack expires, because they were not created as temporary ones.
-fn imported_resources(stack: &StackPlan) -> Vec<Error> {
+fn refusals_of_imported_resources(stack: &StackPlan) -> Vec<Error> {
     let is_imported = |step: &&Step| {
         step.operation == Operation::Delete && step.before.as_ref().is_some_and(ResourceState::is_imported)
     };

@@ -4,6 +4,9 @@
 //! Unlike an import, such a read does not protect the output. Readers in the run are deployed before the deletes.
 //! Readers outside of the run cause a warning, and refuse only the destroy of an expired stack. A *leftover* is a
 //! resource that an earlier deploy has replaced or removed, but not yet deleted.
+//!
+//! Start with `affected_readers`, which the plan and the warnings show. A reader is either *outdated* (it keeps an old
+//! value that still works) or *loses* the resource behind its value.
 
 use std::collections::BTreeSet;
 
@@ -46,10 +49,12 @@ enum NextValue {
 /// The resources that are going to be deleted in the stacks from which a value may come.
 struct Losses {
     deleted: Vec<DeletedResources>,
+    /// Whether one of these stacks is certain to replace a resource.
     has_replacement: bool,
 }
 
 impl Losses {
+    /// Whether a value contains the id or an attribute of one of the deleted resources.
     fn are_named_by(&self, value: &Value) -> bool {
         self.deleted.iter().any(|deleted| deleted.found_in(value).next().is_some())
     }
@@ -119,11 +124,13 @@ impl StackPlan {
             })
     }
 
+    /// Returns the recorded value of an output of the stack or nested stack at `path`.
     fn current_value(&self, path: &StackPath, output: &str) -> Option<Value> {
         let (_, record) = self.records().into_iter().find(|(record_path, _)| *record_path == path)?;
         record.outputs().shift_remove(output)
     }
 
+    /// Returns the value that an output will have after the run.
     fn next_value(&self, path: &StackPath, output: &str) -> NextValue {
         let part = self.deployment().and_then(|deployment| deployment.planned.parts.get(path));
         let Some((part, entry)) = part.and_then(|part| Some((part, part.listing.entries.get(output)?)))
@@ -138,6 +145,7 @@ impl StackPlan {
 
     /// Returns the effect of the plan on a reader that is not part of the run.
     fn effect_on(&self, reader: &Reader<'_>, losses: &Losses) -> Option<ReaderEffect> {
+        // The reader has read an output of another stack, and the resource behind it has moved to this stack since.
         if reader.new_owner.is_some() {
             return self
                 .deleted_states()
@@ -145,6 +153,7 @@ impl StackPlan {
                 .then_some(ReaderEffect::Loses);
         }
 
+        // A reader that already has the next value is not affected.
         let path = StackPath::below(self.key(), &reader.source).unwrap_or_default();
         let current = self.current_value(&path, reader.output);
         if let NextValue::Known(next) = &self.next_value(&path, reader.output)
@@ -246,6 +255,8 @@ impl RunPlan<'_> {
             return true;
         }
 
+        // Otherwise the deletes wait for a stack that may still use a value from here that no import protects, or that
+        // refers to a deleted resource.
         let readers: BTreeSet<_> =
             self.edges.unprotected(key).into_iter().map(|edge| &edge.consumer).collect();
         let dependents = self.edges.dependents([key]);
@@ -353,6 +364,8 @@ impl RunPlan<'_> {
             return Vec::new();
         }
         let edges = Edges::on_record(&external.records);
+
+        // A *relay* is a stack whose outputs may pass on a value of this stack.
         let relays: BTreeSet<_> =
             edges.unprotected(stack.key()).into_iter().map(|edge| &edge.producer).collect();
         let is_distant = |reader: &Reader<'_>| {
@@ -365,6 +378,7 @@ impl RunPlan<'_> {
         readers::all(&external.records).filter(is_distant).map(show).collect()
     }
 
+    /// Collects what the included stacks of the run may delete.
     fn losses(&self, is_included: impl Fn(&StackPlan) -> bool) -> Losses {
         let stacks: Vec<&StackPlan> =
             self.stacks.iter().filter(|stack| stack.may_delete() && is_included(stack)).collect();

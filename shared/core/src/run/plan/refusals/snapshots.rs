@@ -68,6 +68,7 @@ pub(super) fn deletes_for_certain(step: &Step) -> bool {
 }
 
 impl RunPlan<'_> {
+    /// Returns the snapshots that would still refer to a resource which the run deletes.
     pub(crate) fn stranded_snapshots(&self) -> Vec<StrandedSnapshot<'_>> {
         let mut stranded = Vec::new();
         let deleting: Vec<_> =
@@ -78,6 +79,9 @@ impl RunPlan<'_> {
 
         for (snapshot, source, step) in self.outdated_snapshots() {
             let Some(state) = &step.before else { continue };
+
+            // The snapshot is stranded if its source names a deleted resource before its update, and no longer after
+            // it. The properties are searched as one text.
             let [before, after] =
                 [state.properties(), &step.desired].map(|properties| Value::from(properties.to_string()));
             for stack in &deleting {
@@ -118,12 +122,19 @@ impl RunPlan<'_> {
             {
                 let needs = state.dependency_list();
                 let Some(capture) = Capture::for_snapshot(state, &needs) else { continue };
-                for owner in updating.iter().filter(|owner| owner.key().region == stack.key().region) {
-                    for (source, _) in capture.sources(owner.record()) {
-                        let step = owner.plan().applies.iter().filter(updates).find(|step| step.id == source);
+                for source_stack in
+                    updating.iter().filter(|source_stack| source_stack.key().region == stack.key().region)
+                {
+                    for (source, _) in capture.sources(source_stack.record()) {
+                        let step =
+                            source_stack.plan().applies.iter().filter(updates).find(|step| step.id == source);
                         if let Some(step) = step {
                             let snapshot = ResourceInRun { key: stack.key(), id: address };
-                            outdated.push((snapshot, ResourceInRun { key: owner.key(), id: source }, step));
+                            outdated.push((
+                                snapshot,
+                                ResourceInRun { key: source_stack.key(), id: source },
+                                step,
+                            ));
                         }
                     }
                 }

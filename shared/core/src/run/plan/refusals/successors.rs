@@ -33,8 +33,10 @@ struct NewStore {
 }
 
 impl RunPlan<'_> {
-    /// Sets [`Step::has_empty_successor`].
+    /// Sets [`Step::has_empty_successor`] for each store that stays in AWS unused, while the app gets a new store of
+    /// the same kind.
     pub(crate) fn mark_empty_successors(&mut self, former_producers: &FormerProducers) {
+        // A store is abandoned if it is in a stack outside of the run, and loses its last user in the run.
         let outside = former_producers.values().flat_map(stores).map(|(_, store)| store);
         let abandoned: Vec<&ResourceState> = outside.filter(|store| self.stops_using(store)).collect();
         let mut deletes = self.stacks.iter().flat_map(|stack| &stack.plan().deletes);
@@ -80,7 +82,9 @@ impl RunPlan<'_> {
         let left_over = stack.record().deploy().unwrap_or_default().left_over;
         for (id, store) in stores(stack.record()) {
             let stays = plan.deletes.iter().all(|step| step.id != id);
-            let returns = stack.is_rolled_back() || left_over.iter().any(|left| left == id);
+
+            // A store that a rollback brings back, or that only waited for its delete, is an old one and has its data.
+            let returns = stack.is_in_rollback() || left_over.iter().any(|left| left == id);
             if stays && !returns && (unpublished.contains(id) || self.begins_using(store)) {
                 types.push(store.type_name());
             }
@@ -108,6 +112,7 @@ impl RunPlan<'_> {
         !self.has_planned_user(store) && self.stacks.iter().all(changes_all_users)
     }
 
+    /// Whether a resource that the run creates or updates will use the store.
     fn has_planned_user(&self, store: &ResourceState) -> bool {
         let mut applies = self.stacks.iter().flat_map(|stack| &stack.plan().applies);
         applies.any(|step| uses(&step.type_name, &step.desired, store))
@@ -115,6 +120,7 @@ impl RunPlan<'_> {
 }
 
 impl NewStore {
+    /// Whether this store could take the place of an old one of this type and CDK stage. An unknown stage matches all.
     fn can_succeed(&self, type_name: &ResourceType, stage: Option<&str>) -> bool {
         let is_in_stage = stage.is_none() || self.stage.as_deref() == stage;
         is_in_stage && kind_of(&self.type_name) == kind_of(type_name)
@@ -163,7 +169,7 @@ impl StackPlan {
         Some(self.deployment()?.stack.stack.inputs.config.stage.clone())
     }
 
-    fn is_rolled_back(&self) -> bool {
+    fn is_in_rollback(&self) -> bool {
         self.deployment().is_some_and(|deployment| deployment.stack.rollback_resources().is_some())
     }
 
@@ -201,10 +207,12 @@ fn stores(record: &Record) -> impl Iterator<Item = (&ResourceAddress, &ResourceS
     record.resource_states().filter(|(_, state)| holds_data_of_app(state.type_name()))
 }
 
+/// Whether cdkd has created the resource at its present location, so that it was neither imported nor moved there.
 fn was_created_in_place(state: &ResourceState) -> bool {
     matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none()
 }
 
+/// Whether the resource of a step used the store before the run.
 fn has_used(step: &Step, store: &ResourceState) -> bool {
     step.before.as_ref().is_some_and(|state| uses(state.type_name(), state.properties(), store))
 }
@@ -226,6 +234,7 @@ fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> 
     names.any(|name| json::strings(properties).any(|text| contains_name(text, name)))
 }
 
+/// Whether a step takes a live store out of its stack, and retains it. Pending deletes and moved stores do not count.
 fn leaves_store_in_aws(step: &Step) -> bool {
     step.operation == Operation::Retain
         && step.id == step.address

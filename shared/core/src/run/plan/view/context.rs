@@ -3,6 +3,12 @@
 //! That is the changes of outputs, exports, stack settings (such as tags and termination protection) and deletion
 //! policies, and the values that make a step uncertain. `RunPlan::views` passes the result to the code that lays out
 //! the plan.
+//!
+//! A `part` of the plan is its effect on one template, of the stack or of a nested stack. Its `listing` has the outputs
+//! and exports after the deploy, and its `difference` compares the exports with the recorded ones.
+//!
+//! The earlier settings come from the `deploy` section of the state record, or, where that lacks them, from the stored
+//! templates and settings of the last deploy (`self.deployed`).
 
 use std::collections::BTreeMap;
 
@@ -32,15 +38,16 @@ impl UnplannedStack {
         let mut view_context = view::ViewContext {
             assets: self.stack.inputs.config.templates.asset_count,
             account: Some(self.routing.account.to_string()),
-            settings: self.settings(&planned.plan),
-            expiry: self.expiry(),
-            policies: self.policies(&planned.plan),
+            settings: self.changed_settings(&planned.plan),
+            expiry: self.changed_expiry(),
+            policies: self.changed_policies(&planned.plan),
             uncertain_inputs: self.uncertain_inputs(&planned.plan),
-            at_worst: self.at_worst(&planned.plan),
+            at_worst: self.worst_case_properties(&planned.plan),
             ..view::ViewContext::default()
         };
 
         for (path, part) in &planned.parts {
+            // `before` is the state record of this stack or nested stack before the run.
             let before = self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
             let outputs = before.outputs();
             let exports = before.importable();
@@ -50,25 +57,28 @@ impl UnplannedStack {
             // exports.
             let is_output_name =
                 |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
-            let names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
+            let output_names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
             view_context.outputs.extend(
-                names.into_iter().filter(|name| is_output_name(name) && !exports.contains_key(*name)).map(
-                    |name| view::Published {
+                output_names
+                    .into_iter()
+                    .filter(|name| is_output_name(name) && !exports.contains_key(*name))
+                    .map(|name| view::Published {
                         name: path.join(name).into(),
                         before: outputs.get(name).cloned(),
                         after: value_after(name),
-                    },
-                ),
+                    }),
             );
 
             let exported = part.listing.export_names().map(String::from);
-            let names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
-            view_context.exports.extend(names.into_iter().map(|name| {
+            let export_names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
+            view_context.exports.extend(export_names.into_iter().map(|name| {
                 let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
-                let gone = part.difference.withdrawn.iter().find(|gone| gone.name == name);
+                let withdrawal = part.difference.withdrawn.iter().find(|withdrawal| withdrawal.name == name);
                 view::Exported {
-                    names: gone
-                        .and_then(|gone| match &gone.why {
+                    // The logical id of the replaced or deleted resource that the export names, if that is why it is
+                    // withdrawn.
+                    names: withdrawal
+                        .and_then(|withdrawal| match &withdrawal.why {
                             Why::Names(id) => Some(id.clone()),
                             _ => None,
                         })
@@ -86,11 +96,13 @@ impl UnplannedStack {
     }
 
     /// Returns the settings of the stack that a plan changes.
-    fn settings(&self, plan: &Plan) -> Vec<Difference> {
+    fn changed_settings(&self, plan: &Plan) -> Vec<Difference> {
         let config = &self.stack.inputs.config;
         let old = self.record.deploy().unwrap_or_default();
         // Other tools do not record the tags of a stack.
         let knows_tags = self.record.is_empty() || !old.is_taken_over && self.record.deploy().is_some();
+
+        // If the earlier topics are unknown, the new ones stand in for them, so that no change is shown.
         let topics = match &self.deployed.notification_arns {
             Some(topics) => topics.as_slice(),
             None if self.record.is_empty() => &[],
@@ -102,6 +114,8 @@ impl UnplannedStack {
         let shared_with = |values: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
             values.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
         };
+
+        // Describe the settings before and after the deploy as two JSON objects, and compare these at the end.
         let mut before = json!({
             "TerminationProtection": old.termination_protection,
             "Tags": if knows_tags { &old.tags } else { &config.tags },
@@ -132,7 +146,8 @@ impl UnplannedStack {
         let expires_at = config.expires_at(&self.record);
         let earlier = self.earlier_expiry();
 
-        // These two words are for programs that read the plan. Users see the dates from `expiry` instead.
+        // The setting `Expires` is only a flag for programs that read the plan: "yes" if the stack expires, and "later"
+        // if the deploy changes its expiry. Users see the dates from `changed_expiry` instead.
         let expiry_word = if earlier.is_some() && expires_at != earlier { "later" } else { "yes" };
         for (name, old, new) in [
             ("App", json!(app(&old.app)), json!(app(&config.app))),
@@ -150,12 +165,14 @@ impl UnplannedStack {
         differences(&before, &after)
     }
 
+    /// Returns when the stack would expire without this deploy. An expiry that a new stack inherits with moved
+    /// resources is already in its record, but counts as new.
     fn earlier_expiry(&self) -> Option<Timestamp> {
         if self.inherited_expiry.is_some() { None } else { self.record.expiry() }
     }
 
     /// Returns the dates at which the stack expires before and after the deploy, if they differ.
-    fn expiry(&self) -> Option<Difference> {
+    fn changed_expiry(&self) -> Option<Difference> {
         let before = self.earlier_expiry();
         let after = self.stack.inputs.config.expires_at(&self.record);
         let date = |time: Timestamp| json!(format_time(time));
@@ -169,11 +186,14 @@ impl UnplannedStack {
 
     /// Returns the worst case of each step that was planned with values that may still change: its properties, with
     /// those values shown as unknown.
-    fn at_worst(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Value> {
+    fn worst_case_properties(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Value> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
         let sources = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
         let evaluate = |step: &stack_plan::Step| {
+            // Likelihoods are ordered from the most to the least likely: `OnUpdate`, `OnReplacement`, `Unexpected`. So
+            // this leaves out only the steps whose inputs are expected to stay, and `with_unknown_up_to` treats the
+            // first two kinds as unknown.
             plan.change_likelihoods
                 .get(&step.id)
                 .filter(|likelihood| **likelihood <= ChangeLikelihood::OnReplacement)?;
@@ -195,6 +215,8 @@ impl UnplannedStack {
         let sources = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
         let inputs_of_step = |step: &stack_plan::Step| {
             let expected_to_stay = *plan.change_likelihoods.get(&step.id)? == ChangeLikelihood::Unexpected;
+
+            // `Unexpected` is the least likely kind of change, so every value that could change at all becomes unknown.
             let worst = resources
                 .with_unknown_up_to(ChangeLikelihood::Unexpected, || tree.properties(&step.id, sources))
                 .ok()?
@@ -232,7 +254,7 @@ impl UnplannedStack {
     }
 
     /// Returns the deletion and replacement policies that a plan changes, by the ids of their resources.
-    fn policies(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Vec<Difference>> {
+    fn changed_policies(&self, plan: &Plan) -> BTreeMap<ResourceAddress, Vec<Difference>> {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let changes_of_step = |step: &stack_plan::Step| {
             let state = step.before.as_ref()?;

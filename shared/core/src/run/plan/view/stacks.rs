@@ -53,12 +53,12 @@ impl RunPlan<'_> {
     /// Returns a view of each stack, in their order.
     pub fn views(&self, external: &ExternalState<'_>) -> Vec<StackView> {
         // The view of one stack may name the resources of others, so all are collected first.
-        let mut known = KnownResources::default();
+        let mut known_resources = KnownResources::default();
         let mut identifiers = Identifiers::default();
-        let mut all_denying = BTreeSet::new();
+        let mut ids_of_denying_resources = BTreeSet::new();
         for stack in self.stacks.iter().filter(|stack| stack.deployment().is_some()) {
-            known.add(stack.record(), &stack.paths);
-            all_denying.extend(denying(stack.record()));
+            known_resources.add(stack.record(), &stack.paths);
+            ids_of_denying_resources.extend(denying(stack.record()));
         }
 
         let mut handler_values = view::HandlerValues::default();
@@ -72,7 +72,7 @@ impl RunPlan<'_> {
         }
         identifiers.add_values(&handler_values);
 
-        let known = Rc::new(known);
+        let known_resources = Rc::new(known_resources);
         let edges = Edges::on_record(&external.records);
         let stranded = self.stranded_snapshots();
         let mut views = Vec::new();
@@ -85,8 +85,8 @@ impl RunPlan<'_> {
             };
 
             context.paths.clone_from(&stack.paths);
-            context.known = Rc::clone(&known);
-            context.denying.clone_from(&all_denying);
+            context.known = Rc::clone(&known_resources);
+            context.denying.clone_from(&ids_of_denying_resources);
             context.goes_back = self.config.action() == Action::Rollback;
             context.follows = stack.reason() == StackReason::Follower;
             context.needs_saved_plan = self.guards.needs_saved_plan(stack.key());
@@ -119,6 +119,8 @@ impl RunPlan<'_> {
         view::name_imports(&mut views);
         view::mask_secrets(&mut views);
 
+        // Last, hide the credentials that custom resources have returned, and list the physical ids that each view
+        // mentions.
         for view in &mut views {
             handler_values.hide_credentials(view);
             identifiers.list_in(view);
@@ -126,6 +128,8 @@ impl RunPlan<'_> {
         views
     }
 
+    /// Returns what is shown beside the steps of a deployed stack: its own settings and outputs, its moves, and its
+    /// importers.
     fn deployment_view_context(&self, deployment: &Deployment, external: &ExternalState<'_>) -> ViewContext {
         let Deployment { stack, planned } = deployment;
         let key = stack.key();

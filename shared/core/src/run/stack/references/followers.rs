@@ -35,6 +35,8 @@ impl Producers {
     ) {
         let records: Vec<_> =
             records.into_iter().filter_map(|(key, record)| Some((key, record.ok()?))).collect();
+
+        // Find the stacks that export each name, or are about to.
         let mut exporters: BTreeMap<(&Region, &ExportName), Vec<RecordKey>> = BTreeMap::new();
         for (key, record) in records.iter().filter(|(_, record)| record.says_exports) {
             for name in record.exports.keys().chain(&record.withdrawing) {
@@ -51,6 +53,8 @@ impl Producers {
         for (key, reads) in
             records.iter().filter_map(|(key, record)| Some((*key, record.reads.as_ref().ok()?)))
         {
+            // The producers of a stack are the stacks that it imports from, the stacks through which these values were
+            // passed on (`chains`), the present exporters of the names, and the stacks whose outputs it reads.
             let sources = reads
                 .imports
                 .iter()
@@ -127,14 +131,16 @@ impl UnplannedStack {
     /// same stacks.
     pub fn holds_current_values(&self, planned: &Planned) -> bool {
         self.records().all(|(path, record)| {
-            let (Ok(before), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
+            let (Ok(recorded), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
                 return false;
             };
             let mut outputs = part.reads.read_values.iter();
-            if outputs.any(|(read, value)| before.read_values.get(read) != Some(value)) {
+            if outputs.any(|(read, value)| recorded.read_values.get(read) != Some(value)) {
                 return false;
             }
 
+            // `holds` lists the values that the stack has got through each import, each with the resources behind it.
+            // Every recorded value has to be the planned one.
             part.reads.imports.iter().all(|import| {
                 let name = import.export();
                 let planned_value = part.reads.holds.get(name).and_then(|values| values.first());
@@ -148,9 +154,9 @@ impl UnplannedStack {
                     })
                 };
 
-                (before.imports.contains(import)
-                    || before.cfn_imports.iter().any(|import| import.export_name == *name))
-                    && before.holds.get(name).is_some_and(|values| values.iter().all(is_current))
+                (recorded.imports.contains(import)
+                    || recorded.cfn_imports.iter().any(|import| import.export_name == *name))
+                    && recorded.holds.get(name).is_some_and(|values| values.iter().all(is_current))
             })
         })
     }

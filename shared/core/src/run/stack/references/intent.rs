@@ -40,7 +40,9 @@ impl Planned {
     /// Writes the intent: what the stack is about to import, to export for the first time, and to take away.
     /// `stack_id` is for a stack that has no id on record.
     pub fn write_intent(&self, records: &mut StackRecords, stack_id: &str) {
-        let stored = records.stored(&StackPath::ROOT).is_some();
+        let has_stored_record = records.stored(&StackPath::ROOT).is_some();
+
+        // Create the records of new nested stacks, so that the loop reaches them too.
         records.sync();
         for (path, record) in records.own_mut() {
             let Some(part) = self.parts.get(path) else { continue };
@@ -49,10 +51,10 @@ impl Planned {
             let names = part.difference.withdrawn_names();
             export_state::withdraw(record, names.iter());
         }
-        if !stored {
+        if !has_stored_record {
             // This run creates the stack. The note ensures that the record is deleted if the run creates nothing
             // (requirement E28).
-            note_deploy(&mut records.record, false, stack_id);
+            note_deploy(&mut records.record, has_stored_record, stack_id);
         }
     }
 }
@@ -80,6 +82,9 @@ pub fn destroy_intent(
 ) -> StackIntent {
     let importable = records.values().any(export_state::has_exports);
     let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
+
+    // A resource is *exposed* if an export has referred to it, so that other stacks may use its value. The deletes are
+    // planned only if there is such a resource.
     let exposure = Exposure::from_records(records.values());
     let mut deleted = DeletedResources::default();
     let mut states =

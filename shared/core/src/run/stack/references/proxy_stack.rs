@@ -15,6 +15,7 @@ use crate::stack_plan::Plan;
 use crate::stack_plan::values::provenance::fingerprint;
 use crate::template::Template;
 
+/// Whether the value of an output contains a secret, or a dynamic reference that may stand for one.
 pub(super) fn is_secret(entry: &OutputEntry) -> bool {
     !entry.value.secrets().is_empty()
         || entry.value.as_plain().is_some_and(|text| text.contains("{{resolve:"))
@@ -24,20 +25,24 @@ impl UnplannedStack {
     /// Adds the plan of the proxy stack, with warnings about the values that it cannot have.
     pub(crate) fn plan_proxy(&self, template: &Template, planned: &mut Planned) -> Result<()> {
         let key = self.key();
-        let on_record = self.record.proxy();
+        let recorded_settings = self.record.proxy();
         // The deployed revision takes priority, because the record also has the settings of failed deploys.
-        let settings = proxy::settings(template, self.deployed.proxy.unwrap_or(on_record))?;
-        if !on_record.or(settings).has_any() {
+        let settings = proxy::settings(template, self.deployed.proxy.unwrap_or(recorded_settings))?;
+        if !recorded_settings.or(settings).has_any() {
             return Ok(());
         }
 
+        // The root stack has the empty path.
         let Some(root) = planned.parts.get("") else { return Ok(()) };
+
+        // In an adoption, the outputs that CloudFormation stacks use have to stay in the proxy stack, so they must not
+        // be secret.
         let mut kept = self.adopted.iter().flat_map(|adopted| &adopted.kept_outputs);
         if let Some(name) = kept.find(|name| root.listing.entries.get(*name).is_some_and(is_secret)) {
             return Err(secret_in_use(&key.to_string(), name));
         }
 
-        let exported =
+        let earlier_exports =
             self.records().flat_map(|(_, record)| before(record).importable()).map(|(name, _)| name);
         let mut difference = planned.difference();
 
@@ -46,9 +51,9 @@ impl UnplannedStack {
         let dangling = self.dangling_exports();
         difference.changed.retain(|name| !dangling.contains(name));
         let plan = ProxyPlan::new(
-            on_record,
+            recorded_settings,
             settings,
-            exported.map(ExportName::from).collect(),
+            earlier_exports.map(ExportName::from).collect(),
             &difference,
             &root.listing,
         );

@@ -70,6 +70,8 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
     let mut retired = vec![BTreeMap::new(); stacks.len()];
     // The loop ends, because a round can only add retirements.
     loop {
+        // A consumer in the run gives an import up if its templates no longer have it, and it keeps no resource that
+        // may still use it.
         let drops_import = |consumer: &&Consumer| {
             stacks.iter().zip(&retired).any(|(stack, retired)| {
                 stack.key == root_stack_of(&consumer.key)
@@ -107,6 +109,8 @@ pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n Exp
 /// are connected to them by dependencies, in either direction, are removed too: a subnet needs its VPC, and is of no
 /// use without its route table.
 pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<ResourceAddress> {
+    // Build an undirected graph of the deletes, and keep all that can be reached from a named resource. Without named
+    // resources the graph stays empty.
     let removes = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
     let mut neighbours: BTreeMap<&ResourceAddress, Vec<&ResourceAddress>> =
         deletes.iter().filter(removes).map(|step| (&step.id, Vec::new())).collect();
@@ -118,9 +122,9 @@ pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<R
         }
     }
 
-    let first =
+    let named_steps =
         deletes.iter().filter(removes).filter(|step| named.contains(&step.address)).map(|step| &step.id);
-    let kept = reachable(first, |id| neighbours.get(id).cloned().unwrap_or_default());
+    let kept = reachable(named_steps, |id| neighbours.get(id).cloned().unwrap_or_default());
     let kept: Vec<ResourceAddress> = kept.into_iter().cloned().collect();
     deletes.retain(|step| !kept.contains(&step.id));
 
@@ -144,6 +148,7 @@ pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
 }
 
 impl UnplannedStack {
+    /// Whether the stack keeps a resource that has left its templates, and whose delete has failed.
     fn has_stuck_delete(&self) -> bool {
         let has_failed = |(_, state): &(&ResourceAddress, &ResourceState)| {
             state.failed_delete().is_some() && !state.is_custom_leftover()
@@ -182,7 +187,8 @@ impl UnplannedStack {
             return Ok(());
         }
 
-        let all = DeletedResources::all(&self.record);
+        // Nothing is deleted here. This is an index of all recorded resources, to find those behind an export.
+        let all_resources = DeletedResources::all(&self.record);
         // A resource that has moved away is protected in its new stack.
         let has_left = |address: &ResourceAddress| {
             self.record.departures().iter().any(|(left, _)| left.address() == address)
@@ -190,21 +196,31 @@ impl UnplannedStack {
 
         for (path, record) in self.records() {
             let recorded_origins = record.origins();
+
+            // `before` restores the exports that an interrupted run had begun to remove.
             let record = before(record);
             for (name, importers) in &self.retire {
                 let Some(value) = record.export(name) else { continue };
+
+                // The *provenance* of a value lists the resources from which it comes. It is recorded, or else inferred
+                // by the plan.
                 let provenance = origins::find(recorded_origins, name, &value)
                     .or_else(|| origins::find(&plan.inferred, name, &value));
-                let named = provenance
+                let resources_behind_export = provenance
                     .into_iter()
-                    .flat_map(|provenance| all.among(provenance))
+                    .flat_map(|provenance| all_resources.among(provenance))
                     .map(|(address, _)| address);
 
                 // A removed nested stack has to stay too, because the export is stored in its record.
                 let nested = tree.stack(path).is_err().then(|| path.address());
-                let ids: BTreeSet<ResourceAddress> =
-                    named.filter(|address| !has_left(address)).cloned().chain(nested).collect();
+                let ids: BTreeSet<ResourceAddress> = resources_behind_export
+                    .filter(|address| !has_left(address))
+                    .cloned()
+                    .chain(nested)
+                    .collect();
 
+                // The export cannot keep its value if one of these resources is replaced, or if an output takes its
+                // name.
                 let importers = importers.join(", ");
                 let is_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
                 let replaced =
@@ -263,13 +279,15 @@ impl UnplannedStack {
             return inferred;
         }
 
-        let all = DeletedResources::all(&self.record);
+        let all_resources = DeletedResources::all(&self.record);
         for (path, record) in records {
             let record = before(record);
             for (name, value) in record.importable() {
-                let ids = self.named_by(path, &record, &all, ExportName::borrowed(&name), &value);
-                let resources =
-                    all.fingerprints(&ids).map(|fingerprint| (fingerprint.clone(), Vec::new())).collect();
+                let ids = self.named_by(path, &record, &all_resources, ExportName::borrowed(&name), &value);
+                let resources = all_resources
+                    .fingerprints(&ids)
+                    .map(|fingerprint| (fingerprint.clone(), Vec::new()))
+                    .collect();
                 let provenance = Provenance { resources, ..Provenance::unknown(Some(digest(&value))) };
                 inferred.insert(name, vec![provenance]);
             }
@@ -282,12 +300,12 @@ impl UnplannedStack {
         &self,
         path: &StackPath,
         record: &Record,
-        all: &DeletedResources,
+        all_resources: &DeletedResources,
         name: &ExportName,
         value: &Value,
     ) -> BTreeSet<ResourceAddress> {
         let mut ids = self.record.retired_exports().remove(name).unwrap_or_default();
-        ids.extend(all.found_in(value).cloned());
+        ids.extend(all_resources.found_in(value).cloned());
         let outputs = record.outputs();
         let Some(deployed) = self.deployed.templates.get(path) else {
             return ids;
@@ -295,9 +313,9 @@ impl UnplannedStack {
 
         // A record says neither which output was exported, nor which conditions were true. So all outputs with the
         // same value are used, once with all conditions true and once with all false.
-        for holds in [true, false] {
+        for is_true in [true, false] {
             let conditions: IndexMap<_, _> =
-                deployed.conditions.keys().map(|name| (name.clone(), holds)).collect();
+                deployed.conditions.keys().map(|name| (name.clone(), is_true)).collect();
             let equal_outputs = deployed
                 .output_references(&conditions)
                 .into_iter()

@@ -173,6 +173,8 @@ pub fn unchanged_stacks(
     mut idle_commits: BTreeMap<RecordKey, (StackSummary, StackReport)>,
 ) -> UnchangedStacks {
     let mut unchanged = UnchangedStacks { execution: run.execution.clone(), stacks: Vec::new() };
+
+    // The stacks that joined the run only to get new values, and need no deploy, are unchanged in any case.
     for (key, warning) in &plan.left_alone {
         let report = StackReport { warnings: Vec::from_iter(warning.clone()), ..StackReport::default() };
         unchanged.stacks.push((StackSummary::new(key, Outcome::Unchanged), report));
@@ -186,9 +188,10 @@ pub fn unchanged_stacks(
 
     // A stack is certain to be unchanged only if no stack before it may give it another value.
     let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
-    for (Deployment { stack, planned }, given) in plan.deployments().zip(stacks) {
+    for (Deployment { stack, planned }, stack_ref) in plan.deployments().zip(stacks) {
         // A stack needs its turn to report unpublished assets, or the results of recovering from an earlier run.
-        let has_report = given.documents.contains_key(UnpublishedAssets::NAME) || Done::count(given) > 0;
+        let has_report =
+            stack_ref.documents.contains_key(UnpublishedAssets::NAME) || Done::count(stack_ref) > 0;
         let idle = if has_report { None } else { idle_commits.remove(stack.key()) };
         if certainty.add(stack, planned, idle.is_some()) {
             unchanged.stacks.extend(idle);

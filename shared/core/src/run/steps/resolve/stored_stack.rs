@@ -76,7 +76,7 @@ impl StoredStack {
         };
         if !has_stored_root && let Some(root) = &mut records.root {
             // Only the journal has this stack. Without the note, it would count as deployed by another tool.
-            note_deploy(root, false, &stack_id);
+            note_deploy(root, has_stored_root, &stack_id);
         }
 
         Baseline { stack_id, records, templates, begun, open_calls }
