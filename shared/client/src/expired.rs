@@ -38,6 +38,7 @@ impl Client {
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn expired_stacks(&self, now: i64) -> Result<Vec<ExpiredStack>> {
         let now = Timestamp::from_millis(now);
+        // The references of all stacks are collected, because any of them may import from an expired stack.
         let mut references = Vec::new();
         let mut expired = Vec::new();
         self.each_record(|_, key, body| {
@@ -70,6 +71,7 @@ impl Client {
 
     /// Says how far the scheduled destroy has got with an expired stack that nothing blocks.
     async fn progress_of_schedule(&self, key: &RecordKey, end: Timestamp, now: Timestamp) -> Result<String> {
+        // The schedule derives the name of its run from the stack and the time, so the run can be looked up.
         let (run, _) = destroy_of(&[key.clone()].into(), end, now);
         if let Ok(outcome) = self.describe(&self.execution(Machine::Destroy, &run)).await {
             return Ok(match outcome.error {

@@ -84,6 +84,7 @@ impl FunctionLogs {
                 let Some(token) = page["nextToken"].as_str() else { break };
                 input["nextToken"] = json!(token);
             }
+            // Advance the start of the next read, and forget the events before it.
             group.since = group.since.max(now - MAX_DELAY);
             group.returned = group.returned.split_off(&(group.since, String::new()));
         }

@@ -42,6 +42,7 @@ impl Client {
     /// Fails as [`Client::invoke`].
     pub async fn query(&self, function: &str, payload: &Value) -> Result<Value> {
         let sent = match self.send_invocation(function, payload, time_limits::ordinary()).await {
+            // There was no response, as after a timeout.
             Err(failure) if failure.status.is_none() => {
                 self.send_invocation(function, payload, time_limits::for_invocation()).await
             }
@@ -89,6 +90,7 @@ impl Client {
     /// Fails if it is not certain that these are all.
     pub async fn consumers(&self, producer: &RecordKey) -> Result<(Vec<Consumer>, Vec<String>)> {
         let payload = json!({ "stack": producer.stack, "region": producer.region });
+        // The function succeeds only if there are no consumers. Otherwise its error lists them.
         match self.query("cdkd-strong-ref-scan", &payload).await {
             Ok(response) => Ok((Vec::new(), Vec::deserialize(&response["warnings"]).unwrap_or_default())),
             Err(error) if error.is(Code::StackHasActiveImportsError) => {

@@ -78,7 +78,7 @@ impl LogReader for StoredLog<'_> {
     type Error = Error;
 
     async fn read_summary(&self, run: &LoggedRun) -> Result<DeploySummary> {
-        self.client.summary(self.storage, run).await
+        self.client.read_run_summary(self.storage, run).await
     }
 
     async fn read_entry(&self, stack: &RecordKey, key: &EntryKey) -> Result<StoredEntry> {
@@ -107,7 +107,7 @@ impl Client {
     /// # Errors
     /// Returns `CannotRollBack` if the log has no such deploy, or if the stacks have gone back further already.
     pub async fn before_last_deploy(&self, stacks: NamedStacks) -> Result<String> {
-        self.before(LastDeploy { deployer: Deployer::AppOfStacks, stacks }).await
+        self.point_before_last_deploy(LastDeploy { deployer: Deployer::AppOfStacks, stacks }).await
     }
 
     /// Like [`Client::before_last_deploy`], but only among the deploys of the app with this name.
@@ -115,14 +115,16 @@ impl Client {
     /// # Errors
     /// Fails as [`Client::before_last_deploy`].
     pub async fn before_last_deploy_of_app(&self, name: &str, stacks: NamedStacks) -> Result<String> {
-        self.before(LastDeploy { deployer: Deployer::App(name.to_owned()), stacks }).await
+        self.point_before_last_deploy(LastDeploy { deployer: Deployer::App(name.to_owned()), stacks }).await
     }
 
-    async fn before(&self, search: LastDeploy) -> Result<String> {
+    async fn point_before_last_deploy(&self, search: LastDeploy) -> Result<String> {
         let storage = &self.state_storage().await?;
-        let log = self.log(storage).await?;
+        let log = self.read_log(storage).await?;
         let attempts = Box::pin(search.find(&log, &StoredLog { client: self, storage })).await?;
-        Ok(attempts.first().point(true).name())
+
+        let is_before_run = true;
+        Ok(attempts.first().point(is_before_run).name())
     }
 
     /// Returns a rollback that also includes the other stacks of the target deploy, if any of them has changed since.
@@ -135,7 +137,7 @@ impl Client {
         stacks: NamedStacks,
     ) -> Result<Option<WiderRollback>> {
         let storage = &self.state_storage().await?;
-        let log = self.log(storage).await?;
+        let log = self.read_log(storage).await?;
         let reader = StoredLog { client: self, storage };
 
         let search = LastDeploy { deployer: Deployer::Anybody, stacks };
@@ -162,7 +164,7 @@ impl Client {
     /// Returns `CannotRollBack` if the log has no such run, or several with other stacks.
     pub async fn resolve_commit(&self, rollback_to: &str, stacks: &NamedStacks) -> Result<String> {
         let storage = &self.state_storage().await?;
-        let log = self.log(storage).await?;
+        let log = self.read_log(storage).await?;
         CommitSearch { app: None, stacks }
             .resolve(rollback_to, &log, &StoredLog { client: self, storage })
             .await
@@ -187,7 +189,7 @@ impl Client {
 
     async fn read_live_deploys(&self) -> Result<LiveDeploys> {
         let storage = &self.state_storage().await?;
-        let log = &self.log(storage).await?;
+        let log = &self.read_log(storage).await?;
         let reader = &StoredLog { client: self, storage };
 
         let read = async |stack: &RecordKey| {
@@ -208,17 +210,18 @@ impl Client {
     /// Returns `CannotRollBack` if the log has no such run.
     pub async fn stacks_of_deploy(&self, rollback_to: &str) -> Result<Vec<RecordKey>> {
         let storage = &self.state_storage().await?;
-        let log = self.log(storage).await?;
+        let log = self.read_log(storage).await?;
         let (run, _) = log.find(rollback_to)?;
-        Ok(self.summary(storage, run).await?.chosen().map(LoggedStack::key).collect())
+        Ok(self.read_run_summary(storage, run).await?.chosen().map(LoggedStack::key).collect())
     }
 
-    async fn log(&self, storage: &StateStorage) -> Result<Log> {
+    /// Reads which runs and history entries exist, from a listing of the state bucket. It reads no object.
+    async fn read_log(&self, storage: &StateStorage) -> Result<Log> {
         let listed = self.list_write_times(storage, &log::listed_folder(&storage.prefix)).await?;
         Ok(Log::from_object_keys(listed.keys().map(String::as_str), &storage.prefix))
     }
 
-    async fn summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {
+    async fn read_run_summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {
         let body = self.listed_object(storage, &run.object_key).await?;
         let gone = || {
             Error::with_code(
@@ -256,9 +259,9 @@ impl Client {
         most: usize,
     ) -> Result<Vec<FormerDeploy>> {
         let storage = &self.state_storage().await?;
-        let log = self.log(storage).await?;
+        let log = self.read_log(storage).await?;
         let mut summaries = stream::iter(&log.runs)
-            .map(|run| async move { (run, self.summary(storage, run).await) })
+            .map(|run| async move { (run, self.read_run_summary(storage, run).await) })
             .buffered(CONCURRENT_READS);
 
         let mut found = Vec::new();
@@ -295,7 +298,7 @@ impl Client {
         most: usize,
     ) -> Result<Vec<HistoryItem>> {
         let storage = &self.state_storage().await?;
-        let histories = self.log(storage).await?.histories;
+        let histories = self.read_log(storage).await?.histories;
         let mut found = Vec::new();
         for (stack, history) in histories.iter().filter(|(stack, _)| wanted(stack)) {
             for (index, key) in history.entries.iter().enumerate() {
@@ -304,6 +307,8 @@ impl Client {
             }
         }
         found.sort_by_key(|(_, key, _)| std::cmp::Reverse(key.at));
+        // The key of an entry says which revision the stack had before that run. So the revision after a run is in the key of the next
+        // entry, or for the last entry in the state record.
         let read = async |(stack, key, next): (&RecordKey, &EntryKey, Option<&EntryKey>)| {
             let Some(StoredEntry { entry, is_rolled_back, .. }) =
                 self.stored_entry(storage, stack, key).await?

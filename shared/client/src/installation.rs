@@ -125,6 +125,7 @@ impl Client {
         self.describe_stack(STACK).await
     }
 
+    /// Describes the stack by its name or its id. A deleted stack is returned only for its id.
     async fn describe_stack(&self, stack: &str) -> Result<Option<Installation>> {
         match self.cloudformation().describe_stacks().stack_name(stack).send().await {
             Ok(found) => {
@@ -214,6 +215,7 @@ impl Client {
             }
             found => found,
         };
+        // Bring the stack into a state that CloudFormation can update, or else delete it and start anew.
         let found = match found {
             Some(found) if found.is_fragment() => {
                 self.empty_buckets(log).await?;
@@ -236,6 +238,7 @@ impl Client {
         };
         if let Some(found) = &found {
             wanted.inherit(found, package);
+            // One parameter has the fingerprint of the package, so equal settings mean that there is nothing to upgrade.
             if (&wanted.parameters, &wanted.role, &wanted.tags)
                 == (&found.parameters, &found.role, &found.tags)
             {
@@ -457,7 +460,7 @@ impl Client {
             // Events cost a request of their own, so they are read only during a long wait.
             if wait > Duration::from_secs(1) {
                 let events = self.events(stack_id).await?;
-                let done = events.iter().filter(|event| is_new(event, earlier) && is_complete(event));
+                let done = events.iter().filter(|event| is_new(event, earlier) && is_complete_event(event));
                 let done = done.filter_map(StackEvent::logical_resource_id).collect::<BTreeSet<_>>().len();
                 if done > logged {
                     logged = done;
@@ -588,6 +591,6 @@ fn is_new(event: &StackEvent, earlier: &BTreeSet<String>) -> bool {
     !event.event_id().is_some_and(|id| earlier.contains(id))
 }
 
-fn is_complete(event: &StackEvent) -> bool {
+fn is_complete_event(event: &StackEvent) -> bool {
     event.resource_status().is_some_and(|status| status.as_str().ends_with("_COMPLETE"))
 }

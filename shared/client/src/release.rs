@@ -89,7 +89,7 @@ impl Client {
     /// Fails if the stack cannot be examined.
     pub async fn draft_release(&self, root: &RecordKey, obstacles: &mut Vec<Error>) -> Result<Vec<HandBack>> {
         let mut records = self.records(root).await?;
-        let stack = self.released(&root.region, root.stack.as_str());
+        let stack = self.released_stack(&root.region, root.stack.as_str());
         if stack.is_being_adopted().await? {
             return stack.check_adoption_rollback(root, &records).await.map(|()| Vec::new());
         }
@@ -118,6 +118,7 @@ impl Client {
         let revision = self.revision_of(root, &records).await?;
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
 
+        // Read the live state of the resources, and let the core draft the plans from it.
         let mut problems = Vec::new();
         let mut observed = BTreeMap::new();
         for (path, record) in &mut records {
@@ -129,6 +130,7 @@ impl Client {
         }
         let plans =
             release::draft(&self.account.parse()?, root, &records, &revision, &observed, &mut problems);
+        // Check the values that the stacks have imported against the current exports.
         for (path, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
             let producers = imports
@@ -144,8 +146,9 @@ impl Client {
     /// Corrects and checks the record against the resources that an adoption had to leave in a CloudFormation stack.
     async fn compare_unadopted(&self, region: &Region, record: &mut Record) -> Result<()> {
         let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
+        // A stack id is an ARN that ends with `stack/NAME/UUID`.
         let Some(name) = stack_id.split('/').nth(1) else { return Ok(()) };
-        let stack = self.released(region, name);
+        let stack = self.released_stack(region, name);
         let exists =
             stack.wait_until_idle().await?.is_some_and(|found| status(&found) != "REVIEW_IN_PROGRESS");
         let template = if exists { stack.template().await? } else { None };
@@ -190,9 +193,10 @@ impl Client {
         for (number, plan) in plans.iter().enumerate() {
             begin(plan);
             let imported = Box::pin(self.import_stack(plan)).await;
+            // After a failure, undo this import and all earlier ones.
             if imported.is_err() {
                 for plan in plans.iter().take(number + 1) {
-                    let stack = self.released(&plan.key.region, &plan.name);
+                    let stack = self.released_stack(&plan.key.region, &plan.name);
                     // Undoing the import deletes nothing, because all resources are retained. But it is skipped if a concurrent attempt has
                     // made cdkd forget the stack.
                     let is_on_record = self.record(&plan.key).await.is_ok();
@@ -264,7 +268,7 @@ impl Client {
             if own_exports.is_empty() {
                 continue;
             }
-            let stack = self.released(&plan.key.region, &plan.name);
+            let stack = self.released_stack(&plan.key.region, &plan.name);
             let listed = stack.api.list_exports().into_paginator().items().send().try_collect().await;
             let exports = match listed.map_err(|error| Failure::from_sdk(&error)) {
                 Ok(exports) => exports,
@@ -293,11 +297,12 @@ impl Client {
     async fn check_template(&self, plan: &HandBack) -> Result<()> {
         let Some(deployed) = Deployed::from_template(&plan.template) else { return Ok(()) };
         let exports = self.exports_of(&deployed.needs).await?;
-        let stack = self.released(&plan.key.region, &plan.name);
+        let stack = self.released_stack(&plan.key.region, &plan.name);
         let change_set = &change_set_name();
-        let changes =
-            stack.change_set(change_set, &deployed.preview(&exports), deployed_settings(&deployed)).await?;
-        stack.discard(change_set).await?;
+        let changes = stack
+            .preview_update(change_set, &deployed.preview(&exports), deployed_settings(&deployed))
+            .await?;
+        stack.delete_change_set(change_set).await?;
         refuse_replacements(&stack, &changes)
     }
 
@@ -312,7 +317,7 @@ impl Client {
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation cannot update the stack, or has not imported it.
     pub async fn finish_release(&self, key: &RecordKey, waiting: &[RecordKey]) -> Result<Vec<RecordKey>> {
-        let stack = self.released(&key.region, key.stack.as_str());
+        let stack = self.released_stack(&key.region, key.stack.as_str());
         stack.wait_until_idle().await?.ok_or_else(|| unknown(key))?;
         let template = stack.template().await?;
         if template.as_ref().is_some_and(proxy::is_proxy) {
@@ -334,10 +339,10 @@ impl Client {
             return Ok(needs);
         }
         for nested in deployed.nested() {
-            self.released(&key.region, nested).finish().await?;
+            self.released_stack(&key.region, nested).finish().await?;
         }
         if deployed.termination_protection {
-            stack.protect().await?;
+            stack.enable_termination_protection().await?;
         }
 
         let finished = stack.finish().await;
@@ -346,7 +351,7 @@ impl Client {
     }
 
     /// Returns a handle for the CloudFormation stack of this name, which need not exist.
-    fn released(&self, region: &Region, name: &str) -> ReleasedStack<'_> {
+    fn released_stack(&self, region: &Region, name: &str) -> ReleasedStack<'_> {
         let config = self.config.to_builder().region(aws_config::Region::new(region.to_string())).build();
         let api = CloudFormation::new(&config);
         ReleasedStack { client: self, api, region: region.clone(), name: name.to_owned() }

@@ -114,6 +114,7 @@ impl Client {
             found.extend(all.into_iter().filter(|resource| resource.has_id_or_arn(wanted)));
         })
         .await?;
+        // Construct paths need the templates, so they are read only for the stacks with a match.
         for resource in &mut found {
             let named = self.resources(&resource.stack).await.unwrap_or_default();
             resource.path = named

@@ -102,10 +102,10 @@ impl Outcome {
 impl Client {
     /// Returns the ARN of a state machine.
     pub fn machine(&self, machine: Machine) -> String {
-        self.machine_called(machine.name())
+        self.machine_arn(machine.name())
     }
 
-    fn machine_called(&self, name: &str) -> String {
+    fn machine_arn(&self, name: &str) -> String {
         let partition = self.region.partition().name;
         let region = &self.region;
         format!("arn:{partition}:states:{region}:{}:stateMachine:{name}", self.account)
@@ -147,8 +147,7 @@ impl Client {
         status: Option<ExecutionStatus>,
         most: i32,
     ) -> Result<Vec<Execution>> {
-        let list =
-            self.states.list_executions().state_machine_arn(self.machine_called(name)).max_results(most);
+        let list = self.states.list_executions().state_machine_arn(self.machine_arn(name)).max_results(most);
         let listed = list.set_status_filter(status).send().await;
         let listed = listed.map_err(|error| {
             self.explain(Failure::from_sdk(&error), &format!("list the runs of `{name}`"))
@@ -168,7 +167,7 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to start it.
     pub async fn start(&self, machine: Machine, input: &Value) -> Result<String> {
-        self.start_called(machine.name(), input).await
+        self.start_by_machine_name(machine.name(), input).await
     }
 
     /// Starts a dry run of a deploy, and returns its ARN. It uses `cdkd-plan`, or `cdkd-deploy` if the former is missing or not permitted.
@@ -186,7 +185,7 @@ impl Client {
     pub async fn start_whole_plan(&self, mut input: DeployRequest) -> Result<String> {
         input.start.options.dry_run = true;
         let input = serde_json::json!(input);
-        match self.start_called(PLAN, &input).await {
+        match self.start_by_machine_name(PLAN, &input).await {
             Err(error) if error.is(Code::AccessDenied) || error.is(Code::NotInstalled) => {
                 self.start(Machine::Deploy, &input).await
             }
@@ -194,8 +193,8 @@ impl Client {
         }
     }
 
-    async fn start_called(&self, machine: &str, input: &Value) -> Result<String> {
-        let arn = self.machine_called(machine);
+    async fn start_by_machine_name(&self, machine: &str, input: &Value) -> Result<String> {
+        let arn = self.machine_arn(machine);
         // With an explicit name, a retry by the SDK cannot start a second run.
         let name = uuid::Uuid::new_v4().to_string();
         let start = self.states.start_execution().state_machine_arn(&arn).name(&name);
@@ -211,7 +210,7 @@ impl Client {
 
     pub(crate) async fn definition(&self, machine: &str) -> Result<String> {
         let described =
-            self.states.describe_state_machine().state_machine_arn(self.machine_called(machine)).send().await;
+            self.states.describe_state_machine().state_machine_arn(self.machine_arn(machine)).send().await;
         let described = described
             .map_err(|error| self.explain(Failure::from_sdk(&error), &format!("describe `{machine}`")))?;
         Ok(described.definition)

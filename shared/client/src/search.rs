@@ -32,24 +32,24 @@ impl Client {
         let mut search =
             Search { client: self, secret: SecretSearch::new(text), since, locations: Vec::new() };
         let state = self.state_storage().await?;
-        search.bucket(&state.s3, &state.bucket, &state.prefix).await?;
-        search.bucket(&self.s3, &self.bucket("runs"), "").await?;
+        search.in_bucket(&state.s3, &state.bucket, &state.prefix).await?;
+        search.in_bucket(&self.s3, &self.bucket("runs"), "").await?;
         for machine in Machine::ALL {
             for execution in self.executions(machine, EXECUTIONS).await? {
                 if execution.started >= since {
-                    search.history(&execution.arn).await?;
+                    search.in_history(&execution.arn).await?;
                 }
             }
         }
         for prefix in LOG_GROUPS {
-            search.logs(prefix).await?;
+            search.in_logs(prefix).await?;
         }
         Ok(search.locations)
     }
 }
 
 impl Search<'_> {
-    async fn bucket(&mut self, s3: &aws_sdk_s3::Client, bucket: &str, prefix: &str) -> Result<()> {
+    async fn in_bucket(&mut self, s3: &aws_sdk_s3::Client, bucket: &str, prefix: &str) -> Result<()> {
         let doing = format!("search the bucket `{bucket}`");
         let mut list = s3.list_object_versions().bucket(bucket).prefix(prefix);
         loop {
@@ -89,14 +89,14 @@ impl Search<'_> {
         }
     }
 
-    async fn history(&mut self, execution: &str) -> Result<()> {
+    async fn in_history(&mut self, execution: &str) -> Result<()> {
         let input = json!({ "executionArn": execution, "maxResults": 1000 });
         let events = self.pages("states", "AWSStepFunctions.GetExecutionHistory", input).await?;
         self.record_if_found(&events, format!("the history of {execution}"));
         Ok(())
     }
 
-    async fn logs(&mut self, prefix: &str) -> Result<()> {
+    async fn in_logs(&mut self, prefix: &str) -> Result<()> {
         let input = json!({ "logGroupNamePrefix": prefix });
         for page in self.pages("logs", "Logs_20140328.DescribeLogGroups", input).await? {
             for group in page["logGroups"].as_array().into_iter().flatten() {

@@ -36,6 +36,7 @@ impl Client {
             not_found("is masked, so its value cannot be read; give the code the ARN of a secret instead")
         })?;
         let reference = reference::parse(token)?;
+        // A reference with an ARN names the region and the account of its secret.
         let home = reference.home();
         if home.is_none() && secret.account.as_ref().is_some_and(|account| *account != self.account) {
             return Err(
@@ -100,6 +101,7 @@ impl Client {
         }
         let region = secret.region.as_deref().unwrap_or(region.as_str()).parse()?;
 
+        // For some types, the identifier itself is a credential. It has to be looked up, and must not appear in an error.
         let secret_identifier = SecretIdentifier::parse(type_name, identifier);
         let doing = format!("read `{attribute}` of {type_name} through Cloud Control");
         let failed = |mut failure: Failure| {

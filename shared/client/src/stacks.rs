@@ -298,6 +298,7 @@ impl Client {
             found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
+        // A resource that a deploy has left over is pending only as long as some record still has it.
         for (key, id) in unwanted.intersection(&on_record).cloned().chain(pending_deletes) {
             found.pending_deletes.entry(key).or_default().insert(id.into());
         }

@@ -42,8 +42,8 @@ const MAX_FILES: usize = u16::MAX as usize;
 /// An assembly up to this size is always uploaded, because asking S3 whether it has it would take as long.
 const ALWAYS_UPLOADED_SIZE: u64 = 64 << 10;
 
-/// An archive that is larger than this goes in parts of this size, several at once.
-const PART: u64 = 8 << 20;
+/// A larger archive is sent as an S3 multipart upload, in pieces of this size, several at once.
+const MULTIPART_SIZE: u64 = 8 << 20;
 const PARTS_AT_ONCE: usize = 4;
 
 /// Receives the current activity, how many bytes of it are done, and how many there are.
@@ -59,7 +59,7 @@ trait Content: Read + Seek + Send {
 
     fn next_part(&mut self) -> Result<Vec<u8>> {
         let mut part = Vec::new();
-        Read::take(self, PART)
+        Read::take(self, MULTIPART_SIZE)
             .read_to_end(&mut part)
             .map_err(|error| unusable(Path::new("the archive"), &error))?;
         Ok(part)
@@ -138,6 +138,7 @@ impl File {
         }
     }
 
+    /// Reads the content, and sets `size` and `crc`.
     fn hash(&mut self, meter: &mut Meter<'_>) -> std::io::Result<()> {
         let mut crc = Crc::new();
         let mut size = 0;
@@ -254,7 +255,7 @@ impl Assembly {
 
     /// Returns an archive of all files. A large one is written to an anonymous temporary file instead of memory.
     fn archive(&self, report: OnProgress<'_>) -> Result<Box<dyn Content>> {
-        if self.size() <= PART {
+        if self.size() <= MULTIPART_SIZE {
             return Ok(Box::new(Cursor::new(self.zip_at(0, |_, _| true, report)?)));
         }
         let file = tempfile::tempfile().map_err(|error| unusable(&std::env::temp_dir(), &error))?;
@@ -301,6 +302,8 @@ impl Assembly {
             return Ok(None);
         }
         let mut bytes = self.zip_at(offset, |name, file| !file.is_in(name, earlier), report)?;
+
+        // `bytes` is now a zip of the new files. Its directory is cut off, and replaced by one that also lists the kept files.
         let size = offset + bytes.len() as u64;
         let end = zip::locate_end(&bytes, size)?;
         if size >= LARGEST_OFFSET {
@@ -381,6 +384,7 @@ impl Client {
         assembly: &Assembly,
         report: OnProgress<'_>,
     ) -> Result<String> {
+        // The large assets go first, if the installation accepts them separately. The remaining files become the main archive.
         let rest = Box::pin(self.upload_assets(prefix, assembly, report)).await?;
         let assembly = rest.as_ref().unwrap_or(assembly);
         let bucket = self.bucket("uploads");
@@ -391,13 +395,19 @@ impl Client {
         if assembly.size() > ALWAYS_UPLOADED_SIZE && head_request.send().await.is_ok() {
             return Ok(address);
         }
-        // If the last archive cannot be used for any reason, all files are sent.
+        // Try to reuse the app's last archive, and to send only what is new. If that fails for any reason, all files are sent.
         if assembly.size() > SMALLEST_PART / 2
             && let Some((earlier, index, offset)) =
                 self.last_archive(&bucket, &format!("{prefix}{}", assembly.app)).await
-            && let Some(rest) = assembly.continue_archive(&index, offset, report)?
+            && let Some(appendix) = assembly.continue_archive(&index, offset, report)?
             && self
-                .upload_parts(&bucket, &key, Some((&earlier, offset)), Box::new(Cursor::new(rest)), report)
+                .upload_parts(
+                    &bucket,
+                    &key,
+                    Some((&earlier, offset)),
+                    Box::new(Cursor::new(appendix)),
+                    report,
+                )
                 .await
                 .is_ok()
         {
@@ -436,6 +446,7 @@ impl Client {
         Ok(format!("s3://{bucket}/{key}"))
     }
 
+    /// Writes an object, with a multipart upload if it is large.
     async fn put(
         &self,
         bucket: &str,
@@ -444,7 +455,7 @@ impl Client {
         report: OnProgress<'_>,
     ) -> Result<()> {
         let size = body.size()?;
-        if size > PART {
+        if size > MULTIPART_SIZE {
             return self.upload_parts(bucket, key, None, body, report).await;
         }
         report("uploading", 0, size);
@@ -510,7 +521,7 @@ impl Client {
         meter.add(0);
 
         // Each part is read only when its upload starts, which limits the memory.
-        let numbers = (1 + i32::from(earlier.is_some())..).zip(0..total.div_ceil(PART));
+        let numbers = (1 + i32::from(earlier.is_some())..).zip(0..total.div_ceil(MULTIPART_SIZE));
         let sends = numbers.map(move |(number, _)| {
             let piece = rest.next_part();
             async move {

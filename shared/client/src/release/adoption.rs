@@ -48,7 +48,7 @@ impl Client {
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
     pub async fn in_cloudformation(&self, key: &RecordKey) -> Result<InCloudFormation> {
-        self.released(&key.region, key.stack.as_str()).content().await
+        self.released_stack(&key.region, key.stack.as_str()).presence().await
     }
 
     /// Returns the template of a stack of CloudFormation.
@@ -56,12 +56,12 @@ impl Client {
     /// # Errors
     /// Fails if CloudFormation refuses to tell.
     pub async fn template_in_cloudformation(&self, key: &RecordKey) -> Result<Option<Value>> {
-        self.released(&key.region, key.stack.as_str()).template().await
+        self.released_stack(&key.region, key.stack.as_str()).template().await
     }
 }
 
 impl<'c> ReleasedStack<'c> {
-    async fn content(&self) -> Result<InCloudFormation> {
+    async fn presence(&self) -> Result<InCloudFormation> {
         if self.wait_until_idle().await?.is_none_or(|found| status(&found) == "REVIEW_IN_PROGRESS") {
             return Ok(InCloudFormation::Nothing);
         }
@@ -73,12 +73,12 @@ impl<'c> ReleasedStack<'c> {
     }
 
     pub(super) async fn is_being_adopted(&self) -> Result<bool> {
-        Ok(self.content().await? == InCloudFormation::BeingAdopted)
+        Ok(self.presence().await? == InCloudFormation::BeingAdopted)
     }
 
     /// Returns the stack and its nested stacks with their paths, parents first.
     pub(super) async fn tree(&self) -> Result<Vec<(StackPath, ReleasedStack<'c>)>> {
-        let mut tree = vec![(StackPath::ROOT, self.client.released(&self.region, &self.name))];
+        let mut tree = vec![(StackPath::ROOT, self.client.released_stack(&self.region, &self.name))];
         let mut visited = 0;
         // The list is also the queue of a breadth-first search.
         while let Some((path, parent)) = tree.get(visited) {
@@ -92,10 +92,11 @@ impl<'c> ReleasedStack<'c> {
                 .iter()
                 .filter(|resource| resource.resource_type() == Some(NESTED))
                 .filter_map(|resource| {
+                    // The physical id of a nested stack is an ARN that ends with `stack/NAME/UUID`.
                     let name = resource.physical_resource_id()?.split('/').nth(1)?;
                     Some((
                         path.child(resource.logical_resource_id()?),
-                        self.client.released(&self.region, name),
+                        self.client.released_stack(&self.region, name),
                     ))
                 });
             let nested: Vec<_> = nested.collect();
@@ -124,12 +125,14 @@ impl<'c> ReleasedStack<'c> {
                 NextCommand::adopt([root])
             ))
         };
+        // Compare the last revision that cdkd has deployed with the parameters and the templates in CloudFormation.
         let revision = self.client.revision_of(root, records).await?.map_err(|_| refusal())?;
         check_releasable(root, records, &revision).map_err(|_| refusal())?;
         if self.wait_until_idle().await?.is_some_and(|found| has_other_parameters(&found, &revision)) {
             return Err(refusal());
         }
         for (path, stack) in self.tree().await? {
+            // This is the template without the changes that the adoption has made to it.
             let adopted = unpinned(&original(&stack.template().await?.unwrap_or_default()));
             if revision
                 .templates
@@ -157,10 +160,10 @@ impl<'c> ReleasedStack<'c> {
     /// Gives one stack its original template, stack policy and termination protection back.
     async fn restore(&self, found: &Stack, adoption_template: &Value) -> Result<()> {
         if StackProtection::from_template(adoption_template).termination_protection {
-            self.protect().await?;
+            self.enable_termination_protection().await?;
         }
         let template = self.template_without_changes(found, adoption_template).await?;
-        let source = self.source(&template).await?;
+        let source = self.template_source(&template).await?;
         let owner_policy = self.policy_to_restore(adoption_template).await?;
         let for_rollback = stack_policy::for_rollback(adoption_template);
         let options = UpdateOptions {
@@ -174,7 +177,7 @@ impl<'c> ReleasedStack<'c> {
         if self.is_being_adopted().await? {
             let message = format!(
                 "the adoption is not undone, because CloudFormation could not restore the original template of {self}: {}",
-                self.reasons().await
+                self.last_failure_reasons().await
             );
             return Err(refused(message).hint("correct that cause, and run the same command again"));
         }
@@ -198,19 +201,20 @@ impl<'c> ReleasedStack<'c> {
     /// Returns the original template in a form that changes no resource. If a value from Parameter Store has changed meanwhile, the
     /// parameters are pinned to the stack's current values.
     async fn template_without_changes(&self, found: &Stack, adoption_template: &Value) -> Result<Value> {
-        let with_pins = original(adoption_template);
+        let original_template = original(adoption_template);
         let values = found.parameters().iter();
         let values = values
             .filter_map(|parameter| {
                 Some((parameter.parameter_key.clone()?, parameter.resolved_value.clone()?))
             })
             .collect();
+        // Preview the original template, and then its pinned form. The first one that changes no resource is used.
         let mut changed = Vec::new();
-        for template in [with_pins.clone(), pinned(&with_pins, &values)] {
+        for template in [original_template.clone(), pinned(&original_template, &values)] {
             let change_set = change_set_name();
             let previewed =
-                self.change_set(&change_set, &template, previous_settings(found, &template)).await?;
-            self.discard(&change_set).await?;
+                self.preview_update(&change_set, &template, previous_settings(found, &template)).await?;
+            self.delete_change_set(&change_set).await?;
             changed = previewed
                 .into_iter()
                 .filter(|change| changes_resource(change, &template))
@@ -241,6 +245,7 @@ fn property_sources(template: &Value) -> (Map<String, Value>, [&Value; 2]) {
 
 /// Whether cdkd has deployed a parameter with another value than CloudFormation shows.
 fn has_other_parameters(stack: &Stack, revision: &Revision) -> bool {
+    // The empty path is that of the root stack.
     let template = revision.templates.get("").cloned().unwrap_or_default();
     let deployed = Deployed { template, parameters: revision.parameters.clone(), ..Deployed::default() };
     let given = deployed.parameter_texts();

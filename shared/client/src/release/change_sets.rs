@@ -40,29 +40,30 @@ pub(super) fn previous_settings(stack: &Stack, template: &Value) -> StackSetting
 
 impl ReleasedStack<'_> {
     /// Creates a change set that gives the stack a template, and returns what it would change.
-    pub(super) async fn change_set(
+    pub(super) async fn preview_update(
         &self,
         change_set: &str,
         template: &Value,
         settings: StackSettings,
     ) -> Result<Vec<ResourceChange>> {
-        let source = self.source(template).await?;
+        let source = self.template_source(template).await?;
         let doing = format!("update {self} with the app's template");
         let created =
             self.driver().create_change_set(change_set, ChangeSetKind::Update, source, &settings).await;
         created.map_err(|failure| Error::from_failure(failure, &doing))?;
 
-        let changes = self.changes(change_set, &doing).await?;
+        let changes = self.wait_for_changes(change_set, &doing).await?;
         changes.map_err(|reason| refused(format!("CloudFormation cannot {doing}: {reason}")))
     }
 
     /// Waits for a change set. The inner result has its changes, or the reason why it cannot be executed.
-    pub(super) async fn changes(
+    pub(super) async fn wait_for_changes(
         &self,
         change_set: &str,
         doing: &str,
     ) -> Result<std::result::Result<Vec<ResourceChange>, String>> {
-        let state = self.driver().wait_for_change_set(change_set, || true).await;
+        let has_time = || true;
+        let state = self.driver().wait_for_change_set(change_set, has_time).await;
         let refusal = match state.map_err(|failure| Error::from_failure(failure, doing))? {
             ChangeSetState::Created(found) if found["ExecutionStatus"] == "AVAILABLE" => None,
             ChangeSetState::Created(found) => {
@@ -91,7 +92,7 @@ impl ReleasedStack<'_> {
         }
     }
 
-    pub(super) async fn discard(&self, change_set: &str) -> Result<()> {
+    pub(super) async fn delete_change_set(&self, change_set: &str) -> Result<()> {
         let deleted = self.driver().delete_change_set(change_set).await;
         deleted.map_err(|failure| Error::from_failure(failure, &format!("describe {self}")))
     }

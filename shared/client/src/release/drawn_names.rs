@@ -55,6 +55,7 @@ impl Client {
                 .any(|(plan, _)| plan.key.stack.as_str() == stack && plan.key.region.as_str() == region)
         };
 
+        // The uses of exports, and the outputs that a proxy stack mirrors to CloudFormation.
         for (plan, record) in stacks.iter().filter(|(plan, _)| plan.key.stack.parent().is_none()) {
             let (consumers, _) = self.consumers(&plan.key).await?;
             let others =
@@ -66,6 +67,7 @@ impl Client {
             }
         }
 
+        // A read with `Fn::GetStackOutput` is recorded by its reader, so all other stacks have to be searched.
         for other in self.stacks().await? {
             if is_released(other.key.stack.as_str(), other.key.region.as_str()) {
                 continue;

@@ -19,13 +19,15 @@ impl ReleasedStack<'_> {
     /// stacks must have been finished before.
     pub(super) async fn finish(&self) -> Result<()> {
         let Some(mut template) = self.template().await? else { return Ok(()) };
+        // Only the temporary template has metadata on what cdkd has deployed.
         let Some(deployed) = Deployed::from_template(&template) else {
             return self.repeat_failed_update(&template).await;
         };
         self.set_policy(ALLOW_ALL).await?;
+        // Import what is still in stacks of its own: each nested stack as a whole, and the one resource of each helper stack.
         let mut resources = Vec::new();
         for moved in deployed.missing(&template.clone()) {
-            let other = self.client.released(&self.region, &moved.stack);
+            let other = self.client.released_stack(&self.region, &moved.stack);
             let mut resource = moved.resource.clone();
             let mut definition = moved.definition.clone();
             if moved.is_nested() {
@@ -34,7 +36,7 @@ impl ReleasedStack<'_> {
                 let nested_template = other.template().await?.unwrap_or_default();
                 definition["Properties"]["TemplateURL"] = json!(other.upload(&nested_template).await?);
             } else {
-                other.give_up().await?;
+                other.delete_retaining_resources().await?;
             }
             template["Resources"][&resource.logical_id] = definition;
             resources.push(resource);
@@ -44,11 +46,12 @@ impl ReleasedStack<'_> {
         }
         self.set_policy(&release::policy_after_release(&template)?).await?;
         for unused in &deployed.unused {
-            let unused = self.client.released(&self.region, unused);
+            let unused = self.client.released_stack(&self.region, unused);
             if unused.wait_until_idle().await?.is_some() {
                 unused.delete().await?;
             }
         }
+        // From here on, `template` is the app's template, and no longer the temporary one.
         let template = deployed.template_after(&template);
         // After a failed update, CloudFormation has already created some of the inline policies, so they are not set aside again.
         let has_failed = self.wait_until_idle().await?.is_some_and(|found| status(&found) == "UPDATE_FAILED");
@@ -61,7 +64,7 @@ impl ReleasedStack<'_> {
         let Some(found) = self.wait_until_idle().await?.filter(|found| status(found) == "UPDATE_FAILED")
         else {
             self.restore_statements(template).await?;
-            return self.delete_copies(template).await;
+            return self.delete_policy_copies(template).await;
         };
         self.send_update(template, previous_settings(&found, template), &[]).await
     }
@@ -73,9 +76,10 @@ impl ReleasedStack<'_> {
         settings: StackSettings,
         policies: &[InlinePolicy],
     ) -> Result<()> {
+        // The change set is only a preview, and is never executed.
         let change_set = &change_set_name();
-        let changes = self.change_set(change_set, template, settings.clone()).await?;
-        self.discard(change_set).await?;
+        let changes = self.preview_update(change_set, template, settings.clone()).await?;
+        self.delete_change_set(change_set).await?;
         refuse_replacements(self, &changes).map_err(|error| {
             error.hint("CloudFormation manages the stack now: set the current physical names in the app, and run `cdk deploy --no-rollback`")
         })?;
@@ -88,19 +92,19 @@ impl ReleasedStack<'_> {
             disables_rollback: true,
             ..UpdateOptions::default()
         };
-        let source = self.source(template).await?;
+        let source = self.template_source(template).await?;
 
-        self.set_aside(policies).await?;
+        self.set_policies_aside(policies).await?;
         let executed = self.driver().update(source, &settings, options).await;
         executed.map_err(|failure| Error::from_failure(failure, &format!("give {self} its template")))?;
         let found = self.wait_until_idle().await?;
         let final_status = found.as_ref().map(status).unwrap_or_default();
         self.restore_statements(template).await?;
-        self.delete_copies(template).await?;
+        self.delete_policy_copies(template).await?;
         if final_status == "UPDATE_COMPLETE" {
             return Ok(());
         }
-        let reasons = self.reasons().await;
+        let reasons = self.last_failure_reasons().await;
         let message = format!(
             "CloudFormation imported {self}, but could not update it with the app's template ({final_status}): {reasons}"
         );

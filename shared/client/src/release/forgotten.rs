@@ -31,7 +31,8 @@ impl Client {
                 InCloudFormation::Nothing => false,
                 InCloudFormation::BeingAdopted => true,
                 InCloudFormation::Deployed => {
-                    former.contains(&key) || self.released(&key.region, name).deployed().await?.is_some()
+                    former.contains(&key)
+                        || self.released_stack(&key.region, name).deployed().await?.is_some()
                 }
             };
             if is_released {

@@ -39,13 +39,13 @@ impl ReleasedStack<'_> {
         };
         let doing = format!("import {self} into CloudFormation");
 
-        let source = self.source(template).await?;
+        let source = self.template_source(template).await?;
         match self.driver().create_change_set(&change_set, kind, source, &StackSettings::default()).await {
             Err(failure) if failure.denied() => return Err(Error::from_failure(failure, &doing)),
             Err(failure) => return Err(self.cannot_import(&failure.message)),
             Ok(_) => {}
         }
-        self.changes(&change_set, &doing).await?.map_err(|reason| self.cannot_import(&reason))?;
+        self.wait_for_changes(&change_set, &doing).await?.map_err(|reason| self.cannot_import(&reason))?;
         Ok(change_set)
     }
 
@@ -66,7 +66,7 @@ impl ReleasedStack<'_> {
                         return Ok(());
                     }
                 }
-                _ => return Err(self.cannot_import(&self.reasons().await)),
+                _ => return Err(self.cannot_import(&self.last_failure_reasons().await)),
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -86,6 +86,7 @@ impl ReleasedStack<'_> {
             _ => Value::Null,
         };
         let Some(prefix) = proxy::owner(&template) else { return self.delete().await };
+        // The proxy stack has imported nothing.
         if proxy::is_proxy(&template) {
             return Ok(());
         }
@@ -96,7 +97,7 @@ impl ReleasedStack<'_> {
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
             return Ok(());
         }
-        let reasons = self.reasons().await;
+        let reasons = self.last_failure_reasons().await;
         let message = format!(
             "the release stopped, and CloudFormation could not undo its import of the resources of {self}: {reasons}"
         );
@@ -104,13 +105,13 @@ impl ReleasedStack<'_> {
     }
 
     async fn update_and_wait(&self, template: &Value) -> Result<()> {
-        let sent = self.driver().update_template(self.source(template).await?).await;
+        let sent = self.driver().update_template(self.template_source(template).await?).await;
         sent.map_err(|failure| Error::from_failure(failure, &format!("update the stack {self}")))?;
         self.wait_until_idle().await.map(drop)
     }
 
     /// Deletes a helper stack through which cdkd created one resource, and retains that resource.
-    pub(super) async fn give_up(&self) -> Result<()> {
+    pub(super) async fn delete_retaining_resources(&self) -> Result<()> {
         if self.wait_until_idle().await?.is_none() {
             return Ok(());
         }
@@ -118,7 +119,7 @@ impl ReleasedStack<'_> {
         if !is_retained(&template) {
             self.update_and_wait(&retained(&template)).await?;
             if !is_retained(&self.template().await?.unwrap_or_default()) {
-                let reasons = self.reasons().await;
+                let reasons = self.last_failure_reasons().await;
                 let message = format!(
                     "the release has stopped. cdkd created a resource through the helper stack {self}, and has to take it out of \
                      that stack, but CloudFormation could not retain the resource: {reasons}"

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 
 impl ReleasedStack<'_> {
     /// Moves each inline policy to a temporary name, so that CloudFormation can create it. Its role, user or group keeps the permissions.
-    pub(super) async fn set_aside(&self, policies: &[InlinePolicy]) -> Result<()> {
+    pub(super) async fn set_policies_aside(&self, policies: &[InlinePolicy]) -> Result<()> {
         // All copies are made before any original is deleted. If copies and originals fit into the quota now, they will also fit when
         // CloudFormation creates the originals again.
         for policy in policies {
@@ -40,7 +40,7 @@ impl ReleasedStack<'_> {
     }
 
     /// Deletes the copies of inline policies that CloudFormation has created again.
-    pub(super) async fn delete_copies(&self, template: &Value) -> Result<()> {
+    pub(super) async fn delete_policy_copies(&self, template: &Value) -> Result<()> {
         for policy in release::copied_policies(template) {
             if self.iam("Get", &policy, &policy.name).await.is_ok() {
                 self.delete_policy(&policy, &policy.name_of_copy()).await?;

@@ -28,7 +28,7 @@ impl Client {
         let stack_id = record.deploy().unwrap_or_default().stack_id;
         // A stack id is an ARN that ends with `stack/NAME/UUID`.
         let found = match stack_id.split('/').nth(1) {
-            Some(name) => self.released(&key.region, name).describe().await?,
+            Some(name) => self.released_stack(&key.region, name).describe().await?,
             None => None,
         };
         let keeps_stack_id = found.is_some_and(|found| found.stack_id() == Some(stack_id.as_str()));

@@ -80,7 +80,7 @@ impl ReleasedStack<'_> {
     }
 
     /// Turns the termination protection on.
-    pub(super) async fn protect(&self) -> Result<()> {
+    pub(super) async fn enable_termination_protection(&self) -> Result<()> {
         let protected = self.driver().set_termination_protection(true).await;
         protected.map_err(|failure| Error::from_failure(failure, &format!("protect {self}")))
     }
@@ -102,7 +102,7 @@ impl ReleasedStack<'_> {
     }
 
     /// Returns a template in the form for a request: inline if it is small enough, and otherwise as the URL of an upload.
-    pub(super) async fn source(&self, template: &Value) -> Result<TemplateSource> {
+    pub(super) async fn template_source(&self, template: &Value) -> Result<TemplateSource> {
         let text = in_ascii(template);
         if text.len() <= LONGEST_BODY {
             return Ok(TemplateSource::Body(text));
@@ -111,7 +111,7 @@ impl ReleasedStack<'_> {
     }
 
     /// Returns why the last operation on the stack has failed.
-    pub(super) async fn reasons(&self) -> String {
+    pub(super) async fn last_failure_reasons(&self) -> String {
         let events = self.api.describe_stack_events().stack_name(&self.name).send().await;
         let events = events.ok().and_then(|events| events.stack_events).unwrap_or_default();
 

@@ -31,7 +31,7 @@ pub(super) struct Target<'c> {
 
 impl Client {
     pub(super) async fn target(&self, plan: &HandBack) -> Result<Target<'_>> {
-        let stack = self.released(&plan.key.region, &plan.name);
+        let stack = self.released_stack(&plan.key.region, &plan.name);
         let found = stack.wait_until_idle().await?;
         let is_new = found.as_ref().is_none_or(|found| status(found) == "REVIEW_IN_PROGRESS");
         let template = if is_new { Value::Null } else { stack.template().await?.unwrap_or_default() };
@@ -46,6 +46,7 @@ impl Target<'_> {
     /// Refuses an unrelated stack of the same name, and a proxy stack with exports that the released stack could not keep.
     pub async fn check(&self, plan: &HandBack) -> Result<()> {
         let stack = &self.stack;
+        // Only the template of a proxy stack names an owner.
         if proxy::owner(&self.template).is_some() {
             let own_exports = stack.client.record(&plan.key).await?.importable();
             let proxy = Proxy::from_template(&self.template);
@@ -95,6 +96,7 @@ impl Target<'_> {
         let stack = &self.stack;
         self.check(plan).await?;
         if let Some(found) = &self.found {
+            // An earlier attempt may have completed this very import.
             if self.template == self.with_proxy_content(&plan.template) && is_complete(found) {
                 return stack.set_policy(DENY_ALL).await;
             }
@@ -129,12 +131,13 @@ impl Target<'_> {
             }
 
             let prepared = stack.prepare_import(&self.with_proxy_content(&template), resources).await;
+            // A change set for a new stack creates an empty stack, which has to be removed too.
             let has_made_stack = self.found.is_none()
                 && stack.describe().await?.is_some_and(|found| status(&found) == "REVIEW_IN_PROGRESS");
             if has_made_stack {
                 stack.delete().await?;
             } else if let Ok(change_set) = &prepared {
-                stack.discard(change_set).await?;
+                stack.delete_change_set(change_set).await?;
             }
             prepared?;
         }

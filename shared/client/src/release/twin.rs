@@ -74,7 +74,7 @@ impl Client {
     }
 
     async fn twin(&self, key: &RecordKey) -> Result<Option<Twin>> {
-        let stack = self.released(&key.region, key.stack.as_str());
+        let stack = self.released_stack(&key.region, key.stack.as_str());
         if !stack.has_resources_of_app().await? {
             return Ok(None);
         }

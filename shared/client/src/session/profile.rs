@@ -87,6 +87,7 @@ async fn load(name: &str, is_explicit: bool) -> SdkConfig {
     let files = profile_files.for_sdk();
     let profiles =
         aws_config::profile::load(&Fs::real(), &Env::real(), &files, None).await.unwrap_or_default();
+    // First everything but the credentials: TLS, timeouts, retries and the region.
     let bundle =
         variable("AWS_CA_BUNDLE").or_else(|| Some(profiles.get_profile(name)?.get("ca_bundle")?.to_owned()));
     let tls = bundle.map_or_else(|| Ok(TlsContext::default()), |file| trusting(&file));
@@ -122,6 +123,7 @@ async fn load(name: &str, is_explicit: bool) -> SdkConfig {
         let builder = ProfileFileCredentialsProvider::builder().configure(&provider);
         SharedCredentialsProvider::new(builder.profile_files(files.clone()).profile_name(name).build())
     };
+    // The SDK ignores `mfa_serial`, so roles that need MFA get a provider of their own.
     let roles = mfa::roles(&profiles, name);
     match roles.first().filter(|_| uses_profile) {
         Some(first) => {

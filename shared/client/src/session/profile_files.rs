@@ -32,14 +32,14 @@ impl ProfileFiles {
 
     pub fn for_sdk(&self) -> EnvConfigFiles {
         EnvConfigFiles::builder()
-            .with_contents(EnvConfigFileKind::Config, &self.config.plain)
-            .with_contents(EnvConfigFileKind::Credentials, &self.credentials.plain)
+            .with_contents(EnvConfigFileKind::Config, &self.config.normalized)
+            .with_contents(EnvConfigFileKind::Credentials, &self.credentials.normalized)
             .build()
     }
 
     /// Whether either file contains the name of a setting.
     pub fn mention(&self, setting: &str) -> bool {
-        self.config.plain.contains(setting) || self.credentials.plain.contains(setting)
+        self.config.normalized.contains(setting) || self.credentials.normalized.contains(setting)
     }
 
     pub fn warnings(&self) -> Vec<String> {
@@ -67,7 +67,7 @@ impl ProfileFiles {
 #[derive(Default)]
 struct ProfileFile {
     /// The normalized text for the SDK.
-    plain: String,
+    normalized: String,
     warnings: Vec<String>,
     error: Option<String>,
     regions: Vec<RegionSetting>,
@@ -105,6 +105,7 @@ impl ProfileFile {
         }
     }
 
+    /// Normalizes the text of a file line by line. `name` is its path, for messages.
     fn parse(kind: EnvConfigFileKind, name: &str, text: &str) -> Self {
         let mut file = Self::default();
         let mut is_in_section = false;
@@ -123,7 +124,7 @@ impl ProfileFile {
 
             if let Some(header) = content.strip_prefix('[') {
                 group = None;
-                let section = header.rsplit_once(']').map(|(section, _)| plain_section(kind, section));
+                let section = header.rsplit_once(']').map(|(section, _)| normalized_section(kind, section));
                 is_in_section = section.is_some();
                 if section.as_deref().is_some_and(|section| lacks_prefix(kind, section)) {
                     file.warnings.push(format!(
@@ -150,6 +151,7 @@ impl ProfileFile {
                 continue;
             };
             file.note_setting(&key, value, location());
+            // A line that is not indented further ends the group.
             group.take_if(|group| indent <= group.indent);
             match &mut group {
                 Some(group) => {
@@ -159,6 +161,7 @@ impl ProfileFile {
                     file.add_line(&format!("  {key} = {value}"));
                 }
                 None if value.is_empty() => group = Some(Group { indent, unwritten_key: Some(key) }),
+                // These settings refer to sections, so their values are encoded like the names of sections.
                 None if ["services", "source_profile", "sso_session"].contains(&key.as_str()) => {
                     file.add_line(&format!("{key} = {}", name_for_sdk(value)));
                 }
@@ -183,7 +186,7 @@ impl ProfileFile {
     }
 
     fn add_line(&mut self, line: &str) {
-        self.plain.extend([line, "\n"]);
+        self.normalized.extend([line, "\n"]);
     }
 }
 
@@ -221,7 +224,7 @@ fn lacks_prefix(kind: EnvConfigFileKind, section: &str) -> bool {
 }
 
 /// Returns the header of a section, without its brackets, as the SDK expects it.
-fn plain_section(kind: EnvConfigFileKind, section: &str) -> String {
+fn normalized_section(kind: EnvConfigFileKind, section: &str) -> String {
     let section = section.trim();
     let kind_and_name = section.split_once(char::is_whitespace);
     let Some((prefix, name)) = kind_and_name.filter(|_| matches!(kind, EnvConfigFileKind::Config)) else {

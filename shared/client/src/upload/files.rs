@@ -45,8 +45,10 @@ fn is_staged(name: &str) -> bool {
 /// Lists the files below a folder. It enters only the assets for which `is_used` is true. `contexts` are the folders of image builds.
 fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> Result<Files> {
     let mut files = Files::new();
-    let mut assets = Vec::new();
+    let mut asset_folders = Vec::new();
     let mut counts = Counts::default();
+
+    // Each folder to visit has its path in the assembly, with a slash at its end, and its path on this machine.
     let mut folders = vec![(String::new(), folder.to_path_buf())];
 
     while let Some((prefix, directory)) = folders.pop() {
@@ -81,7 +83,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
             }
 
             if kind.is_dir() {
-                assets.extend(is_asset.then(|| (format!("{name}/"), path.clone())));
+                asset_folders.extend(is_asset.then(|| (format!("{name}/"), path.clone())));
                 folders.push((name + "/", path));
             } else if kind.is_file() || kind.is_symlink() {
                 files.insert(name, (path, kind.is_symlink().then_some(LINK)));
@@ -90,7 +92,7 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
     }
 
     // An asset without files is published as an empty zip. An entry for its folder distinguishes it from a missing asset.
-    for (name, path) in assets {
+    for (name, path) in asset_folders {
         if files.range(name.clone()..).next().is_none_or(|(first, _)| !first.starts_with(&name)) {
             files.insert(name, (path, Some(FOLDER)));
         }

@@ -14,7 +14,7 @@ use cdkd_core::format;
 use flate2::Crc;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
-use super::{Assembly, File, OnProgress, PART, asset_in};
+use super::{Assembly, File, MULTIPART_SIZE, OnProgress, asset_in};
 use crate::Client;
 use crate::error::{Error, Result};
 
@@ -53,7 +53,7 @@ impl Assembly {
     }
 }
 
-/// Returns the path of the asset to which a file belongs.
+/// Returns the path of the asset to which a file belongs, such as `stage/asset.4f6e` for `stage/asset.4f6e/index.js`.
 fn path_of_asset(name: &str) -> Option<&str> {
     let before: usize =
         name.split('/').take_while(|part| asset_in(part).is_none()).map(|part| part.len() + 1).sum();
@@ -110,10 +110,11 @@ impl Client {
 
         // Large archives are uploaded one after the other. Each is already sent in several concurrent pieces, which take memory.
         let (small, large): (Vec<_>, Vec<_>) =
-            found.into_iter().partition(|(_, asset, _)| asset.size() <= PART);
+            found.into_iter().partition(|(_, asset, _)| asset.size() <= MULTIPART_SIZE);
         let small = stream::iter(small).map(&upload).buffer_unordered(SMALL_AT_ONCE);
         let parts = small.chain(stream::iter(large).then(&upload)).try_collect().await?;
 
+        // The list of the parts becomes a file of the main archive.
         let list = format::write(&Parts { parts });
         let mut crc = Crc::new();
         crc.update(&list);

@@ -40,6 +40,7 @@ impl AppArgument {
     }
 }
 
+/// Splits off the first argument if it is the path of an app or of an assembly.
 pub fn split(names: &Names<'_>, config: &Config) -> Result<AppArgument> {
     let (Names::AppOrStacks(words) | Names::Deployed(words) | Names::OnlyStacks(words)) = *names;
     let may_have_app = match names {

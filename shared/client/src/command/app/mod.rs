@@ -83,13 +83,14 @@ pub struct App {
 impl App {
     /// Finds the app or the assembly at a path, or else that in the current folder.
     pub fn find(path: Option<&Path>, stacks: &[String], options: &AppOptions) -> Result<Self> {
-        let is_named_assembly = path.is_some_and(|path| !is_app(path));
+        let path_is_assembly = path.is_some_and(|path| !is_app(path));
         let path = path.unwrap_or(Path::new(".")).to_owned();
         let stacks = stacks.to_vec();
         let options = options.clone();
 
+        // An app that has to be run returns early. The rest of the function is about an assembly that exists already.
         let assembly = match &options.app {
-            Some(_) if is_named_assembly => return Err(conflict("`--app`", &path)),
+            Some(_) if path_is_assembly => return Err(conflict("`--app`", &path)),
             Some(app) if is_assembly(app.as_ref()) => PathBuf::from(app),
             None if !is_app(&path) && is_assembly(&path) => path,
             None if !is_app(&path) => {
@@ -134,6 +135,7 @@ impl App {
             let done = std::process::Command::new("git").args(arguments).current_dir(folder).output().ok()?;
             done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
         };
+        // The second revision only makes the command fail if the commit has no `cdk.json` here. The first line is the commit.
         git(&["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])?.lines().next().map(str::to_owned)
     }
 
@@ -157,6 +159,7 @@ impl App {
             });
         }
 
+        // Both are the same folder: `assembly` as seen from the current folder, and `output` as seen from the folder of the app.
         let (assembly, output) = match options.output.clone() {
             Some(given) if canonicalize(&source).ok() == canonicalize(".").ok() => (given.clone(), given),
             Some(given) => (given.clone(), absolute(&given).map_err(|error| unusable(&given, &error))?),
@@ -184,7 +187,8 @@ impl App {
         Ok(opted_out(None, std::fs::read(self.settings.folder.join(CDK_JSON)).ok().as_deref())?)
     }
 
-    /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing.
+    /// Runs the app if necessary, so that its stacks can be listed. Like `cdk ls`, it bundles and validates nothing. Afterwards,
+    /// `self.assembly` usually points to a temporary folder, from which [`Self::all_stacks`] reads the stacks.
     pub fn list(&mut self, client: Option<&Client>, config: &Config, terminal: &Terminal) -> Result<()> {
         let Some(source) = &self.source else { return Ok(()) };
         terminal.keeping_results_apart().note(&format!("synthesizing {}", source.display()));

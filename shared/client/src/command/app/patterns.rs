@@ -65,6 +65,7 @@ fn indices(assembly: &Assembly, is_selected: impl Fn(&AssemblyStack) -> bool) ->
 
 /// Compiles a pattern. Returns `None` if it has syntax that the CDK CLI might interpret differently.
 pub fn glob(word: &str) -> Option<GlobMatcher> {
+    // Only plain characters, `*`, `?` and lists such as `{a,b}` are accepted.
     let has_known_signs = word.chars().all(|letter| letter.is_alphanumeric() || "-_/*?{,}".contains(letter));
     let are_lists = word
         .split('{')

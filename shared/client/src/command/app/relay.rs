@@ -53,6 +53,7 @@ const ABOUT_CDK_SYNTH: &str = "Supply a stack id (";
 /// The key in the details of an error under which the lines of [`CompilerErrors`] are stored.
 const COMPILER_ERRORS: &str = "compilerErrors";
 
+/// Runs the CDK CLI to its end. If it fails, the details of the error have the compiler errors from its output, with secrets masked.
 pub fn run(command: Command, relayed: Relayed, route: Route) -> Result<()> {
     let program = command.get_program().display().to_string();
     let ended = wait_for(command, relayed, route);
@@ -98,6 +99,7 @@ pub fn with_compiler_errors(error: &Error) -> String {
     paragraphs.join("\n\n")
 }
 
+/// Starts a command, and waits for its exit. Compiler errors are collected only if the output goes through a pipe.
 fn wait_for(
     mut command: Command,
     relayed: Relayed,

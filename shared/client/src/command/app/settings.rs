@@ -124,6 +124,7 @@ pub fn write(file: &Path, content: &str) -> Result<()> {
     written.map_err(|error| unusable(file, &error))
 }
 
+/// Returns the error for a file or folder that cannot be read, written or understood.
 pub fn unusable(file: &Path, why: &(impl std::fmt::Display + ?Sized)) -> Error {
     Error::with_code(Code::FileUnusable, format!("{}: {why}", file.display()))
 }

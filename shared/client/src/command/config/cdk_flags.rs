@@ -42,10 +42,12 @@ impl fmt::Display for Advice {
     }
 }
 
+/// The flags that every command ignores.
 const IGNORED: &str = "--progress --ec2creds -i --asset-parallelism --asset-prebuild --asset-build-concurrency --change-set \
     --changeset --change-set-name --toolkit-stack-name --context-lines --processed --include-moves \
     --hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds";
 
+/// The flags that every command passes on to the CDK CLI.
 const PASSED_ON: &str = "--notices --telemetry --telemetry-file --version-reporting --path-metadata --asset-metadata --lookups \
     --validation --build --unstable --trace --debug --debug-app --debug-cli --plugin";
 

@@ -90,7 +90,7 @@ impl Flag {
     }
 
     /// Returns whether a boolean flag is on, and consumes a following `true` or `false`. Returns `None` if the value after `=` is neither.
-    fn is_on(&self, rest: &mut Words) -> Option<bool> {
+    fn take_switch_value(&self, rest: &mut Words) -> Option<bool> {
         let value = match &self.value {
             Some(value) => parse_bool(value)?,
             None => rest.next_if(|word| word == "true" || word == "false").is_none_or(|word| word == "true"),
@@ -125,6 +125,7 @@ impl<'c> CommandLine<'c> {
             if let Some(instead) = cdk_flags::instead_of_command(name) {
                 return Err(format!("`{name}` is a command of CDK that cdkdctl does not have: {instead}"));
             }
+            // clap needs the name of the command before its flags.
             if let Some(found) = root.find_subcommand(name) {
                 command = found;
                 let name = words.remove(position);
@@ -140,7 +141,7 @@ impl<'c> CommandLine<'c> {
             origins: BTreeMap::new(),
             notes: Vec::new(),
         };
-        line.take(words, &Origin::Flag)?;
+        line.take_words(words, &Origin::Flag)?;
         Ok(line)
     }
 
@@ -158,29 +159,30 @@ impl<'c> CommandLine<'c> {
         let end = self.own.iter().position(|word| word == "--").unwrap_or(self.own.len());
         let rest = self.own.split_off(end);
         let words = values.iter().map(|value| format!("{flag}={value}").into()).collect();
-        self.take(words, &origin).map_err(|refusal| format!("{origin} is set, but {refusal}"))?;
+        self.take_words(words, &origin).map_err(|refusal| format!("{origin} is set, but {refusal}"))?;
         self.own.extend(rest);
         Ok(())
     }
 
+    /// Whether a flag has been given, in any of its spellings.
     pub fn has(&self, flag: &str) -> bool {
         self.origins.contains_key(&self.name_of(flag))
     }
 
-    /// Whether the command has a flag, or its negation.
+    /// Whether `cdkdctl` defines a flag, or its negation, for this command.
     pub fn is_own(&self, flag: &str) -> bool {
-        self.own(flag).or_else(|| self.own(&flag.replace("--", "--no-"))).is_some()
+        self.find_own_flag(flag).or_else(|| self.find_own_flag(&flag.replace("--", "--no-"))).is_some()
     }
 
     /// Returns the name that all spellings of a flag share, such as `rollback` for `-R`.
     fn name_of(&self, flag: &str) -> String {
         let name_in_cdk = || cdk_options::find(flag, self.command()).map(CdkOption::name);
-        let long = self.own(flag).and_then(Arg::get_long).or_else(name_in_cdk).unwrap_or(flag);
+        let long = self.find_own_flag(flag).and_then(Arg::get_long).or_else(name_in_cdk).unwrap_or(flag);
         long.trim_start_matches('-').trim_start_matches("no-").to_owned()
     }
 
     /// Sorts words into `own` and `for_cdk`, and records the origin of each flag.
-    fn take(&mut self, words: Vec<OsString>, origin: &Origin) -> Result<(), String> {
+    fn take_words(&mut self, words: Vec<OsString>, origin: &Origin) -> Result<(), String> {
         let mut words = words.into_iter().peekable();
         while let Some(word) = words.next() {
             if word == "--" {
@@ -202,7 +204,7 @@ impl<'c> CommandLine<'c> {
     fn record_short_flags(&mut self, word: &str) {
         for letter in word.strip_prefix('-').unwrap_or_default().chars() {
             let flag = format!("-{letter}");
-            let Some(own) = self.own(&flag) else { return };
+            let Some(own) = self.find_own_flag(&flag) else { return };
             self.origins.insert(self.name_of(&flag), Origin::Flag);
             if own.get_action().takes_values() {
                 return;
@@ -210,15 +212,16 @@ impl<'c> CommandLine<'c> {
         }
     }
 
-    fn own(&self, name: &str) -> Option<&'c Arg> {
+    /// Finds the flag of `cdkdctl` with this spelling, among the flags of the command and the global ones.
+    fn find_own_flag(&self, name: &str) -> Option<&'c Arg> {
         own_flag([self.command, self.root], name)
     }
 
     /// Adds a flag to `own` if `cdkdctl` has it, and returns whether it does. A boolean flag may exist as `--x`, as `--no-x`, or as both.
     fn take_own_flag(&mut self, flag: &Flag, rest: &mut Words) -> bool {
         // `on` is the argument `--x`, and `off` is the argument `--no-x`.
-        let on = self.own(&flag.name);
-        let off = flag.name.strip_prefix("--").and_then(|long| self.own(&format!("--no-{long}")));
+        let on = self.find_own_flag(&flag.name);
+        let off = flag.name.strip_prefix("--").and_then(|long| self.find_own_flag(&format!("--no-{long}")));
         if on.is_some_and(|on| on.get_action().takes_values()) {
             if !flag.is_negated {
                 let value = flag.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
@@ -226,7 +229,7 @@ impl<'c> CommandLine<'c> {
             }
             return !flag.is_negated;
         }
-        let Some(is_on) = on.or(off).and_then(|_| flag.is_on(rest)) else { return false };
+        let Some(is_on) = on.or(off).and_then(|_| flag.take_switch_value(rest)) else { return false };
         let [on, off] = [on, off].map(|own| Some(OsString::from(format!("--{}", own?.get_long()?))));
         // If a boolean flag is repeated, the last occurrence wins.
         self.own.retain(|word| ![&on, &off].into_iter().flatten().any(|spelling| spelling == word));
@@ -246,6 +249,7 @@ impl<'c> CommandLine<'c> {
         let Some(option) = cdk_options::find(name, command).filter(|_| !self.is_own(name)) else {
             return Ok(false);
         };
+        // Decide how the flag is treated. The CDK CLI ignores a flag that belongs to another of its commands.
         let is_of_other_command =
             cdk_options::has_command(command) && !cdk_options::for_command(command).any(|own| own == option);
         let mut usage = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
@@ -261,14 +265,16 @@ impl<'c> CommandLine<'c> {
             None => return Ok(false),
         };
 
+        // Read its value. `spelling` is the flag in the form `--name=value`.
         let (value, spelling) = if option.takes_value() && !flag.is_negated {
             let next =
                 || rest.next_if(|argument| !argument.to_string_lossy().starts_with('-'))?.into_string().ok();
             let value = flag.value.clone().or_else(next).ok_or_else(|| format!("`{name}` needs a value"))?;
             (value.clone(), format!("{name}={value}"))
         } else {
-            let is_on =
-                flag.is_on(rest).ok_or_else(|| format!("the value of `{name}` must be true or false"))?;
+            let is_on = flag
+                .take_switch_value(rest)
+                .ok_or_else(|| format!("the value of `{name}` must be true or false"))?;
             (is_on.to_string(), format!("{name}={is_on}"))
         };
         match usage {

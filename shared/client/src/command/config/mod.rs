@@ -35,6 +35,7 @@ use crate::{Arguments, Command};
 /// The commands that take an app, or look stacks up in one. They have [`AppOptions`] and `--region`.
 const COMMANDS_WITH_APP: &str = "deploy watch plan import publish-assets list synth local destroy rollback cancel history outputs resources \
     uses unlock drift scrub adopt release state status logs timeline";
+/// The commands for which `--region` is the region of the asset storage.
 const COMMANDS_WITH_STORAGE: &str = "bootstrap gc";
 
 /// The options of every command: what is printed, and for which account, region, app and stacks.
@@ -261,6 +262,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     Ok(arguments)
 }
 
+/// Adds settings to the command line as flags. A flag that the line already has is kept, so the first source wins.
 fn add_all(line: &mut CommandLine<'_>, settings: &[Setting]) -> Result<()> {
     for setting in settings {
         if setting.applies_to(line) {
@@ -284,6 +286,7 @@ fn read_with_settings(line: &CommandLine<'_>) -> Result<Arguments> {
     })
 }
 
+/// Parses the line with clap, and fills in the fields of [`Config`] that clap skips.
 fn read(line: &CommandLine<'_>) -> std::result::Result<Arguments, clap::Error> {
     let matches = help::arrange(definition()).try_get_matches_from(&line.own)?;
     let Arguments { command, mut config } = Arguments::from_arg_matches(&matches)?;

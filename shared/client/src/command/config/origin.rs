@@ -57,10 +57,11 @@ impl Setting {
     /// Whether the setting is added to the command line. A region is not added to a command without `--region`, but is still used to find
     /// cdkd.
     pub fn applies_to(&self, line: &CommandLine<'_>) -> bool {
-        let is_decided = line.command() == "deploy" && line.has("--plan") && has(FIXED_BY_PLAN, self.flag);
+        let is_fixed_by_plan =
+            line.command() == "deploy" && line.has("--plan") && has(FIXED_BY_PLAN, self.flag);
         // A refused flag is added, so that it causes its error. A flag for the CDK CLI is not, because the CLI reads the variable itself.
         let is_refused = matches!(cdk_flags::use_of(self.flag, line.command()), Some(Use::Refused { .. }));
-        !is_decided && (line.is_own(self.flag) || is_refused && self.flag != "--region")
+        !is_fixed_by_plan && (line.is_own(self.flag) || is_refused && self.flag != "--region")
     }
 }
 
@@ -130,6 +131,7 @@ pub fn from_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
 
 /// Returns the region from `AMAZON_REGION` or `AMAZON_DEFAULT_REGION`, which the CDK CLI reads and the AWS SDK does not.
 pub fn from_amazon_variables(variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
+    // The first variable that is set wins. If its name begins with `AWS`, the SDK reads it by itself.
     let names = ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"];
     let (name, region) = names.into_iter().find_map(|name| Some((name, variable(name)?)))?;
 

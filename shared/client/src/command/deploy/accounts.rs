@@ -75,6 +75,7 @@ impl Installations {
         Ok((Self(clients), error))
     }
 
+    /// Whether no account besides that of `home` was reached.
     pub fn are_only(&self, home: &Client) -> bool {
         self.0.keys().all(|account| account.as_str() == home.account)
     }
@@ -114,6 +115,7 @@ impl Installations {
         // A plan that has failed only because of `--fail` is still complete.
         let is_usable = |ended: &Ended| ended.error.is_none() || !ended.shown().is_empty();
         let mut results = in_order(runs, |run| (&run.account, &run.needs), start, is_usable).await?;
+        // Collect the ids of the saved plans. Joined, they are the plan id of the whole deploy, provided that no account is missing.
         let mut plans = Vec::new();
         for run in runs {
             let Some(planned) = results.get_mut(&run.account) else { continue };
@@ -123,6 +125,7 @@ impl Installations {
                 needs: run.needs.clone(),
             }));
             explain_included_stacks(run, &mut planned.result);
+            // The JSON has changed, so it is parsed again.
             planned.view = view(&planned.result);
         }
         let is_saved_or_empty = |planned: &Ended| {
@@ -188,7 +191,7 @@ impl Installations {
 /// started, and has no result.
 ///
 /// # Errors
-/// Fails only if the person has ended the waiting.
+/// Fails only if the user stops waiting, with Ctrl-C. Any other error becomes the result of its account.
 async fn in_order<T, Work: Future<Output = Result<Ended>>>(
     all: &[T],
     account_and_needs: fn(&T) -> (&Account, &BTreeSet<Account>),

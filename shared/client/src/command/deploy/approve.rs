@@ -39,6 +39,7 @@ const OTHER_PLAN: &str = "the plan changed after you approved it";
 const CANNOT_MOVE: &str =
     "some resources look renamed, but cannot be moved, so it would delete and recreate them";
 
+/// Parses an approval level, such as the value of `--require-approval`.
 pub fn level(text: &str) -> std::result::Result<Approval, String> {
     serde_json::from_value(json!(text)).map_err(|_| format!("write {LEVELS}"))
 }
@@ -122,10 +123,12 @@ impl Approver {
         let show = || terminal.announce_plan(&planned.plan_to_approve(terminal));
         let (predictions, refusals): (Vec<_>, Vec<_>) =
             planned.refusals().into_iter().partition(is_prediction);
+        // No approval helps if the deploy would certainly be refused.
         if let Some(refusal) = refusals.into_iter().next() {
             show();
             return Err(refusal.into());
         }
+        // The installation's rule `SavedPlanStacks` may demand that a person confirms this very plan. `--yes` does not satisfy it.
         let rule = saved_plans::reason(planned);
         if let Some(rule) = &rule
             && !saved_plans::can_be_confirmed(self.has_yes_flag, terminal)
@@ -133,6 +136,7 @@ impl Approver {
             show();
             return Err(saved_plans::refusal(rule, NextCommand::deploy(), planned.plan_id()));
         }
+        // Nobody is asked, so a plan that needs an approval is an error.
         if rule.is_none() && !self.asks(terminal) {
             let reason = if self.is_undecided() {
                 approval::change_of_owner(planned.shown())
@@ -152,6 +156,7 @@ impl Approver {
             };
             return Err(Error::with_code(Code::ApprovalRequired, message).hint(hint));
         }
+        // A person can answer. Collect the reasons to ask, and deploy without a question if there is none.
         let mut concerns = approval::concerns(planned.shown(), self.approval);
         concerns.extend(rule);
         if !predictions.is_empty() {
@@ -188,6 +193,7 @@ impl Approver {
     ) -> Result<(Ended, Consent)> {
         let planning = &terminal.for_tentative_run();
         let planned = request.plan(planning).await?.succeeded()?;
+        // Only an old installation returns plans without saving them.
         if planned.plan_id().is_none()
             && !planned.shown().is_empty()
             && needs_recent_installation(&request.input)
@@ -300,6 +306,7 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     }
 }
 
+/// Whether the run has to enforce something even if nobody is asked, such as an approval level or the refusal of data loss.
 fn has_guards(request: &Request, approver: Approver) -> bool {
     approver.demanded() != Approval::Never || needs_recent_installation(&request.input)
 }
@@ -325,23 +332,26 @@ pub fn is_explained_by_plan(error: &Error) -> bool {
     error.is(Code::ApprovalRequired) || error.is(Code::DataLossRefused) || saved_plans::is_demanded_by(error)
 }
 
-/// Plans, gets the plan approved, and deploys it, and repeats that while plans become outdated. `earlier` is a run of this command that has
-/// already failed. Without a terminal, its refusal stays an error.
+/// Plans, gets the plan approved, and deploys it, and repeats that while plans become outdated. `failed_run` is the run that this
+/// command has tried first, if any.
 async fn plan_and_deploy(
     request: &mut Request,
     approver: Approver,
-    earlier: Option<&Ended>,
+    failed_run: Option<&Ended>,
     terminal: &Terminal,
 ) -> Result<Ended> {
-    let mut tries = Tries::default();
-    let mut changed = earlier.map(changed_stacks).unwrap_or_default();
-    let mut refusal = earlier.and_then(|ended| ended.error.clone());
+    let mut attempts = Attempts::default();
+    let mut changed = failed_run.map(changed_stacks).unwrap_or_default();
+
+    // If a guard has refused that run and nobody can be asked, the refusal is kept. It is returned below if the new plan raises no
+    // objection itself. Any other error is dropped.
+    let mut refusal = failed_run.and_then(|ended| ended.error.clone());
     refusal.take_if(|error| approver.asks(terminal) || !is_explained_by_plan(error));
 
     let mut has_confirmed = false;
     loop {
         let earlier = Earlier {
-            has_lost_place: request.waits_in_line() && tries.all > 0,
+            has_lost_place: request.waits_in_line() && attempts.all > 0,
             has_confirmed_other_plan: has_confirmed,
             moves: Moves::NotOffered,
         };
@@ -354,6 +364,7 @@ async fn plan_and_deploy(
             return Err(refusal);
         }
 
+        // If the plan was not saved, the run has to plan again by itself.
         let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
         // A saved plan would be outdated after a wait in line. If nobody had to confirm it, the run plans again when its turn comes.
         let replans_after_waiting = consent == Consent::NotNeeded && request.waits_in_line();
@@ -367,12 +378,12 @@ async fn plan_and_deploy(
             leave_out_repeats(&mut ended, &planned);
         }
 
-        tries.count(ended.view.stacks.iter().any(is_deployed));
+        attempts.record(ended.view.stacks.iter().any(is_deployed));
         let Some(error) = &ended.error else { return Ok(ended) };
         let needs_new_plan =
             error.is(Code::PlanOutdated) || replans_after_waiting && is_explained_by_plan(error);
         let may_try_again = !request.waits_in_line() || approver.asks(terminal);
-        if !needs_new_plan || !may_try_again || tries.are_used_up() {
+        if !needs_new_plan || !may_try_again || attempts.are_used_up() {
             return Ok(ended);
         }
 
@@ -399,6 +410,7 @@ const fn is_deployed(result: &StackResult) -> bool {
     matches!(result.summary.outcome, Outcome::Deployed | Outcome::DeletesPending)
 }
 
+/// Returns the stacks that a run has deployed, or in which it has completed at least one step.
 fn changed_stacks(ended: &Ended) -> Vec<String> {
     let mut changed = Vec::new();
     for result in &ended.view.stacks {
@@ -411,14 +423,14 @@ fn changed_stacks(ended: &Ended) -> Vec<String> {
 
 /// The plans of one command that were deployed, or found out of date.
 #[derive(Default)]
-struct Tries {
+struct Attempts {
     all: usize,
     /// How many of them deployed no stack.
     fruitless: usize,
 }
 
-impl Tries {
-    fn count(&mut self, has_deployed: bool) {
+impl Attempts {
+    fn record(&mut self, has_deployed: bool) {
         self.all += 1;
         if !has_deployed {
             self.fruitless += 1;
@@ -467,11 +479,11 @@ mod tests {
     #[test]
     fn a_plan_that_has_deployed_stacks_is_no_failed_try() {
         let plans_until_used_up = |has_deployed: fn(usize) -> bool| {
-            let mut tries = Tries::default();
-            while !tries.are_used_up() {
-                tries.count(has_deployed(tries.all));
+            let mut attempts = Attempts::default();
+            while !attempts.are_used_up() {
+                attempts.record(has_deployed(attempts.all));
             }
-            tries.all
+            attempts.all
         };
         assert_eq!(plans_until_used_up(|_| false), MAX_FRUITLESS_PLANS);
         assert_eq!(plans_until_used_up(|plan| plan < 5), 5 + MAX_FRUITLESS_PLANS);

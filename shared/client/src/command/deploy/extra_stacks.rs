@@ -22,6 +22,7 @@ pub async fn warn(request: &Request, arguments: &StackSelection, terminal: &Term
     let Some(app) = &request.app else { return false };
     let Ok(selected) = selection(&request.input, &request.client) else { return false };
 
+    // Warns about the stacks that are certainly added, and returns the exports whose producers the run may add as well.
     let inspect = |assembly: &Assembly, documents: Documents<'_>| {
         let deployed_by_cdkd = chosen(assembly, &selected, documents);
         let extra = &deployed_by_cdkd - &selected_by_cdk(assembly, &app.stacks, arguments);
@@ -63,6 +64,7 @@ fn selected_by_cdk(assembly: &Assembly, words: &[String], arguments: &StackSelec
     if arguments.exclusively { named } else { with_dependencies(assembly, named) }
 }
 
+/// Returns the exports that the selected stacks import from stacks of the app that are not selected.
 fn expected_exports(request: assembly::Request, documents: Documents<'_>) -> Vec<AppExport> {
     AssemblyReader::read(request, documents)
         .into_iter()
@@ -70,6 +72,7 @@ fn expected_exports(request: assembly::Request, documents: Documents<'_>) -> Vec
         .collect()
 }
 
+/// Lists the construct paths of the first few stacks, for a warning.
 fn names(assembly: &Assembly, stacks: &Indices) -> String {
     let paths: Vec<&str> = patterns::stacks_at(assembly, stacks)
         .take(MAX_NAMED_STACKS)

@@ -19,6 +19,7 @@ use crate::deploy::watched_files::{Snapshot, WatchedFiles};
 /// How long the files have to stay unchanged before a snapshot is sent, because an editor may save several files at once.
 const SETTLE_TIME: Duration = Duration::from_millis(100);
 
+/// The receiving end of the background thread.
 pub struct FileChanges {
     app: PathBuf,
     snapshots: UnboundedReceiver<Result<Snapshot>>,
@@ -43,6 +44,7 @@ impl FileChanges {
         Self { app, snapshots, deployed, was_precaution: false }
     }
 
+    /// Returns the number of watched files.
     pub fn count(&self) -> usize {
         self.deployed.files.len()
     }
@@ -80,7 +82,7 @@ fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: Syste
         let is_changed = match (before.files.get(path), after.files.get(path)) {
             (Some(old), Some(new)) => {
                 let was_saved_since_deploy = old != new && new.modified > Some(idle_since);
-                old.content() != new.content() || was_saved_since_deploy
+                old.size_and_checksum() != new.size_and_checksum() || was_saved_since_deploy
             }
             _ => true,
         };
@@ -95,7 +97,8 @@ fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: Syste
 fn edited_file<'s>(before: &Snapshot, intermediate: &'s [Snapshot]) -> Option<&'s Path> {
     for snapshot in intermediate {
         for (path, state) in &snapshot.files {
-            if before.files.get(path).is_some_and(|old| old.content() != state.content()) {
+            if before.files.get(path).is_some_and(|old| old.size_and_checksum() != state.size_and_checksum())
+            {
                 return Some(path.as_path());
             }
         }
@@ -119,6 +122,7 @@ fn send_snapshots(
         thread::sleep(SETTLE_TIME);
 
         let now = files.snapshot(&last);
+        // The files are still changing.
         if now != last {
             last = now;
             continue;

@@ -20,6 +20,7 @@ pub fn merge<'a>(
     plan_id: Option<&str>,
 ) -> Ended {
     let mut stacks = Vec::new();
+    // A result has the plans of its stacks in the field `shown`.
     let mut shown = Vec::new();
     let mut accounts = Map::new();
     let mut notices = Vec::new();
@@ -58,6 +59,7 @@ pub fn merge<'a>(
                 Some(_) => warnings.push(format!("{}: {}", error.code, error.message)),
             }
         }
+        // The whole has the outcome of the first account whose outcome is not `Unchanged`.
         if outcome.is_null() || outcome == json!(Outcome::Unchanged) {
             outcome = ended.result["outcome"].clone();
         }

@@ -114,6 +114,7 @@ pub struct Deploy {
     /// Succeeds if the app has no stacks
     #[arg(long)]
     ignore_no_stacks: bool,
+    // Whether `watch` has already started a run.
     #[arg(skip)]
     has_run: Cell<bool>,
 }
@@ -160,6 +161,7 @@ impl Deploy {
             },
         };
         let mut approver = self.apply_execution_options(&mut request, config);
+        // The same ARN of the state machine means the same installation as in the previous deploy.
         approver.is_installation_proven = earlier.is_some_and(|earlier| {
             earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
@@ -290,6 +292,7 @@ async fn after_rollback(client: &Client, run: &str, error: Error, terminal: &Ter
     error.hint(hint)
 }
 
+/// Runs the command `publish-assets`: a deploy that only publishes the assets of the stacks.
 pub async fn publish_assets(selection: &StackSelection, config: &Config, terminal: &Terminal) -> Result<()> {
     let mut input = StartDeploy::default();
     input.options.publish_only = true;

@@ -45,6 +45,7 @@ impl GivenParameters<'_> {
             }
             Ok(())
         });
+        // The outer error is about the assembly, and the inner one about a parameter.
         checked.unwrap_or(Ok(()))
     }
 
@@ -101,6 +102,7 @@ impl GivenParameters<'_> {
         Ok(())
     }
 
+    /// Returns the error for the argument `key`, which sets the parameter `name`. The hint shows the command with a dynamic reference.
     fn refusal(&self, stack: &str, key: &str, name: &str, template: &Value) -> Error {
         let secret = format!("{stack}/{name}");
         let reference = format!("{{{{resolve:secretsmanager:{secret}}}}}");
@@ -133,6 +135,7 @@ impl GivenParameters<'_> {
     }
 }
 
+/// Parses a template. A missing or invalid one becomes `null`, which declares no parameters.
 fn parse(template: Option<Vec<u8>>) -> Value {
     template.and_then(|bytes| serde_json::from_slice(&to_utf8(bytes)).ok()).unwrap_or_default()
 }

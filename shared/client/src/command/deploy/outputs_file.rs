@@ -43,6 +43,7 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
     let notes = client.record(key).await.map(|record| record.output_texts());
 
     for (name, value) in outputs.iter_mut().filter(|(_, value)| is_hidden(value)) {
+        // `lift` puts the secrets back into a stored value. It takes the notes by JSON pointer, and the empty pointer is the whole value.
         let note = notes.as_ref().ok().and_then(|notes| notes.get(name)).map(|note| json!({ "": note }));
         let Some(text) = lift(value, note.as_ref()).scalar_text() else { continue };
 

@@ -111,6 +111,7 @@ impl Plan {
             };
             write(&file, &format!("{}\n", ended.plan_id().ok_or_else(cannot_save_plans)?))?;
         }
+        // The run has checked a plain `--fail` itself. `--fail-on`, and `--fail` with `--security-only`, are checked here.
         let fail_on = self.fail_on.or((self.fail && self.security_only).then_some(Approval::Broadening));
         let reason = approval::reason(shown, fail_on.unwrap_or_default());
         if let Some(refusal) = ended.succeeded()?.refusals().into_iter().next() {

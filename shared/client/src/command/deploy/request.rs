@@ -163,6 +163,7 @@ pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
     Ok((if name.contains(':') { name } else { format!("{ALL_STACKS}:{name}") }, value))
 }
 
+/// Parses `STACK:LOGICAL_ID=ID`.
 pub fn parse_stack_value(text: &str) -> std::result::Result<(String, String), String> {
     let read = assignment(text).ok().filter(|(name, _)| name.contains(':'));
     read.ok_or_else(|| {
@@ -170,6 +171,7 @@ pub fn parse_stack_value(text: &str) -> std::result::Result<(String, String), St
     })
 }
 
+/// Turns pairs of name and value into a JSON object.
 pub fn by_name(values: &[(String, String)]) -> Map<String, Value> {
     values.iter().map(|(name, value)| (name.clone(), json!(value))).collect()
 }
@@ -194,13 +196,14 @@ pub struct Request {
     runs: Vec<AccountRun>,
 }
 
+/// A cloud assembly on this machine.
 pub enum Upload {
     Folder(Assembly),
     Zip(Vec<u8>),
 }
 
 impl Upload {
-    /// Uploads the assembly, and returns its S3 address.
+    /// Uploads the assembly, and returns its S3 address. With `only_plans`, a denied upload is tried again below [`PLAN_UPLOAD_PREFIX`].
     pub async fn send(&self, client: &Client, only_plans: bool, terminal: &Terminal) -> Result<String> {
         terminal.status("uploading the cloud assembly");
         let meter = terminal.meter();
@@ -247,6 +250,7 @@ impl StackSelection {
         };
 
         let began = Instant::now();
+        // Three things run in parallel: the sign-in, the lookup of the Git commit, and the first synthesis.
         let (bundled, commit) = thread::scope(|scope| {
             scope.spawn(|| signed_in.get_or_init(|| sign_in_beside_app(config)));
             let commit = scope.spawn(|| app.commit());
@@ -271,6 +275,7 @@ impl StackSelection {
         if app.source.is_none() && zip.is_none() {
             unbundled::refuse(&app, &selected)?;
         }
+        // Only now are the selected stacks known. If the first synthesis has not bundled all their assets, the app runs again.
         let manifests = synthesis.complete(bundled, &selected)?;
         synthesis.report(first_run + began.elapsed());
         if self.strict {
@@ -310,6 +315,7 @@ impl StackSelection {
     }
 }
 
+/// Fails if the app has a warning for a selected stack, for `--strict`.
 fn refuse_warnings(
     assembly: &assembly::manifests::tree::Assembly,
     request: &assembly::Request,
@@ -428,6 +434,7 @@ impl PlanArguments {
             ..StartDeploy::default()
         };
         input.options.on_data_loss = self.on_data_loss();
+        // Any argument besides these three must have its default, because the saved plan has already decided it.
         let allowed = Self {
             refuse_data_loss: self.refuse_data_loss,
             allow_data_loss: self.allow_data_loss.clone(),
@@ -549,6 +556,7 @@ impl Request {
         self.input.options.lock_timeout.lock_wait_seconds > 0
     }
 
+    /// Returns the input of a deploy: `self.input`, and the options that [`StartDeploy`] has no field for.
     pub fn whole_input(&self) -> DeployRequest {
         DeployRequest { no_early_creates: self.no_early_creates, ..self.planned_input() }
     }
@@ -568,6 +576,7 @@ impl Request {
         Ok(())
     }
 
+    /// Uploads the app, starts a dry run, and follows it to its end.
     pub async fn plan(&mut self, terminal: &Terminal) -> Result<Ended> {
         if let (Some(installations), Some(upload)) = (&self.installations, &self.upload) {
             return Box::pin(installations.plan(&self.runs, &self.planned_input(), upload, terminal)).await;
@@ -576,6 +585,7 @@ impl Request {
         follow(&self.client, &self.client.start_whole_plan(self.planned_input()).await?, terminal).await
     }
 
+    /// Uploads the app, starts the deploy, and follows it to its end. A deploy in several accounts needs the id of a saved plan.
     pub async fn deploy(&mut self, terminal: &Terminal) -> Result<Ended> {
         if let Some(installations) = &self.installations {
             let Some(plans) = AccountPlan::parse(self.input.plan_id.as_deref().unwrap_or_default())? else {

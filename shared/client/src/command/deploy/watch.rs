@@ -37,6 +37,7 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
     let standby = Standby::default();
     let mut last_client = None;
     loop {
+        // The deploy whose functions are added to the logs.
         let mut to_follow = None;
         match Box::pin(deploy.once(&standby, last_client.as_ref(), config, terminal)).await {
             Ok(Some((client, result))) => {
@@ -99,6 +100,7 @@ struct Logs {
 }
 
 impl Logs {
+    /// Starts to follow the functions in the stacks of a deploy.
     async fn add(&mut self, client: Client, result: &ResultView, terminal: &Terminal) {
         for key in result.stacks.iter().map(|stack| stack.summary.key()) {
             match client.resources(&key).await {
@@ -115,6 +117,7 @@ impl Logs {
         self.client = Some(client);
     }
 
+    /// Prints the log events that are new since the last call.
     async fn show(&mut self, terminal: &Terminal) {
         let Some(client) = &self.client else { return };
         let print = |function: &str, message: &str| {

@@ -18,6 +18,7 @@ use crate::app::settings::{Settings, unusable};
 /// Hidden files, dependencies, and what tools write while they synthesize.
 const ALWAYS_EXCLUDED: [&str; 4] = ["**/.*", "**/node_modules", "**/__pycache__", "cdk.context.json"];
 
+/// The setting `watch` of `cdk.json`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Setting {
@@ -32,7 +33,7 @@ enum Patterns {
     Several(Vec<String>),
 }
 
-fn list(patterns: Option<Patterns>) -> Vec<String> {
+fn pattern_texts(patterns: Option<Patterns>) -> Vec<String> {
     match patterns {
         None => Vec::new(),
         Some(Patterns::One(pattern)) => vec![pattern],
@@ -130,7 +131,7 @@ impl FileState {
         Some(Self { modified, size, checksum: content.crc().sum() })
     }
 
-    pub const fn content(&self) -> (u64, u32) {
+    pub const fn size_and_checksum(&self) -> (u64, u32) {
         (self.size, self.checksum)
     }
 }
@@ -161,7 +162,7 @@ impl WatchedFiles {
         let app = absolute_path(&settings.folder)?;
 
         let mut include = Vec::new();
-        for text in list(setting.include) {
+        for text in pattern_texts(setting.include) {
             include.push(Pattern::parse(&text, &app)?);
         }
         if include.is_empty() {
@@ -169,7 +170,7 @@ impl WatchedFiles {
         }
 
         let mut exclude = Vec::new();
-        for text in list(setting.exclude).iter().map(String::as_str).chain(ALWAYS_EXCLUDED) {
+        for text in pattern_texts(setting.exclude).iter().map(String::as_str).chain(ALWAYS_EXCLUDED) {
             exclude.push(Pattern::parse_exclusion(text, &app)?);
         }
         for path in written {
@@ -188,18 +189,21 @@ impl WatchedFiles {
         snapshot
     }
 
+    /// Adds the files that one pattern of `include` matches to `snapshot`. Unchanged files get their checksums from `earlier`.
     fn add_matches(&self, pattern: &Pattern, earlier: &Snapshot, snapshot: &mut Snapshot) {
         let base = &pattern.base;
+        // Skip the pattern if its base lies in an excluded folder. The app's folder and the folders above it are never excluded.
         if base.ancestors().take_while(|path| !self.app.starts_with(path)).any(|path| self.is_excluded(path))
         {
             return;
         }
-        // The base may be a file, or be created later.
+        // The base may be a file, or be created later, so watch the nearest folder that exists.
         snapshot.folders.extend(base.ancestors().find(|path| path.is_dir()).map(Path::to_owned));
 
+        // Walk the tree. A pattern that matches a folder includes everything below it, so each path carries whether a parent has matched.
         let mut paths = vec![(base.clone(), false)];
-        while let Some((path, is_in_match)) = paths.pop() {
-            let is_included = is_in_match || pattern.matches(&path);
+        while let Some((path, is_below_match)) = paths.pop() {
+            let is_included = is_below_match || pattern.matches(&path);
             let is_link = path.is_symlink();
 
             // Links to folders are followed only where the pattern names them, because they may form a cycle.

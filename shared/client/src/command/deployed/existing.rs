@@ -37,7 +37,9 @@ pub enum Existing {
     Named(NamedStacks),
     /// Like `Named`, but the app failed to synthesize or differs from the deployed one. It might mean other stacks by these names.
     Guessed(NamedStacks),
+    /// The app knows at least one of the names.
     Found {
+        /// The selected stacks that exist.
         stacks: Dependencies,
         /// The selected stacks of the app that cdkd does not have.
         missing: Vec<RecordKey>,
@@ -70,7 +72,8 @@ impl Deployed<'_> {
             return Ok(self.as_names_in_aws(&[]));
         }
 
-        match Box::pin(self.existing(false, Stacks::OnRecord)).await? {
+        let has_all_flag = false;
+        match Box::pin(self.existing(has_all_flag, Stacks::OnRecord)).await? {
             Existing::Named(named) | Existing::Guessed(named) => Ok(named),
             // A missing stack that the user has named exactly stays in the list, so that the command reports it as missing.
             Existing::Found { mut stacks, missing, on_record } => {
@@ -132,6 +135,7 @@ impl Deployed<'_> {
         let mut missing = self.client.without_any_record(unlisted.cloned().collect()).await?;
         stacks.retain(|key, _| !missing.contains(key));
 
+        // The words that the app does not know are looked up as stack names in AWS.
         for name in &others {
             let found = self.client.find_stack(name, self.config.region.as_deref()).await;
             if found.as_ref().is_err_and(|error| error.is(Code::StackNotFound))

@@ -57,8 +57,8 @@ impl Deployed<'_> {
         let Err(error) = &listed else { return Ok(listed) };
 
         // A user who has chosen an app or its context means the stacks of that app, so there is no fallback to names in AWS.
-        let is_named = config.names_app();
-        if is_named || config.stacks.iter().any(|word| patterns::is_exclusion(word)) {
+        let has_chosen_app = config.names_app();
+        if has_chosen_app || config.stacks.iter().any(|word| patterns::is_exclusion(word)) {
             return Err(with_hint_to_use_names(error.clone()));
         }
         if !error.is(Code::AppNotFound) && !config.stacks.is_empty() {
@@ -90,10 +90,12 @@ impl Deployed<'_> {
 
         let on_record = self.on_record(&in_app).await?;
         self.warn_of_namesakes(&in_app, &on_record);
+        // Patterns select only the deployed stacks, unless none of their matches is deployed.
         if words.iter().all(|word| is_pattern(word)) && in_app.keys().any(|key| on_record.contains(key)) {
             in_app.retain(|key, _| on_record.contains(key));
         }
 
+        // Add the words that the app does not know. The result has a region only if all stacks share it.
         let mut named = NamedStacks::from_keys(in_app.keys());
         let others = self.as_names_in_aws(&others);
         if !others.stacks.is_empty() && others.region != named.region {
@@ -129,6 +131,7 @@ impl Deployed<'_> {
     fn look_up(&self, assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Lookup> {
         for word in words.iter().filter(|word| !patterns::is_exclusion(word)) {
             let found = patterns::matches(assembly, std::slice::from_ref(word), wildcards)?.stacks;
+            // This is `None` as soon as one of the stacks is reachable.
             let obstacles: Option<Vec<Error>> =
                 patterns::stacks_at(assembly, &found).map(|stack| self.reachable_key(stack).err()).collect();
             // Only another account is an error here, because `--region` may legitimately exclude some of the named stacks.

@@ -15,7 +15,8 @@ use crate::deploy::region_runs::{Dependencies, NamedStacks};
 impl Deployed<'_> {
     /// Returns the stacks to release, in all regions.
     pub async fn to_release(self) -> Result<Dependencies> {
-        let (mut stacks, missing) = match Box::pin(self.existing(false, Stacks::AlsoReleased)).await? {
+        let has_all_flag = false;
+        let (mut stacks, missing) = match Box::pin(self.existing(has_all_flag, Stacks::AlsoReleased)).await? {
             Existing::Named(named) | Existing::Guessed(named) => return self.with_regions(named).await,
             Existing::Found { stacks, missing, .. } => (stacks, missing),
         };

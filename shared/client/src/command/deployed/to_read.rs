@@ -16,6 +16,7 @@ use crate::deploy::region_runs::NamedStacks;
 pub struct StackFilter(NamedStacks);
 
 impl StackFilter {
+    /// Whether the filter matches a stack. A word that begins with `!` excludes stacks.
     pub fn has(&self, key: &RecordKey) -> bool {
         let NamedStacks { stacks: words, region } = &self.0;
         let name = key.stack.as_str();
@@ -44,6 +45,7 @@ impl StackFilter {
 }
 
 impl Deployed<'_> {
+    /// Turns the stack arguments into a filter for deployed stacks.
     pub async fn filter(&self) -> Result<StackFilter> {
         if self.has_patterns_without_app() {
             return Ok(StackFilter(self.as_names_in_aws(&self.config.stacks)));

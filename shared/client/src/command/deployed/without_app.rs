@@ -56,8 +56,9 @@ impl Deployed<'_> {
         (!keys.is_empty()).then(|| NamedStacks::from_keys(&keys))
     }
 
-    /// Returns an argument that may be a construct path and not only a stack name. With other environment variables, the app could map that
-    /// path to another stack, such as a preview. Only resources with different construct paths rule that out.
+    /// Returns the first argument that may also be a construct path, which the app could map to a different stack, such as a preview.
+    ///
+    /// An argument is ruled out only if no such stack is deployed, or if the stack's resources have construct paths that begin otherwise.
     pub async fn possible_construct_path(&self) -> Option<&str> {
         for name in &self.config.stacks {
             let found = async {

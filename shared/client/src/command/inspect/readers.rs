@@ -70,7 +70,6 @@ impl OutputReads {
         &'r self,
         producer: &'r RecordKey,
     ) -> impl Iterator<Item = (&'r RecordKey, &'r OutputRead)> {
-        // `root_stack_of` returns the root stack, which holds the lock for its nested stacks.
         self.all().filter(move |(reader, read)| {
             let source = RecordKey::parse(&read.stack, &read.region);
             let reads_from_producer =

@@ -54,6 +54,7 @@ impl Resources {
             let stack: StackName = stack.parse()?;
             client.resources(&client.find_stack(stack.root().as_str(), region.as_deref()).await?).await
         };
+        // With `spans_stacks`, the resources may be from several stacks, so each is printed with its stack.
         let (mut resources, mut spans_stacks) = match resources_of_stack.await {
             Err(error) if error.is(Code::StackNotFound) => (client.find_resources(&name).await?, true),
             resources => (resources?, is_pattern(&name)),

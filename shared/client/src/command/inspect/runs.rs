@@ -101,7 +101,8 @@ pub struct RunArgument {
 impl RunArgument {
     pub async fn logs(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
-        let execution = self.find(Deployed { client: &client, config, terminal }, true).await?;
+        let with_plans = true;
+        let execution = self.find(Deployed { client: &client, config, terminal }, with_plans).await?;
         if config.print {
             let line = format!("aws stepfunctions describe-execution --execution-arn {execution}");
             print::command(config, terminal, &line);
@@ -151,6 +152,7 @@ impl RunArgument {
         if run.starts_with("arn:") {
             return Ok(run.clone());
         }
+        // Try the argument as the full name of a run, and then as a prefix of a name or as a stack.
         for machine in Machine::ALL {
             let execution = client.execution(machine, run);
             if client.describe(&execution).await.is_ok() {
@@ -239,7 +241,9 @@ pub struct Timeline {
 impl Timeline {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
-        let execution = self.positionals.find(Deployed { client: &client, config, terminal }, false).await?;
+        let with_plans = false;
+        let execution =
+            self.positionals.find(Deployed { client: &client, config, terminal }, with_plans).await?;
         let name = show::short(execution_name(&execution));
         let key = format!("{}/timeline.html", folder_of(&execution));
         if config.print {

@@ -40,6 +40,7 @@ pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
         keys = deployed.matching_keys().await?;
     } else {
         let (stack, region) = deployed.name().await?;
+        // With `--print`, the region defaults to that of the client.
         let region = region.as_deref().or(config.print.then_some(client.region.as_str()));
         keys.push(client.find_stack(&stack, region).await?);
     }
@@ -88,6 +89,7 @@ fn json_rows(key: &RecordKey, consumers: &[Consumer], reads: &OutputReads) -> Ve
     rows
 }
 
+/// Prints a line for each import of an export of the stack `key`, and for each read of one of its outputs.
 async fn print_users(
     client: &Client,
     key: &RecordKey,

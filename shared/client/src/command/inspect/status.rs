@@ -96,10 +96,14 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
 
 /// The facts that a plain listing of the state bucket does not show.
 struct Details {
+    /// The references between stacks. It tells which exports are *retired*: removed from the app, but kept for their importers.
     graph: PictureView,
     reads: OutputReads,
+    /// The incomplete destroys, the pending deletes and the expiry dates.
     endings: Endings,
+    /// The commit of each stack, and the deploys that have finished only some of their stacks.
     deploys: LiveDeploys,
+    /// The stacks that still exist after their expiry, with the reasons.
     expired: Vec<ExpiredStack>,
     lost: Vec<LossReport>,
     /// The root stacks that have a lost record, including those that the filter excludes.
@@ -126,8 +130,9 @@ impl Details {
             terminal,
         );
 
-        // A deploy that still holds its locks is in progress, and is not reported as unfinished.
         let mut deploys = or_default_with_note(unless_lost(deploys, &lost, terminal), "commits", terminal);
+
+        // A deploy that still holds its locks is in progress, and is not reported as unfinished.
         deploys.partial.retain(|deploy| {
             !stacks
                 .iter()
@@ -150,7 +155,6 @@ impl Details {
             endings,
             deploys,
             expired,
-            // `root_stack_of` returns the root stack, which holds the lock for its nested stacks.
             lost_roots: lost.iter().map(|lost| root_stack_of(&lost.key)).collect(),
             lost,
         }

@@ -62,6 +62,7 @@ pub(super) async fn report(
         return Ok(());
     }
 
+    // The output of the execution has only the key of the text, which is in the runs bucket.
     let text = match view::<OutputView>(response).text {
         Some(key) if !config.json => client.document(&key).await?,
         _ => None,
@@ -206,6 +207,7 @@ impl Drift {
                 continue;
             }
 
+            // A deploy compares the templates with the state records, so the drift has to be saved there first.
             let accept = StartDrift {
                 stacks,
                 region: Some(region.to_string()),

@@ -78,6 +78,7 @@ impl Adopt {
                 Err(error) => return Err(add_rollback_hint(error, &client, &stacks).await),
             }
         }
+        // The last error is returned, and the others are printed.
         let last = obstacles.pop();
         for error in obstacles {
             terminal.announce(&error.to_string());
@@ -225,6 +226,7 @@ async fn run_after_plan(
     let is_dry_run = input.start.options.dry_run;
     let planning = &if is_dry_run { terminal.clone() } else { terminal.for_tentative_run() };
     let mut planned = dry_run(client, input, planning).await?;
+    // Each round shows a plan and asks. There is another round only if the plan has changed while the question was open.
     loop {
         let text = if is_dry_run { planned.plan_text(terminal) } else { planned.plan_to_approve(terminal) };
         terminal.print(&show::colored_plan(&text, terminal));

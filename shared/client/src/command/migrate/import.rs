@@ -95,6 +95,7 @@ impl Import {
     }
 }
 
+/// Whether a plan only imports resources. It may add outputs and settings, but not change existing ones.
 fn only_imports(plan: &StackView) -> bool {
     plan.resources.iter().all(|resource| resource.is(Operation::Adopt))
         && plan.published().all(|output| output.before.is_none())

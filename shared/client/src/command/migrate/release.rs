@@ -75,7 +75,7 @@ impl Release {
         let deployed = deployed::Deployed { client: &client, config, terminal };
         if !self.resources.is_empty() {
             NamedStacks { stacks: self.stacks, region: self.region } = deployed.find().await?;
-            return Box::pin(self.forget(client, config, terminal)).await;
+            return Box::pin(self.forget_resources(client, config, terminal)).await;
         }
 
         let stacks = Box::pin(deployed.to_release()).await?;
@@ -88,6 +88,8 @@ impl Release {
         let keys: Vec<RecordKey> = stacks.keys().cloned().collect();
         check_records(client, &keys).await?;
 
+        // Draft the plans: a `HandBack` says how CloudFormation imports one stack or nested stack. The state records on which the plans are
+        // based are kept, so that a deploy in the meantime is noticed.
         let mut planned_records = BTreeMap::new();
         let mut plans = Vec::new();
         let mut on_record = Dependencies::new();
@@ -116,6 +118,7 @@ impl Release {
             summaries.push(summary);
         }
 
+        // Collect all obstacles, so that one error lists them all.
         let plans: Vec<&HandBack> = plans.iter().collect();
         let consumers = consumers(client, on_record.keys(), &keys).await?;
         obstacles.extend(check_consumers(&consumers, self.alone, terminal).err());
@@ -123,6 +126,7 @@ impl Release {
         obstacles.extend(client.obstacles_of_release(&plans, &self.recreate).await?);
         summary::refuse(obstacles)?;
 
+        // The destroys are prepared now, because the installation's rules must not refuse them after CloudFormation has imported.
         let forget = StartDestroy {
             retain_all: true,
             hand_over: !consumers.is_empty(),
@@ -138,8 +142,9 @@ impl Release {
             return Ok(());
         }
 
-        let begin = |plan: &HandBack| terminal.status(&format!("CloudFormation imports {}", plan.key));
-        client.import_stacks_recreating(&plans, &self.recreate, begin).await?;
+        // Step 1: CloudFormation imports the resources.
+        let show_status = |plan: &HandBack| terminal.status(&format!("CloudFormation imports {}", plan.key));
+        client.import_stacks_recreating(&plans, &self.recreate, show_status).await?;
         for (key, planned) in &planned_records {
             let now = client.records(key).await?;
             if !now.is_empty() && now != *planned {
@@ -150,6 +155,7 @@ impl Release {
             }
         }
 
+        // Step 2: cdkd forgets the stacks. Their attribute stores, which are deleted at the very end, are looked up first.
         let mut attribute_stores = Vec::new();
         for key in on_record.keys() {
             attribute_stores
@@ -159,6 +165,7 @@ impl Release {
             let execution = client.start(Machine::Destroy, &json!(run)).await?;
             follow(client, &execution, terminal).await?.succeeded()?;
         }
+        // Step 3: the CloudFormation stacks get the app's templates.
         Box::pin(finish_all(client, keys, terminal)).await?;
 
         // Attribute stores are secrets in which cdkd keeps sensitive attributes. CloudFormation may read them until it has the app's
@@ -184,6 +191,7 @@ impl Release {
         if self.region.is_none() {
             on_record.extend(client.stacks().await?.into_iter().map(|stack| stack.key));
         }
+        // The stacks are split into runs as `destroy` splits them.
         let found = Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record }.runs();
         if found.len() > 1 && self.plan.is_some() {
             let message = "`--plan` works in one region at a time, and these stacks are in several regions";
@@ -224,7 +232,7 @@ impl Release {
     }
 
     /// Stops managing single resources, which stay in AWS. The rest of their stacks is deployed again unchanged.
-    async fn forget(self, client: Client, config: &Config, terminal: &Terminal) -> Result<()> {
+    async fn forget_resources(self, client: Client, config: &Config, terminal: &Terminal) -> Result<()> {
         let has_paths = self.resources.iter().any(|name| name.contains('/'));
         let deployed = if has_paths {
             resources_of(&client, &self.stacks, self.region.as_deref()).await

@@ -36,7 +36,7 @@ use crate::screen::leave::{Follower, on_signal};
 use crate::screen::show;
 use crate::screen::terminal::{Color, Terminal, span, table};
 
-/// The time between two polls of a run that has just begun, and the longest one. All runs of an account share
+/// The shortest and the longest time between two polls. All runs of an account share
 /// a quota of 10 polls per second (AWS Step Functions Developer Guide, "Service quotas",
 /// `DescribeExecution`).
 const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
@@ -210,9 +210,10 @@ async fn follow_as(
     }
 
     let interrupts = Interrupts::catch();
-    let mut earlier = Some(tokio::spawn(earlier_runs(client.clone())));
+    let mut estimates_task = Some(tokio::spawn(read_estimates(client.clone())));
     let began = Instant::now();
     let [shortest, longest] = POLL_INTERVALS;
+    // The polls slow down as the run gets older, so that its end is noticed about 2% late at most.
     let pause = || (began.elapsed() / 50).clamp(shortest, longest);
     let wait = async {
         let mut last_response = Instant::now();
@@ -225,14 +226,14 @@ async fn follow_as(
         }
     };
     // Progress is read concurrently with the polling, because with many stacks it is slow, and must not delay the end.
-    let show = async {
+    let show_progress = async {
         let mut last_stack_check = began;
         loop {
-            if let Some(found) = earlier.take_if(|found| found.is_finished()) {
-                run_view.estimates = found.await.unwrap_or_default();
+            if let Some(task) = estimates_task.take_if(|task| task.is_finished()) {
+                run_view.estimates = task.await.unwrap_or_default();
             }
             // A failure to read the progress, such as a missing permission, is ignored.
-            let found = progress(client, &folder, &mut run_view).await.unwrap_or_default();
+            let found = read_progress(client, &folder, &mut run_view).await.unwrap_or_default();
             if found.is_empty() && began.elapsed() > USUAL_START {
                 run_view.note_wait(client, &folder).await;
             }
@@ -256,7 +257,7 @@ async fn follow_as(
     let outcome = tokio::select! {
         outcome = wait => outcome?,
         error = on_signal(client, execution, follower, &interrupts, terminal) => return Err(error),
-        never = show => return never,
+        never = show_progress => return never,
     };
     drop(interrupts);
     terminal.clear();
@@ -264,10 +265,11 @@ async fn follow_as(
     if !ended.leads_to_question() {
         run_view.print_heading(terminal);
     }
+    // A run that ended before its stacks were read has not had its construct paths read either.
     if run_view.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
-        run_view.constructs.stacks.extend(constructs(client, &folder).await.stacks);
+        run_view.constructs.stacks.extend(read_constructs(client, &folder).await.stacks);
     }
-    run_view.name_deleted_in_result(client, &folder, &ended.view.stacks).await;
+    run_view.read_deleted_paths_of_result(client, &folder, &ended.view.stacks).await;
     // The last steps, and all steps of a quick run, never appeared in a `progress.json`.
     for line in run_view.remaining_lines(&ended.view.stacks, terminal) {
         terminal.row(&line);
@@ -281,7 +283,8 @@ pub fn folder_of(execution: &str) -> String {
     format!("runs/{}", Run::from_execution(execution).map_or_else(|| name.to_owned(), |run| run.name))
 }
 
-async fn constructs(client: &Client, folder: &str) -> Constructs {
+/// Reads the construct paths of the run's resources. Returns none if the document cannot be read.
+async fn read_constructs(client: &Client, folder: &str) -> Constructs {
     let document = client.document(&format!("{folder}/constructs.json")).await.ok().flatten();
     document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
@@ -304,7 +307,7 @@ pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::O
 }
 
 /// Reads how long steps took in earlier runs.
-async fn earlier_runs(client: Client) -> Estimates {
+async fn read_estimates(client: Client) -> Estimates {
     let runs = client.executions(Machine::Deploy, EARLIER_RUNS).await.unwrap_or_default();
     let mut results = Vec::new();
     for run in runs.iter().filter(|run| !run.is_at_work()) {
@@ -320,6 +323,7 @@ async fn config_of_run(client: &Client, folder: &str) -> Result<Option<Value>> {
     Ok(run.and_then(|text| serde_json::from_slice(&text).ok()))
 }
 
+/// Returns the stacks that `run.json` lists. It groups them into levels by their dependencies.
 fn stacks_in(config: &Value) -> Option<Vec<StackOfLevel>> {
     Vec::<Vec<StackOfLevel>>::deserialize(&config["levels"]).ok().map(|levels| levels.concat())
 }
@@ -361,15 +365,15 @@ pub async fn steps_of_ended(
     terminal: &Terminal,
 ) -> Vec<String> {
     let mut view = RunView::default();
-    let progress = progress(client, folder, &mut view).await.unwrap_or_default();
-    view.name_deleted_in_result(client, folder, &ended.view.stacks).await;
+    let progress = read_progress(client, folder, &mut view).await.unwrap_or_default();
+    view.read_deleted_paths_of_result(client, folder, &ended.view.stacks).await;
     // These lines are results, which have other colors than the progress.
     let terminal = &terminal.for_results();
     let mut lines = view.remaining_lines(&ended.view.stacks, terminal);
     if ended.error.is_some() {
         for (stack, progress) in &progress {
             lines.extend(
-                view.ended(stack, &progress.ended, &progress.failed, terminal)
+                view.new_step_lines(stack, &progress.ended, &progress.failed, terminal)
                     .into_iter()
                     .map(|(_, line)| line),
             );
@@ -378,8 +382,8 @@ pub async fn steps_of_ended(
     lines
 }
 
-/// Reads what the run does in each of its stacks.
-async fn progress(client: &Client, folder: &str, view: &mut RunView) -> Result<Vec<(String, Progress)>> {
+/// Reads `progress.json` of each stack. It also adds to `view` what is still missing there: the list of stacks, construct paths and notes.
+async fn read_progress(client: &Client, folder: &str, view: &mut RunView) -> Result<Vec<(String, Progress)>> {
     let RunView { stacks, constructs: names, notes, awaits_warnings, .. } = view;
     if stacks.is_none() {
         let config = config_of_run(client, folder).await?;
@@ -387,7 +391,7 @@ async fn progress(client: &Client, folder: &str, view: &mut RunView) -> Result<V
         *awaits_warnings = config.as_ref().and_then(watched_alarms).is_some();
         let run = config.as_ref().and_then(stacks_in);
         if run.is_some() {
-            names.stacks.extend(constructs(client, folder).await.stacks);
+            names.stacks.extend(read_constructs(client, folder).await.stacks);
         }
         *stacks =
             run.map(|run| run.iter().map(|stack| format!("{}/{}", stack.stack, stack.region)).collect());
@@ -405,7 +409,7 @@ async fn progress(client: &Client, folder: &str, view: &mut RunView) -> Result<V
         let running = progress.running.iter().filter(|step| step.operation == Some(Work::Delete));
         let mut deleted = deleted_ids(&progress.ended, &progress.failed);
         deleted.extend(running.map(|step| step.address.as_str()));
-        view.name_deleted(client, folder, stack, &deleted).await;
+        view.read_deleted_paths(client, folder, stack, &deleted).await;
     }
     Ok(found)
 }
@@ -509,18 +513,18 @@ impl RunView {
         [done, failed]: [&[DoneStep]; 2],
         terminal: &Terminal,
     ) {
-        self.name_deleted(client, folder, stack, &deleted_ids(done, failed)).await;
+        self.read_deleted_paths(client, folder, stack, &deleted_ids(done, failed)).await;
         if !done.is_empty() || !failed.is_empty() {
             self.print_heading(terminal);
         }
-        for (_, line) in self.ended(stack, done, failed, terminal) {
+        for (_, line) in self.new_step_lines(stack, done, failed, terminal) {
             terminal.row(&line);
         }
     }
 
     /// Reads the construct paths of deleted resources from the plan of their stack. A plan is large, so it is read only if a path
     /// is missing, and only once.
-    async fn name_deleted(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {
+    async fn read_deleted_paths(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {
         let lacks_path = ids.iter().any(|id| self.constructs.name(stack, id) == *id);
         // Templates that CDK has not written have no paths to find.
         if !lacks_path || self.constructs.stacks.is_empty() || self.read_plans.contains(stack) {
@@ -533,12 +537,12 @@ impl RunView {
         self.read_plans.insert(stack.to_owned());
     }
 
-    /// Calls [`Self::name_deleted`] for each stack in `result.json`.
-    async fn name_deleted_in_result(&mut self, client: &Client, folder: &str, stacks: &[StackResult]) {
+    /// Calls [`Self::read_deleted_paths`] for each stack in `result.json`.
+    async fn read_deleted_paths_of_result(&mut self, client: &Client, folder: &str, stacks: &[StackResult]) {
         for StackResult { summary, steps, failed, .. } in stacks {
             let stack = format!("{}/{}", summary.stack, summary.region);
             let deleted = deleted_ids(steps.as_deref().unwrap_or_default(), failed);
-            self.name_deleted(client, folder, &stack, &deleted).await;
+            self.read_deleted_paths(client, folder, &stack, &deleted).await;
         }
     }
 
@@ -558,7 +562,7 @@ impl RunView {
         now: Timestamp,
         terminal: &Terminal,
     ) -> Vec<String> {
-        let ended = self.ended(stack, &progress.ended, &progress.failed, terminal);
+        let ended = self.new_step_lines(stack, &progress.ended, &progress.failed, terminal);
         let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
         let has_no_live_display = !terminal.is_interactive();
         let takes_long = |step: &&RunningStep| step.awaits_service || now.since(step.started) > SLOW_STEP;
@@ -586,8 +590,8 @@ impl RunView {
         lines
     }
 
-    /// Returns a line for each of these steps that was not printed yet, with the time of its end.
-    fn ended(
+    /// Returns a line for each of these steps that was not printed yet, with the time of its end, and marks the steps as printed.
+    fn new_step_lines(
         &mut self,
         stack: &str,
         done: &[DoneStep],
@@ -621,7 +625,7 @@ impl RunView {
         let mut lines = Vec::new();
         for StackResult { summary, steps, failed, .. } in stacks {
             let name = format!("{}/{}", summary.stack, summary.region);
-            lines.extend(self.ended(&name, steps.as_deref().unwrap_or_default(), failed, terminal));
+            lines.extend(self.new_step_lines(&name, steps.as_deref().unwrap_or_default(), failed, terminal));
         }
         lines.sort_by_key(|(ended, _)| *ended);
         lines.into_iter().map(|(_, line)| line).collect()

@@ -51,6 +51,7 @@ pub async fn on_signal(
         }
         let was_dequeued = is_ci_job && leave_line(client, execution, terminal).await;
 
+        // After the clean-up, SIGTERM ends the process as it normally would.
         if let Some(terminations) = terminations.as_ref().filter(|_| is_terminated) {
             terminations.end_command();
         }

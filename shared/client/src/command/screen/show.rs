@@ -136,6 +136,7 @@ pub fn colored_plan(plan: &str, terminal: &Terminal) -> String {
     colored_lines(&terminal.with_account_flags(plan), |color, line| terminal.paint_result(color, line))
 }
 
+/// Paints the headings of a plan bold, and each indented line in the color of its first sign, such as green for `+`.
 pub fn colored_lines(plan: &str, paint: impl Fn(Color, &str) -> String) -> String {
     let colored = plan.lines().map(|line| {
         let color = match line.trim_start().chars().next() {
@@ -164,6 +165,7 @@ pub fn short(run: &str) -> &str {
 
 /// Replaces the run ids in a text by their [short] form. Other UUIDs, such as those of KMS keys, stay whole.
 pub fn with_short_runs(text: &str) -> String {
+    // A run id is recognized by the words in front of it. The text is edited from its end, so that the positions stay valid.
     const BEFORE_RUN: [&str; 6] = ["run `", "deploy `", "run is `", "--to ", " cancel ", " logs "];
     const UUID_LENGTH: usize = 36;
 
@@ -225,6 +227,7 @@ pub fn runs(rows: &[RunRow]) -> Vec<Vec<String>> {
             None => stacks.join(" "),
         };
 
+        // The input is read a second time, in case the run is a destroy.
         let StartDestroy { dry_run, retain_all, .. } = view(&row.input);
         let plans_destroy = dry_run && row.result != "destroyed";
         let operation = match row.machine.trim_start_matches("cdkd-") {

@@ -81,6 +81,7 @@ pub enum Color {
 }
 
 impl Color {
+    /// Puts the placeholder of this color before a text, and that of the code 0, which resets the color, after it.
     fn paint(self, text: &str) -> String {
         let mark = |wanted: u8| {
             COLOR_PLACEHOLDERS
@@ -298,6 +299,7 @@ impl Terminal {
         self.log(&self.progress.render(&show::colored_lines(plan, |color, line| self.paint(color, line))));
     }
 
+    /// Writes a rendered line to where the progress goes.
     fn log(&self, rendered: &str) {
         if self.logs_to_output {
             writeln!(io::stdout(), "{rendered}").unwrap_or_default();
@@ -308,6 +310,7 @@ impl Terminal {
 
     /// Returns a callback that shows the progress of hashing, compressing and uploading an assembly.
     pub fn meter(&self) -> impl Fn(&str, u64, u64) + Sync {
+        // When the progress was last shown, and the pause until the next time. In a log, the pause doubles up to a limit.
         let shown =
             Mutex::new((Instant::now(), if self.is_interactive() { REDRAW_INTERVAL } else { LOG_INTERVAL }));
         move |doing, done, total| {
@@ -358,6 +361,7 @@ impl Terminal {
         if let Some(live) = &self.live {
             live.disable_steady_tick();
             live.set_message("");
+            // This redraws the display at once, which is empty now.
             live.suspend(|| ());
         }
     }
@@ -386,6 +390,7 @@ impl Terminal {
         }
     }
 
+    /// Prints an error to the standard error.
     pub fn show_error(&self, error: &Error) {
         self.clear();
         print_to_standard_error(&self.progress.render(&self.error(error)));
@@ -396,6 +401,7 @@ impl Terminal {
         self.print(&format!("\n{}", self.for_results().error(error)));
     }
 
+    /// Formats an error with its hint and its further failures.
     fn error(&self, error: &Error) -> String {
         let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
         lines.extend(error.diagnosis().map(|line| format!("  | {line}")));

@@ -81,6 +81,7 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     Err(Error::with_code(Code::Unhealthy, message).hint("each line with `!!` says what to do"))
 }
 
+/// Runs the checks that need an installation, all at the same time.
 async fn examine(client: &Client, installation: &Installation, terminal: &Terminal) -> Vec<Finding> {
     let (storage, alarms, expired, lost, twins, scrub, index) = futures::join!(
         check_storage(client),
@@ -148,6 +149,7 @@ async fn check_last_scrub(client: &Client) -> Result<Option<Finding>> {
         client.executions(Machine::Scrub, RECENT).await?.iter().filter(|found| !found.is_at_work())
     {
         let outcome = client.describe(&execution.arn).await?;
+        // Skip a scrub that was stopped, or that covered only some stacks.
         if outcome.status == "ABORTED" || show::items(&outcome.input["stacks"]).next().is_some() {
             continue;
         }

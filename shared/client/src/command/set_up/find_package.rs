@@ -15,7 +15,7 @@ use crate::screen::terminal::Terminal;
 
 /// Where the package that matches this program is.
 #[derive(Debug, PartialEq)]
-pub enum Functions {
+pub enum PackageLocation {
     Built(PathBuf),
     /// `cargo install --git` has built only this program. The package of its revision will be in `folder`.
     InRepository {
@@ -25,7 +25,7 @@ pub enum Functions {
     },
 }
 
-impl Functions {
+impl PackageLocation {
     /// Looks, in this order, at `CDKD_PACKAGE` (set by the npm launcher), beside this program (as in a release archive), in cargo's list of
     /// installed packages, and in `target/package`.
     pub fn find() -> Self {
@@ -127,16 +127,16 @@ mod tests {
         let of = |source: &str| {
             let installs =
                 json!({ "other 1.0.0 (git+https://a/b#1)": {}, format!("cdkd-client 0.1.0 ({source})"): {} });
-            Functions::from_cargo_list(Path::new("root"), &json!({ "installs": installs }))
+            PackageLocation::from_cargo_list(Path::new("root"), &json!({ "installs": installs }))
         };
         let url = "https://example.com/cdkd".into();
         let revision = "abc".into();
         let folder = "root/cdkd/abc".into();
         assert_eq!(
             of("git+https://example.com/cdkd?tag=v1#abc"),
-            Some(Functions::InRepository { url, revision, folder })
+            Some(PackageLocation::InRepository { url, revision, folder })
         );
         assert_eq!(of("path+file:///cdkd/shared/client"), None);
-        assert_eq!(Functions::find(), Functions::Built("target/package".into()));
+        assert_eq!(PackageLocation::find(), PackageLocation::Built("target/package".into()));
     }
 }

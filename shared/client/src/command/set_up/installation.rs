@@ -20,7 +20,7 @@ use crate::assignment;
 use crate::config::Config;
 use crate::screen::terminal::{Color, Terminal};
 use crate::screen::{print, show};
-use crate::set_up::find_package::{Functions, not_built};
+use crate::set_up::find_package::{PackageLocation, not_built};
 
 #[derive(Args)]
 pub struct Install {
@@ -70,11 +70,13 @@ impl Install {
                 terminal.confirm(question)
             }
         };
-        let functions = self.package.clone().map_or_else(Functions::find, Functions::Built);
-        let Some(package) = functions.open(terminal, may_build)? else { return Ok(()) };
+        let package_location =
+            self.package.clone().map_or_else(PackageLocation::find, PackageLocation::Built);
+        let Some(package) = package_location.open(terminal, may_build)? else { return Ok(()) };
         package.check_parameters(parameters.keys())?;
         let client = connect(config, terminal).await?;
         let found = client.installation().await;
+        // An installation that was interrupted early may have left a stack, but this is still the first one.
         let is_first = found.as_ref().is_ok_and(|found| found.as_ref().is_none_or(Installation::is_fragment));
         // With `--print`, the caller may lack the permission to describe the stack.
         let before = if config.print { found.unwrap_or_default() } else { found? };
@@ -409,6 +411,7 @@ async fn destroy_storage(client: &Client, terminal: &Terminal) -> Result<()> {
             "action": "destroy", "region": region, "includeStateBucket": position + 1 == regions.len(),
         });
         terminal.status(&format!("deleting the storage of {region}"));
+        // An invocation that runs out of time is continued by the next one.
         while client.invoke("cdkd-bootstrap", &payload).await?["done"] == false {}
     }
     Ok(())

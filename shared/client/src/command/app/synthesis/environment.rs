@@ -33,7 +33,9 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Records the variables that the app had (`added`) and that the CLI was not started with. `arguments` are the values of `--context`.
+    /// Records what the CLI has added to the environment. The CLI was started with `cli_variables`, and `added` comes in with all variables
+    /// of the app. `assembly` is the output folder, and `arguments` are the values of `--context`.
+    ///
     /// Returns `None` if a variable may not be stored, or if [`Self::restore`] would not reproduce the variables exactly.
     pub fn record(
         cli_variables: &Variables,

@@ -69,7 +69,7 @@ impl Synthesis<'_> {
         if app.stacks.is_empty() && !self.all {
             return self.synthesize(&[]).map(|()| Bundled::All);
         }
-        // The last assembly is a good guess. Without one, a name is most likely a construct path.
+        // Guess the stacks from the assembly of the last synthesis. Without one, a name is most likely a construct path.
         let guess = self.selected_on_disk().unwrap_or_else(|_| {
             let has_patterns = app.stacks.iter().any(|name| patterns::is_pattern(name));
             if has_patterns { BTreeSet::new() } else { app.stacks.iter().cloned().collect() }
@@ -95,6 +95,7 @@ impl Synthesis<'_> {
 
         if let Bundled::Only(paths) = bundled {
             self.bundle_the_rest(paths, with_all_exporters)?;
+            // CDK was told to ignore errors, so the errors of the selected stacks are reported here.
             if let Err(error) = AssemblyReader::read(request.clone(), file)
                 && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
             {
@@ -132,9 +133,11 @@ impl Synthesis<'_> {
             self.terminal.note(&format!("bundling {}", names.join(", ")));
             self.bundle(&bundled)?;
         }
+        // The last resort is to bundle all stacks.
         self.synthesize(&[IGNORE_ERRORS.to_owned()])
     }
 
+    /// Runs `cdk synth`, and lets it bundle only these stacks.
     fn bundle(&self, paths: &Paths) -> Result<()> {
         let flags = ["--exclusively", IGNORE_ERRORS].map(str::to_owned);
         let arguments: Vec<String> =
@@ -142,6 +145,7 @@ impl Synthesis<'_> {
         self.synthesize(&arguments)
     }
 
+    /// Runs `cdk synth` with these flags, or resumes the synthesis that `watch` has started in advance.
     fn synthesize(&self, flags: &[String]) -> Result<()> {
         let command = CliCommand::Synth(flags.to_vec());
 
@@ -150,6 +154,7 @@ impl Synthesis<'_> {
         self.lock_assembly()
     }
 
+    /// Runs `cdk ls`, which writes an assembly without bundling anything.
     fn list(&self, relayed: Relayed) -> Result<()> {
         self.lock.set(None);
         self.runner.run(&CliCommand::List(relayed))?;

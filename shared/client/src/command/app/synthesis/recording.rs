@@ -61,6 +61,7 @@ impl CacheEntry {
         if needs_cli || needs_interpreter(&app.command()?, &folder) {
             return None;
         }
+        // Without a known version, an upgrade of the CLI would go unnoticed.
         inputs::cli_version(&folder)?;
 
         let arguments = json!([
@@ -80,6 +81,7 @@ impl CacheEntry {
         Some(Self { file, inputs: inputs::digest(app)? })
     }
 
+    /// Returns the recording, unless it is missing or was made with other inputs.
     pub fn read(&self) -> Option<Recording> {
         let recording: Recording = serde_json::from_slice(&fs::read(&self.file).ok()?).ok()?;
         (recording.inputs == self.inputs).then_some(recording)

@@ -28,6 +28,7 @@ pub struct Runner<'a> {
 }
 
 impl Runner<'_> {
+    /// Writes the assembly that a command of the CDK CLI would write: directly if there is a valid recording, and otherwise with the CLI.
     pub fn run(&self, command: &CliCommand) -> Result<()> {
         let Self { app, config, .. } = *self;
         let entry = CacheEntry::find(app, command, config);
@@ -35,12 +36,13 @@ impl Runner<'_> {
         if let Some(entry) = &entry
             && let Some(recording) = entry.read().filter(|recording| self.has_account_of(recording))
         {
-            match self.in_place_of_cli(&recording, command, || self.run_directly(&recording, command)) {
+            match self.run_in_place_of_cli(&recording, command, || self.run_directly(&recording, command)) {
                 Some(outcome) => return outcome,
                 None => entry.remove(),
             }
         }
 
+        // Run the CLI, and record its environment for the next time if the app can be cached.
         let recorder = entry.as_ref().and_then(|_| Recorder::start(&app.command()?));
         let cdk =
             command.build(app, recorder.as_ref().map(|recorder| recorder.app_command.as_str()), config)?;
@@ -54,13 +56,14 @@ impl Runner<'_> {
         outcome
     }
 
+    /// Whether a recording was made for the account and the region of this command. This may wait for the sign-in.
     pub(super) fn has_account_of(&self, recording: &Recording) -> bool {
         (self.client)().is_some_and(|client| recording.is_for(&client, self.config))
     }
 
     /// Calls `run_app` under the write lock of the assembly, as the CLI would. Returns `None` if the CLI has to run after all, for example
     /// to look up context or to report errors.
-    pub(super) fn in_place_of_cli(
+    pub(super) fn run_in_place_of_cli(
         &self,
         recording: &Recording,
         command: &CliCommand,

@@ -25,7 +25,7 @@ fn docker() -> Command {
     docker
 }
 
-/// Runs a command of `docker` to its end, and returns what it has printed.
+/// Runs a command of `docker` to its end, and returns what it has printed. A failure has this `code`, and says "Docker could not `doing`".
 fn output(command: &mut Command, code: Code, doing: &str) -> Result<String> {
     let output = command.stderr(Stdio::inherit()).output();
     let output = output.map_err(|error| {
@@ -60,6 +60,7 @@ pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
                 Code::ImageBuildFailed,
                 "load the image",
             )?;
+            // Docker prints "Loaded image: NAME".
             Ok(loaded.rsplit(' ').next().unwrap_or_default().to_owned())
         }
         ImageSource::Executable(_) => Err(Error::with_code(
@@ -86,6 +87,7 @@ pub struct Container(String);
 impl Container {
     /// Creates a container, without starting it.
     pub fn create(Launch { image, entry_point, command, environment, options }: Launch<'_>) -> Result<Self> {
+        // `CONTAINER` and the entries that end with `_` are prefixes. The others are whole names.
         let configures_docker = |name: &str| {
             DOCKER_VARIABLES.iter().any(|reserved| {
                 name == *reserved
@@ -103,10 +105,11 @@ impl Container {
         let container = Self(format!("cdkd-local-{}", uuid::Uuid::new_v4()));
         let mut create = docker();
         create.args(["create", "--network=host", "--name", &container.0]).args(options);
-        create.args(environment.open.iter().map(|(name, value)| format!("--env={name}={value}")));
+        create.args(environment.plain.iter().map(|(name, value)| format!("--env={name}={value}")));
         create
             .args(environment.secret.iter().map(|(name, _)| format!("--env={name}")))
             .envs(environment.secret);
+        // `--entrypoint` takes only the program, so the rest of the entry point goes before the command.
         create.args(entry_point.first().map(|program| format!("--entrypoint={program}")));
         create.args(["--", image]).args(entry_point.iter().skip(1)).args(command);
         output(&mut create, Code::InvalidInput, &format!("create a container of `{image}`"))

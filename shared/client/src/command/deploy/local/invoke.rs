@@ -27,6 +27,7 @@ use crate::app::settings::unusable;
 /// How long a function may take to start and to request its event.
 const STARTUP_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// Reads the JSON of `--event` from a file, or from the standard input for `-`.
 pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
     let Some(file) = file else { return Ok(b"{}".to_vec()) };
     let mut event = Vec::new();
@@ -46,11 +47,12 @@ pub fn read_event(file: Option<&Path>) -> Result<Vec<u8>> {
     serde_json::from_slice::<Value>(&event).map(|_| event).map_err(not_json)
 }
 
+/// Starts the Runtime API and the function, waits for the response or the timeout, and prints the response.
 pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
-    let Function { package, seconds } = Function::new(&target.values())?;
+    let Function { package, seconds: timeout_seconds } = Function::new(&target.values())?;
     let variables = Function::environment(&target.values().properties, &target.function_name());
     let mut environment = target.environment(variables).await?;
-    let limit = Duration::from_secs(seconds);
+    let limit = Duration::from_secs(timeout_seconds);
     let served = serve(event, target.function_arn(), limit);
     let (address, progress) = served.map_err(|error| {
         Error::with_code(
@@ -58,13 +60,15 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
             format!("could not start the local Lambda Runtime API: {error}"),
         )
     })?;
-    environment.open.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), address.to_string()));
+    environment.plain.push(("AWS_LAMBDA_RUNTIME_API".to_owned(), address.to_string()));
+    // The image is built before signals are caught, so that Ctrl-C ends a build at once.
     let image = match &package {
         Package::Image { image, .. } => prepare(target, image)?,
         Package::Files { .. } => String::new(),
     };
     let signals = Signals::catch()?;
     let folder = crate::private::temporary_folder("cdkd-local-")?;
+    // `_container` is held until the end, because dropping it removes the container.
     let (_container, mut process) = match &package {
         Package::Image { entry_point, command, directory, .. } => {
             let options = directory.iter().map(|folder| format!("--workdir={folder}")).collect();
@@ -104,6 +108,7 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
             (None, Process::start(command.current_dir(&folders.task).stdout(io::stderr()))?)
         }
     };
+    // The function's own timeout begins only when it takes the event.
     let mut deadline = Instant::now() + STARTUP_TIMEOUT;
     let mut timeout_message = "The runtime did not request the event in time".to_owned();
     let failure = |kind: &str, message: &str| {
@@ -118,7 +123,7 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
         Ok(match (progress.try_recv(), status) {
             (Ok(Progress::Began), _) => {
                 deadline = Instant::now() + limit;
-                timeout_message = format!("Task timed out after {seconds}.00 seconds");
+                timeout_message = format!("Task timed out after {timeout_seconds}.00 seconds");
                 None
             }
             (Ok(Progress::Responded(body)), _) => Some((body, ExitCode::SUCCESS)),

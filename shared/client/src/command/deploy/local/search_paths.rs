@@ -54,10 +54,12 @@ pub fn split(list: &str) -> impl Iterator<Item = PathBuf> {
     list.split(':').filter(|folder| !folder.is_empty()).map(|folder| Path::new(folder).to_owned())
 }
 
+/// Returns the entries of a search path in the environment of this process.
 pub fn from_shell(name: &str) -> Vec<PathBuf> {
     env::var_os(name).map(|list| env::split_paths(&list).collect()).unwrap_or_default()
 }
 
+/// Sets a search path for a command. Sets nothing if a folder contains the separator.
 pub fn set(command: &mut Command, name: &str, folders: impl Iterator<Item = PathBuf>) {
     command.envs(env::join_paths(folders).ok().map(|joined| (name, joined)));
 }

@@ -37,6 +37,7 @@ const ACCESS_KEY_VARIABLES: &[&str] = &[
     "AWS_SESSION_TOKEN",
 ];
 
+/// The function or task definition to run, and the sources of its values.
 pub struct Target<'t> {
     pub app: App,
     resource: DeclaredResource,
@@ -57,7 +58,7 @@ pub struct Deployed {
 #[derive(Default)]
 pub struct Environment {
     /// The variables that are not secret.
-    pub open: Vec<(String, String)>,
+    pub plain: Vec<(String, String)>,
     /// The secret variables. They must never appear on a command line.
     pub secret: Vec<(String, String)>,
     /// The shell's variables that are removed, because they would make the code use other credentials.
@@ -69,8 +70,8 @@ pub struct Environment {
 impl Environment {
     /// Removes a variable that is no secret, and returns its value.
     pub fn take(&mut self, name: &str) -> Option<String> {
-        let index = self.open.iter().position(|(other, _)| other == name)?;
-        Some(self.open.remove(index).1)
+        let index = self.plain.iter().position(|(other, _)| other == name)?;
+        Some(self.plain.remove(index).1)
     }
 
     /// Gives the variables to a process of this machine, which also has those of the shell.
@@ -79,7 +80,7 @@ impl Environment {
             command.env_remove(name);
         }
         command.envs(self.profile.map(|name| ("AWS_PROFILE", name)));
-        command.envs(self.open).envs(self.secret);
+        command.envs(self.plain).envs(self.secret);
     }
 }
 
@@ -176,6 +177,7 @@ impl<'t> Target<'t> {
     ) -> Result<BTreeMap<String, Map<String, Value>>> {
         let mut all = BTreeMap::new();
         for template in self.resource.templates.iter().filter(|template| template.path.is_empty()) {
+            // Skip the stacks that have no parameter besides the one that CDK adds.
             let mut names = template.document["Parameters"].as_object().into_iter().flat_map(Map::keys);
             let is_here = template.region.as_deref().is_none_or(|own| own == region.as_str());
             if !is_here || names.all(|name| name == "BootstrapVersion") {
@@ -192,10 +194,12 @@ impl<'t> Target<'t> {
         Ok(all)
     }
 
+    /// Returns the resource with its properties resolved as far as they are known.
     pub fn values(&self) -> Values<'_> {
         Values::new(&self.resource, &self.known)
     }
 
+    /// Returns the recorded state of the resource. There is none without `--from-state`, or if the resource is not deployed.
     fn state(&self) -> Option<&ResourceState> {
         let (path, logical_id) = self.resource.id.parts();
         self.known.records.get(&path)?.view(&logical_id)
@@ -221,8 +225,9 @@ impl<'t> Target<'t> {
         let mut environment = Environment::default();
         let mut unresolved = Vec::new();
         for name in ["AWS_REGION", "AWS_DEFAULT_REGION"] {
-            environment.open.extend(self.known.region.clone().map(|region| (name.to_owned(), region)));
+            environment.plain.extend(self.known.region.clone().map(|region| (name.to_owned(), region)));
         }
+        // The code gets the client's credentials with `--from-state`, or else the profile of `--profile`, or else those of the shell.
         if self.deployed.is_some() || self.profile.is_some() {
             environment.hidden = [PROFILE_VARIABLES, ACCESS_KEY_VARIABLES].concat();
         }
@@ -243,8 +248,9 @@ impl<'t> Target<'t> {
         for (name, text) in variables {
             match (text, &self.deployed) {
                 (Some(text), _) if text.as_plain().is_some() => {
-                    environment.open.extend(text.stored().map(|value| (name, value)));
+                    environment.plain.extend(text.stored().map(|value| (name, value)));
                 }
+                // The value has parts that are not plain text. Its secrets are read from AWS.
                 (Some(text), Some(Deployed { client, region, .. })) => {
                     let mut value = String::new();
                     for piece in text.pieces() {

@@ -30,6 +30,7 @@ struct TaskContainer<'t> {
     health_check: Option<Process>,
 }
 
+/// Checks the ports, builds the images, creates all containers, and then runs them until an essential one exits.
 pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     let task = Task::new(&target.values())?;
     for port in task.containers.iter().flat_map(|container| &container.ports).collect::<BTreeSet<_>>() {
@@ -71,6 +72,7 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     Ok(ended.map_or(INTERRUPTED.into(), exit_code))
 }
 
+/// Returns the options of `docker create` for a container, and creates a folder below `volumes` for each volume that it mounts.
 fn options(definition: &local::Container, volumes: &Path) -> Result<Vec<String>> {
     let mut options: Vec<String> =
         definition.directory.iter().map(|folder| format!("--workdir={folder}")).collect();
@@ -142,6 +144,7 @@ impl TaskContainer<'_> {
             }
             (Condition::Complete | Condition::Success, ended, _) => Ok(ended.is_some()),
             (Condition::Healthy, None, Some(check)) => {
+                // `None`: no check was started yet. `Some(None)`: a check is running. A check that has failed is started again.
                 match self.health_check.as_mut().map(Process::status) {
                     Some(Some(status)) if status.success() => Ok(true),
                     _ if since.elapsed().as_secs() > check.seconds => failed("did not become healthy"),

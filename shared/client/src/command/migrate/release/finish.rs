@@ -19,6 +19,7 @@ pub async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Termin
         let waiting_before = waiting.len();
         for key in waiting.clone() {
             terminal.status(&format!("updating {key} in CloudFormation with the app's template"));
+            // `finish_release` does nothing if the stack imports from one of the other unfinished stacks, and returns those instead.
             let others: Vec<RecordKey> =
                 waiting.iter().chain(&failed).filter(|other| **other != key).cloned().collect();
             let unfinished_producers = client.finish_release(&key, &others).await;

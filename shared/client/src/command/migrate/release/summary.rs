@@ -15,7 +15,9 @@ use cdkd_core::text::{one_line, several};
 
 /// The release of one stack or nested stack.
 pub struct Summary<'p> {
+    /// Which resources CloudFormation imports, with which template, and which it creates again (`anew`).
     plan: &'p HandBack,
+    /// What the release changes in the imported resources.
     effects: Effects,
     /// The custom resources for which a second `Create` request is not known to be harmless.
     risky: Vec<RecreatedResource>,
@@ -38,6 +40,7 @@ impl<'p> Summary<'p> {
 
     pub fn text(&self) -> String {
         let Self { plan, effects, .. } = self;
+        // The metadata of the import template says what cdkd has deployed.
         let deployed = Deployed::from_template(&plan.template).unwrap_or_default();
         let count = plan.imported.len() + deployed.moved.len();
 
@@ -167,6 +170,7 @@ pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
     }
 
     let is_only_one = obstacles.len() == 1;
+    // This merges the obstacles into one error.
     let Err(error) = cdkd_client::refuse_release(obstacles) else { return Ok(()) };
     if flags.is_empty() {
         return Err(error);

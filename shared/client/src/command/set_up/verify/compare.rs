@@ -103,10 +103,10 @@ fn normalize(value: &mut Value, names: &[(String, String)]) {
 }
 
 /// Returns a line for each property that differs.
-pub fn differences(via_cloud_control: &Models, direct: &Models) -> Vec<String> {
+pub fn differences(expected_models: &Models, actual_models: &Models) -> Vec<String> {
     let mut lines = Vec::new();
-    for (resource @ (logical_id, type_name), expected) in via_cloud_control {
-        let Some(actual) = direct.get(resource) else {
+    for (resource @ (logical_id, type_name), expected) in expected_models {
+        let Some(actual) = actual_models.get(resource) else {
             lines.push(format!("  `{logical_id}` ({type_name}) is missing"));
             continue;
         };

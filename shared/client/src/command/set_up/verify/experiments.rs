@@ -68,8 +68,8 @@ impl Experiment {
         format!("{prefix}-{}", self.name())
     }
 
-    pub fn resources(self) -> usize {
-        self.changed()["Resources"].as_object().map_or(0, serde_json::Map::len)
+    pub fn resource_count(self) -> usize {
+        self.changed_template()["Resources"].as_object().map_or(0, serde_json::Map::len)
     }
 
     /// Returns the field `template` or `later` of this experiment.
@@ -78,7 +78,7 @@ impl Experiment {
     }
 
     /// Returns the template with the resources of `later` applied.
-    fn changed(self) -> Value {
+    fn changed_template(self) -> Value {
         let mut template = self.part("template");
         for (logical_id, resource) in self.part("later").as_object().into_iter().flatten() {
             template["Resources"][logical_id] = resource.clone();
@@ -86,6 +86,7 @@ impl Experiment {
         template
     }
 
+    /// Deploys the first template, with CloudFormation if the experiment adopts it, and then runs the experiment's own steps.
     pub async fn play(self, bench: &mut Workbench<'_>) -> Result<()> {
         let template = self.part("template");
         if matches!(self, Self::Literals | Self::Handover) {
@@ -97,9 +98,9 @@ impl Experiment {
         match self {
             Self::Literals => adopt_producer(bench, &self.part("later")).await,
             Self::Handover => Box::pin(adopt_and_release(bench, template)).await,
-            Self::Cancel => cancel(bench, &self.changed()).await,
+            Self::Cancel => cancel(bench, &self.changed_template()).await,
             Self::Restore => restore(bench, &template).await,
-            Self::Closed => undo_outbound_rule(bench, &self.changed()).await,
+            Self::Closed => undo_outbound_rule(bench, &self.changed_template()).await,
             Self::Deletes => delete_with_option(bench).await,
             Self::Release => Box::pin(release_repository(bench)).await,
         }
@@ -121,16 +122,17 @@ async fn adopt_producer(bench: &mut Workbench<'_>, placeholder: &Value) -> Resul
 async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result<()> {
     let Workbench { client, key, .. } = bench;
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
-    let adopted = bench.model("Setting").await?["Value"].take();
+    let adopted = bench.live_properties("Setting").await?["Value"].take();
 
     template["Resources"]["Custom"]["Properties"]["Round"] = json!("2");
     bench.time("change", Box::pin(bench.deploy(&template))).await?;
-    let updated = bench.model("Setting").await?["Value"].take();
+    let updated = bench.live_properties("Setting").await?["Value"].take();
     expect(
         updated != adopted,
         "after an update, the new value of the custom resource did not reach the resource that uses it",
     )?;
 
+    // Release the stack as `cdkdctl release` does. It is then adopted again, because the resource is read through its state record.
     let plans = client.plan_release(key).await?;
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
     bench.run(Machine::Destroy, json!({ "retainAll": true })).await?;
@@ -138,7 +140,7 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
 
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
     expect(
-        bench.model("Setting").await?["Value"] == updated,
+        bench.live_properties("Setting").await?["Value"] == updated,
         "returning the stack to CloudFormation invoked its custom resource again, which it must not",
     )
 }
@@ -148,10 +150,10 @@ async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
     let client = bench.client;
     let before = cancelled_settings(bench).await?;
 
-    // The updates of the parameter and the table begin together.
+    // Wait until the parameter has changed. The update of the table begins at the same time, and is still in progress then.
     let execution = bench.start_deploy(hanging).await?;
     let mut seen = Instant::now();
-    while bench.model("Setting").await.is_ok_and(|model| model["Value"] == before["Value"])
+    while bench.live_properties("Setting").await.is_ok_and(|model| model["Value"] == before["Value"])
         && matches!(client.poll_with_retries(&execution, &mut seen).await, Ok(None))
     {
         tokio::time::sleep(PAUSE).await;
@@ -171,8 +173,8 @@ async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
 
 /// Returns what AWS has for the properties that the cancelled deploy changes.
 async fn cancelled_settings(bench: &Workbench<'_>) -> Result<Value> {
-    let setting = bench.model("Setting").await?;
-    let table = bench.model("Table").await?;
+    let setting = bench.live_properties("Setting").await?;
+    let table = bench.live_properties("Table").await?;
 
     Ok(json!({
         "Value": setting["Value"],
@@ -209,14 +211,14 @@ async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
 
 /// Checks that the rollback of a failed deploy restores the outbound rules of a security group.
 async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()> {
-    let before = bench.model("Closed").await?["SecurityGroupEgress"].take();
+    let before = bench.live_properties("Closed").await?["SecurityGroupEgress"].take();
     expect(
         !before.to_string().contains("0.0.0.0/0"),
         "a security group with one narrow outbound rule was created with all outbound traffic allowed",
     )?;
 
     expect_error(bench.deploy(failing).await, Code::ProvisioningFailed)?;
-    let after = bench.model("Closed").await?["SecurityGroupEgress"].take();
+    let after = bench.live_properties("Closed").await?["SecurityGroupEgress"].take();
     expect(
         after == before,
         &format!(

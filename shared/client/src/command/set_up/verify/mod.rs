@@ -126,7 +126,7 @@ impl Verify {
                 timings: Timings::default(),
             };
             // The clean-up runs even if the scenario has failed.
-            let errors = [Box::pin(run.all()).await.err(), run.clean_up().await.err()];
+            let errors = [Box::pin(run.run_steps()).await.err(), run.clean_up().await.err()];
             add(Row::new(scenario.name, run.timings, errors));
         }
 
@@ -211,11 +211,11 @@ impl Verify {
         let prefix = &self.stack_prefix;
         let mut apps = scenarios
             .iter()
-            .map(|scenario| Ok((scenario.name, scenario.resources(samples)?, scenario.about)))
+            .map(|scenario| Ok((scenario.name, scenario.resource_count(samples)?, scenario.about)))
             .collect::<Result<Vec<_>>>()?;
         apps.extend(
             self.experiments()
-                .map(|experiment| (experiment.name(), experiment.resources(), experiment.about())),
+                .map(|experiment| (experiment.name(), experiment.resource_count(), experiment.about())),
         );
         let minutes = MINUTES_PER_SCENARIO * apps.len();
         let lines: Vec<String> = apps

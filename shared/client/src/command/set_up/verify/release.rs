@@ -16,7 +16,7 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
     let key = bench.key.clone();
     let record = client.record(&key).await?;
 
-    let repository = bench.model("Images").await?["RepositoryName"].take();
+    let repository = bench.live_properties("Images").await?["RepositoryName"].take();
     let policy = json!({ "Version": "2012-10-17", "Statement": [{
         "Sid": "LambdaECRImageRetrievalPolicy", "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" },
         "Action": ["ecr:BatchGetImage", "ecr:GetDownloadUrlForLayer"],
@@ -34,6 +34,7 @@ pub async fn release_repository(bench: &mut Workbench<'_>) -> Result<()> {
         "Cloud Control does not return the policy of the sample ECR repository, so the scenario cannot check it",
     )?;
 
+    // These are the steps of `cdkdctl release`: the import, a destroy that retains all resources, and the final update.
     let plans = client.plan_release(&key).await?;
     client.import_stacks(&Vec::from_iter(&plans), |_| {}).await?;
     bench.created.push(bench.name());

@@ -44,28 +44,28 @@ enum Version {
 }
 
 impl ScenarioRun<'_> {
-    /// Runs all steps except the destroy, which is [`Self::clean_up`].
-    pub async fn all(&self) -> Result<()> {
+    /// Runs all steps except the destroy, which is [`Self::clean_up`]. `app` here and below is the S3 address of the uploaded assembly.
+    pub async fn run_steps(&self) -> Result<()> {
         let began = now();
         let app = self.upload(Version::Original).await?;
         match self.scenario.kind {
             ScenarioKind::Compared => self.deploy_in_both_ways(&app).await?,
             ScenarioKind::Stopped => self.deploy_after_stop(&app).await?,
             ScenarioKind::Called => {
-                self.expect("deploy", "deployed", &app).await?;
+                self.expect_deploy("deploy", "deployed", &app).await?;
                 self.call_route("first").await?;
             }
             ScenarioKind::Plain | ScenarioKind::Searched | ScenarioKind::InOrder => {
-                self.expect("deploy", "deployed", &app).await?;
+                self.expect_deploy("deploy", "deployed", &app).await?;
             }
         }
         for stack in self.scenario.stacks(self.prefix) {
             self.inventory.note(self.client, &stack).await;
         }
 
-        self.expect("unchanged", "unchanged", &app).await?;
+        self.expect_deploy("unchanged", "unchanged", &app).await?;
         let changed = self.upload(Version::Changed).await?;
-        self.expect("change", "deployed", &changed).await?;
+        self.expect_deploy("change", "deployed", &changed).await?;
         if self.scenario.kind == ScenarioKind::Called {
             self.call_route("second").await?;
         }
@@ -91,7 +91,7 @@ impl ScenarioRun<'_> {
         self.execute(Machine::Deploy, &input).await?.output()?;
         let via_cloud_control = self.models().await?;
         self.clean_up().await?;
-        self.expect("deploy", "deployed", app).await?;
+        self.expect_deploy("deploy", "deployed", app).await?;
         let different = compare::differences(&via_cloud_control, &self.models().await?);
         if different.is_empty() {
             return Ok(());
@@ -109,7 +109,7 @@ impl ScenarioRun<'_> {
     async fn deploy_after_stop(&self, app: &str) -> Result<()> {
         for pause in PAUSES_BEFORE_STOP {
             let was_stopped = self.stop_half_way(app, Duration::from_millis(pause)).await?;
-            if was_stopped && self.timed("deploy", app).await? == "deployed" {
+            if was_stopped && self.timed_deploy("deploy", app).await? == "deployed" {
                 return Ok(());
             }
             self.clean_up().await?;
@@ -136,6 +136,7 @@ impl ScenarioRun<'_> {
         if outcome.status == "ABORTED" { Ok(true) } else { outcome.output().map(|_| false) }
     }
 
+    /// Whether an execution is in the state `Apply`, in which it changes resources.
     async fn is_applying(&self, execution: &str) -> Result<bool> {
         match self.client.state(execution).await {
             // Step Functions is eventually consistent, and may not know a new execution yet.
@@ -148,13 +149,13 @@ impl ScenarioRun<'_> {
     async fn models(&self) -> Result<compare::Models> {
         let mut models = BTreeMap::new();
         for stack in self.scenario.stacks {
-            models.extend(compare::models(self.client, &self.name(stack)).await?);
+            models.extend(compare::models(self.client, &self.prefixed_name(stack)).await?);
         }
         Ok(models)
     }
 
     /// Returns the name that a stack or an export gets.
-    fn name(&self, stack: &str) -> String {
+    fn prefixed_name(&self, stack: &str) -> String {
         self.scenario.name_of(self.prefix, stack)
     }
 
@@ -172,6 +173,7 @@ impl ScenarioRun<'_> {
         let read =
             |name: &str| Archive::from_folder(&folder.join(name)).map_err(|error| unusable(&folder, &error));
         let mut archive = read("cdk.out")?;
+        // The changed version has only the files that differ, which replace those of the original.
         if version == Version::Changed {
             archive = read("cdk.out.changed")?
                 .files()
@@ -184,19 +186,23 @@ impl ScenarioRun<'_> {
         let mut manifest: Value = text("manifest.json").parse().map_err(|error| unusable(&folder, &error))?;
         for (id, artifact) in manifest["artifacts"].as_object_mut().into_iter().flatten() {
             if artifact["type"] == "aws:cloudformation:stack" {
-                artifact["properties"]["stackName"] = json!(self.name(id));
+                artifact["properties"]["stackName"] = json!(self.prefixed_name(id));
             }
         }
         let names = self.scenario.stacks.iter().map(|stack| format!("{stack}.template.json"));
         let mut files: Vec<_> = names.map(|name| (name.clone(), text(&name))).collect();
-        rename_exports(&mut files, |export| self.name(export)).map_err(|error| unusable(&folder, &error))?;
+        rename_exports(&mut files, |export| self.prefixed_name(export))
+            .map_err(|error| unusable(&folder, &error))?;
         files.push(("manifest.json".to_owned(), manifest.to_string()));
         let archive = files.into_iter().fold(archive, |all, (name, text)| all.file(&name, text.into_bytes()));
-        self.client.upload_zip(archive.zip(6).map_err(|error| unusable(&folder, &error))?).await
+        let compression_level = 6;
+        self.client
+            .upload_zip(archive.zip(compression_level).map_err(|error| unusable(&folder, &error))?)
+            .await
     }
 
     /// Carries out a deploy, notes how long it took, and returns its outcome.
-    async fn timed(&self, step: &'static str, assembly: &str) -> Result<Value> {
+    async fn timed_deploy(&self, step: &'static str, assembly: &str) -> Result<Value> {
         let input = self.input(assembly);
         let run = Box::pin(self.execute(Machine::Deploy, &input));
         let outcome = self.timings.time(step, self.client, &self.scenario.stacks(self.prefix), run).await?;
@@ -204,8 +210,8 @@ impl ScenarioRun<'_> {
     }
 
     /// Deploys an assembly as the timed step `step`, and fails unless its outcome is `expected`.
-    async fn expect(&self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
-        let outcome = self.timed(step, assembly).await?;
+    async fn expect_deploy(&self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
+        let outcome = self.timed_deploy(step, assembly).await?;
         if outcome == expected {
             return Ok(());
         }
@@ -245,6 +251,7 @@ impl ScenarioRun<'_> {
         Error::with_code(Code::Interrupted, "the scenario was interrupted")
     }
 
+    /// Destroys the stacks of the scenario, after adding their resources to the inventory.
     pub async fn clean_up(&self) -> Result<()> {
         let stacks = self.scenario.stacks(self.prefix);
         for stack in &stacks {

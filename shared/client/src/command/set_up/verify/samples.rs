@@ -11,11 +11,12 @@ use cdkd_core::Code;
 
 use crate::app::settings::variable;
 use crate::screen::terminal::Terminal;
-use crate::set_up::find_package::Functions;
+use crate::set_up::find_package::PackageLocation;
 
 /// Returns the folder with the sample apps.
 pub fn find(terminal: &Terminal) -> Result<PathBuf> {
-    let (Functions::Built(package) | Functions::InRepository { folder: package, .. }) = Functions::find();
+    let (PackageLocation::Built(package) | PackageLocation::InRepository { folder: package, .. }) =
+        PackageLocation::find();
     let samples = package.join("samples");
     if samples.is_dir() {
         return Ok(samples);

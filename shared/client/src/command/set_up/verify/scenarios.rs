@@ -137,7 +137,7 @@ impl Scenario {
     }
 
     /// Returns how many resources the templates have.
-    pub fn resources(&self, samples: &Path) -> Result<usize> {
+    pub fn resource_count(&self, samples: &Path) -> Result<usize> {
         let count = |stack: &&str| {
             let template = read_json(&samples.join(format!("{}/cdk.out/{stack}.template.json", self.app)))?;
             Ok(template["Resources"].as_object().map_or(0, serde_json::Map::len))

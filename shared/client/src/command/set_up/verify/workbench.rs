@@ -70,10 +70,14 @@ impl Workbench<'_> {
             .file("manifest.json", manifest.to_string().into_bytes())
             .file("template.json", template.to_string().into_bytes());
 
-        let zip = archive.zip(6).map_err(|error| Error::with_code(Code::Unexpected, error.to_string()))?;
+        let compression_level = 6;
+        let zip = archive
+            .zip(compression_level)
+            .map_err(|error| Error::with_code(Code::Unexpected, error.to_string()))?;
         self.client.start(Machine::Deploy, &json!({ "assembly": self.client.upload_zip(zip).await? })).await
     }
 
+    /// Deploys a template with cdkd, and returns the output of the run.
     pub async fn deploy(&self, template: &Value) -> Result<Value> {
         let outcome = self.client.follow(&self.start_deploy(template).await?).await?;
         self.inventory.note(self.client, &self.name()).await;
@@ -98,7 +102,7 @@ impl Workbench<'_> {
     }
 
     /// Returns the live properties of a resource of the stack, from Cloud Control.
-    pub async fn model(&self, logical_id: &str) -> Result<Value> {
+    pub async fn live_properties(&self, logical_id: &str) -> Result<Value> {
         let state = self.client.record(&self.key).await?.resource(logical_id);
         let state = state.ok_or_else(|| {
             Error::with_code(
@@ -117,6 +121,7 @@ impl Workbench<'_> {
         self.wait_for(&name, "CREATE_COMPLETE").await
     }
 
+    /// Removes all stacks of the experiment. The other CloudFormation stacks go first, because they import from the experiment's stack.
     pub async fn clean_up(&self) -> Result<()> {
         let (main_stack, consumers): (Vec<_>, Vec<_>) =
             self.created.iter().partition(|name| **name == self.name());

@@ -46,6 +46,7 @@ impl Standby {
     /// Starts the next synthesis, if the app has a command for which that is safe.
     pub fn prepare(&self, runner: &Runner<'_>) {
         let mut state = self.0.borrow_mut();
+        // The old process is killed before the new one starts.
         state.prepared = None;
         state.prepared = state.start(runner);
     }
@@ -62,7 +63,7 @@ impl Standby {
         let outcome = match prepared.recording.take() {
             // The account is checked only afterwards, so that the sign-in overlaps with the app.
             Some(recording) => {
-                let outcome = runner.in_place_of_cli(&recording, command, || prepared.finish())?;
+                let outcome = runner.run_in_place_of_cli(&recording, command, || prepared.finish())?;
                 runner.has_account_of(&recording).then_some(outcome)?
             }
             None => prepared.finish()?,
@@ -75,6 +76,7 @@ impl Standby {
 }
 
 impl State {
+    /// Starts a paused synthesis with the arguments of the last one. Returns `None` unless this is a simple Node.js app on Unix.
     fn start(&self, runner: &Runner<'_>) -> Option<Prepared> {
         let Runner { app, config, .. } = *runner;
         let synth = self.last_command.as_ref()?;
@@ -86,6 +88,7 @@ impl State {
         let command = AppCommand::parse(&app.command()?)?;
         let folder = app.source.as_ref()?.canonicalize().ok()?;
         let entry = folder.join(&command.entry).canonicalize().ok()?;
+        // Without the CDK library, there is nothing to load in advance.
         installed(entry.parent()?, "aws-cdk-lib")?;
 
         let inputs = inputs::digest(app)?;

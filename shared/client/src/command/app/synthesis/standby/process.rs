@@ -25,10 +25,12 @@ const POLL: Duration = Duration::from_millis(5);
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Preload<'p> {
+    /// The process id of `cdkdctl`.
     pub parent: u32,
     pub entry: &'p Path,
     /// The modules that the app loads while it is paused.
     pub modules: &'p [PathBuf],
+    /// Whether the CDK CLI starts the app, and not a shell of `cdkdctl`.
     pub has_cli: bool,
 }
 
