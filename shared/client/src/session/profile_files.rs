@@ -268,20 +268,20 @@ mod tests {
         ];
         for form in forms {
             let file = config(form);
-            assert_eq!(file.plain, "[profile a]\nregion = r\noutput = json\n", "{form:?}");
+            assert_eq!(file.normalized, "[profile a]\nregion = r\noutput = json\n", "{form:?}");
             assert!(file.warnings.is_empty() && file.error.is_none(), "{form:?}");
         }
     }
 
     #[test]
     fn groups_values_and_names_keep_their_meaning() {
-        assert_eq!(config("[default]\nsso_session = my c").plain, "[default]\nsso_session = my%20c\n");
+        assert_eq!(config("[default]\nsso_session = my c").normalized, "[default]\nsso_session = my%20c\n");
 
         let file = config(
             "[profile my a]\n s3 =\n   region = x\n region = r\n source_profile = my b\n url = https://a/#/b;c=d",
         );
         assert_eq!(
-            file.plain,
+            file.normalized,
             "[profile my%20a]\ns3 =\n  region = x\nregion = r\nsource_profile = my%20b\nurl = https://a/#/b;c=d\n"
         );
     }
@@ -290,7 +290,7 @@ mod tests {
     fn a_line_that_cannot_be_read_is_named_without_its_text() {
         let file = config("a = hunter2\n[default]\nhunter2\nregion = r\n[profile b\nregion = other");
 
-        assert_eq!(file.plain, "[default]\nregion = r\n");
+        assert_eq!(file.normalized, "[default]\nregion = r\n");
         let ignored =
             |line| format!("config, line {line} is ignored, because it is not a setting of a profile");
         assert_eq!(file.warnings, [ignored(1), ignored(3)]);

@@ -13,7 +13,7 @@ pub(crate) struct Companion {
     pub target_type: &'static str,
     /// The property with the physical id of that resource.
     pub target: &'static str,
-    /// Other properties that say on which part of it the handler works.
+    /// Further properties that select the part of the target on which the handler works, such as a key prefix.
     pub part: &'static [&'static str],
     /// Says what a delete does if the companion has these properties.
     pub on_delete: fn(&Value) -> OnDelete,
@@ -36,14 +36,14 @@ pub(super) const COMPANIONS: &[Companion] = &[
         target_type: BUCKET,
         target: "DestinationBucketName",
         part: &["DestinationBucketKeyPrefix"],
-        on_delete: |properties| deletes_if(is(&properties["RetainOnDelete"], false)),
+        on_delete: |properties| deletes_if(is_boolean(&properties["RetainOnDelete"], false)),
     },
     Companion {
         type_name: "Custom::DynamoDBReplica",
         target_type: "AWS::DynamoDB::Table",
         target: "TableName",
         part: &["Region"],
-        on_delete: |properties| deletes_if(!is(&properties["SkipReplicaDeletion"], true)),
+        on_delete: |properties| deletes_if(!is_boolean(&properties["SkipReplicaDeletion"], true)),
     },
     Companion {
         type_name: "Custom::ECRAutoDeleteImages",
@@ -98,8 +98,8 @@ impl Companion {
     }
 }
 
-/// Handlers get booleans as texts, so templates may have either.
-fn is(value: &Value, expected: bool) -> bool {
+/// Whether a value is this boolean, or its string form. Handlers get booleans as strings, so templates may have either.
+fn is_boolean(value: &Value, expected: bool) -> bool {
     *value == expected || value.as_str().and_then(|text| text.parse().ok()) == Some(expected)
 }
 

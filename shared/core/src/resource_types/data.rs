@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::json;
 
-/// The first part has the types that `@aws-cdk/aws-service-spec` calls stateful, without nested stacks, whose resources count
-/// one by one. The second part has further stores.
+/// The types that hold data. The first part of the list has the types that `@aws-cdk/aws-service-spec` calls stateful. Nested stacks are
+/// left out, because their resources are checked one by one.
 const WITH_DATA: &[&str] = &[
     "AWS::Backup::BackupVault",
     "AWS::Cognito::UserPool",
@@ -64,7 +64,7 @@ const WITH_DATA: &[&str] = &[
     "AWS::Timestream::Table",
 ];
 
-/// The services whose types have only the content that a template gives them, apart from [`WITH_DATA`] and [`WITH_CONTENT`].
+/// The services whose resources can be recreated completely from a template, except for the types in [`WITH_DATA`] and [`WITH_CONTENT`].
 const STATELESS_SERVICES: &[&str] = &[
     "ApiGateway",
     "ApiGatewayV2",
@@ -103,7 +103,7 @@ const WITH_CONTENT: &[&str] = &[
     "AWS::KMS::ReplicaKey",
 ];
 
-/// How the names of the types end that only configure the databases of any service.
+/// The suffixes of the types that only configure a database, in any service, such as `AWS::RDS::DBSubnetGroup`.
 const SETTINGS_OF_DATABASES: &[&str] = &["OptionGroup", "ParameterGroup", "SubnetGroup"];
 
 /// The names under which images have their root volume (Amazon EC2 User Guide, "Device names for volumes on Amazon EC2 instances").
@@ -132,11 +132,11 @@ pub(crate) fn has_data_volume<'s>(
         return false;
     }
 
-    let named = &properties["LaunchTemplate"];
+    let reference = &properties["LaunchTemplate"];
     let is_named = |(type_name, id, template): &(&str, &str, &Value)| {
         *type_name == "AWS::EC2::LaunchTemplate"
-            && (named["LaunchTemplateId"] == *id
-                || template.get("LaunchTemplateName") == Some(&named["LaunchTemplateName"]))
+            && (reference["LaunchTemplateId"] == *id
+                || template.get("LaunchTemplateName") == Some(&reference["LaunchTemplateName"]))
     };
 
     let mut templates = stack.filter(is_named);

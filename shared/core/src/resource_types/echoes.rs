@@ -10,16 +10,16 @@ use serde_json::Value;
 use crate::json::is_switched_off;
 
 /// Removes the properties in `names` from the model, unless the template sets them.
-fn remove(model: &mut Value, desired: &Value, names: &[&str]) {
+fn remove_unless_desired(model: &mut Value, desired: &Value, names: &[&str]) {
     if let Some(model) = model.as_object_mut() {
         model.retain(|name, _| !names.contains(&name.as_str()) || desired.get(name).is_some());
     }
 }
 
-/// A stage that deploys by itself accepts no deployment.
+/// An API Gateway stage with `AutoDeploy` refuses a deployment id.
 pub(super) fn trim_stage(model: &mut Value, desired: &Value) {
     if model["AutoDeploy"] == true {
-        remove(model, desired, &["DeploymentId"]);
+        remove_unless_desired(model, desired, &["DeploymentId"]);
     }
 }
 
@@ -27,21 +27,21 @@ pub(super) fn trim_stage(model: &mut Value, desired: &Value) {
 pub(super) fn trim_job(model: &mut Value, desired: &Value) {
     let sets_capacity = ["AllocatedCapacity", "MaxCapacity"].iter().any(|name| desired.get(name).is_some());
     if sets_capacity {
-        remove(model, desired, &["NumberOfWorkers", "WorkerType"]);
+        remove_unless_desired(model, desired, &["NumberOfWorkers", "WorkerType"]);
     }
     if sets_capacity || model.get("WorkerType").is_some() {
-        remove(model, desired, &["MaxCapacity"]);
+        remove_unless_desired(model, desired, &["MaxCapacity"]);
     }
-    remove(model, desired, &["AllocatedCapacity"]);
+    remove_unless_desired(model, desired, &["AllocatedCapacity"]);
 }
 
-/// A domain returns an option that newer versions of its engine do not know, and features that most instances do not have.
+/// An OpenSearch domain returns an option that newer engine versions refuse, and settings for features that most instance types lack.
 pub(super) fn trim_domain(model: &mut Value, desired: &Value) {
     if is_switched_off(&model["AIMLOptions"]) {
-        remove(model, desired, &["AIMLOptions"]);
+        remove_unless_desired(model, desired, &["AIMLOptions"]);
     }
     if let Some(options) = model.get_mut("AdvancedOptions") {
-        remove(options, &desired["AdvancedOptions"], &["override_main_response_version"]);
+        remove_unless_desired(options, &desired["AdvancedOptions"], &["override_main_response_version"]);
     }
 }
 
@@ -52,34 +52,35 @@ pub(super) fn trim_listener_rule(model: &mut Value, desired: &Value) {
     }
 }
 
-/// A service that runs on every instance accepts no number of tasks.
+/// An ECS service that runs on every instance refuses a number of tasks.
 pub(super) fn trim_service(model: &mut Value, desired: &Value) {
     if model["SchedulingStrategy"] == "DAEMON" {
-        remove(model, desired, &["DesiredCount"]);
+        remove_unless_desired(model, desired, &["DesiredCount"]);
     }
 }
 
-/// A health check by TCP accepts nothing about HTTP.
+/// A target group with a TCP health check refuses the settings for HTTP checks.
 pub(super) fn trim_target_group(model: &mut Value, desired: &Value) {
     if model["HealthCheckProtocol"] == "TCP" {
-        remove(model, desired, &["HealthCheckPath", "Matcher"]);
+        remove_unless_desired(model, desired, &["HealthCheckPath", "Matcher"]);
     }
 }
 
-/// Every volume returns its speed, and only some types accept one.
+/// Every EBS volume returns its IOPS and throughput, but only some volume types accept them.
 pub(super) fn trim_volume(model: &mut Value, desired: &Value) {
     let refused: &[&str] = match model["VolumeType"].as_str() {
         Some("gp3") => &[],
         Some("io1" | "io2") => &["Throughput"],
         _ => &["Iops", "Throughput"],
     };
-    remove(model, desired, refused);
+    remove_unless_desired(model, desired, refused);
 }
 
-/// A database on gp3 returns its speed, and accepts none below a size that depends on its engine (pulumi-aws-native issue 968).
+/// An RDS instance on gp3 storage returns its baseline IOPS and throughput. It refuses both below a storage size that depends on its
+/// engine (pulumi-aws-native issue 968).
 pub(super) fn trim_database(model: &mut Value, desired: &Value) {
     let has_base_speed = model["Iops"] == 3000 && model["StorageThroughput"] == 125;
     if has_base_speed {
-        remove(model, desired, &["Iops", "StorageThroughput"]);
+        remove_unless_desired(model, desired, &["Iops", "StorageThroughput"]);
     }
 }

@@ -27,8 +27,8 @@ pub(crate) fn is_exclusive(type_name: &str) -> bool {
     LINKS.iter().any(|(exclusive, ..)| *exclusive == type_name)
 }
 
-/// Returns a key for the owner to which a resource of the type `link`, with these `properties`, attaches a resource of
-/// the type `exclusive`.
+/// Returns a key that identifies the owner of a resource of the type `exclusive`. `link` and `properties` are the type and the
+/// properties of the resource that attaches it. For a target group and its listener, the key is the id of the load balancer.
 pub(crate) fn owner_through(exclusive: &str, link: &str, properties: &Value) -> Option<String> {
     let (.., names) = LINKS
         .iter()

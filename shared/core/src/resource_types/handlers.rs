@@ -88,6 +88,7 @@ pub enum SecondCreate {
     Unknown,
 }
 
+/// Says what a second `Create` request would do to a custom resource of this type with these properties.
 pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
     if HARMLESS.contains(&type_name) {
         return SecondCreate::Harmless;
@@ -109,6 +110,7 @@ pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
 /// Whether a call of an `AwsCustomResource` returns a credential as this attribute. `data` has all of its attributes.
 pub(crate) fn returns_credential(properties: &Value, attribute: &str, data: &Value) -> bool {
     ["Create", "Update"].iter().filter_map(|name| properties.get(name)).map(SdkCall::parse).any(|call| {
+        // A call with `WithDecryption` reads SSM parameters. Their values are secret, unless the response shows another type.
         if call.decrypts
             && let Some(parameter) = attribute.strip_suffix(".Value")
         {
@@ -120,6 +122,7 @@ pub(crate) fn returns_credential(properties: &Value, attribute: &str, data: &Val
     })
 }
 
+/// The call of the AWS SDK in the property `Create` or `Update` of an `AwsCustomResource`.
 struct SdkCall {
     /// In lower case, because CDK takes several spellings. It is empty if the call cannot be read.
     action: String,

@@ -16,6 +16,7 @@ const MOST_INDEXES: usize = 20;
 
 pub(super) const ONE_INDEX_AT_A_TIME: IntermediateState = IntermediateState { property: INDEXES, next };
 
+/// Returns the item of a list whose `field` has the value `name`.
 fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
     listed(list).iter().find(|item| item[field] == *name)
 }
@@ -25,6 +26,8 @@ fn find<'v>(list: &'v Value, field: &str, name: &Value) -> Option<&'v Value> {
 fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
     let lacks =
         |table: &Value, index: &Value| find(&table[INDEXES], "IndexName", &index["IndexName"]).is_none();
+
+    // `indexes` becomes the list for the next update. It starts with the desired indexes that the table already has.
     let (mut added, mut indexes): (Vec<&Value>, Vec<&Value>) =
         listed(&desired[INDEXES]).iter().partition(|index| lacks(live, index));
     let mut removed: Vec<&Value> =
@@ -34,6 +37,7 @@ fn next(live: &Value, recorded: &Value, desired: &Value) -> Option<Value> {
         return None;
     }
 
+    // Add one index if the quota allows it. Otherwise remove one, by dropping it from those that are kept below.
     let has_room = indexes.len() + removed.len() < MOST_INDEXES;
     if !added.is_empty() && (has_room || removed.is_empty()) {
         indexes.push(added.remove(0));

@@ -5,7 +5,8 @@
 
 use serde_json::Value;
 
-const DATABASE: &[&str] = &[
+// The lists of settings that several rows of `PASSIVE` share.
+const ACTIVE_IN_DATABASE: &[&str] = &[
     "DeletionProtection",
     "DBClusterSnapshotIdentifier",
     "DBSnapshotIdentifier",
@@ -20,7 +21,7 @@ const DATABASE: &[&str] = &[
     "SourceDbClusterResourceId",
     "SourceDbiResourceId",
 ];
-const CACHE: &[&str] = &[
+const ACTIVE_IN_CACHE: &[&str] = &[
     "GlobalReplicationGroupId",
     "NotificationTopicArn",
     "PrimaryClusterId",
@@ -28,30 +29,31 @@ const CACHE: &[&str] = &[
     "SnapshotArnsToRestore",
     "SnapshotName",
 ];
-const TABLE: &[&str] = &["DeletionProtectionEnabled", "GlobalTableSourceArn", "ImportSourceSpecification"];
-const POLICY: &[&str] = &["Groups", "Users"];
+const ACTIVE_IN_TABLE: &[&str] =
+    &["DeletionProtectionEnabled", "GlobalTableSourceArn", "ImportSourceSpecification"];
+const ACTIVE_IN_POLICY: &[&str] = &["Groups", "Users"];
 
 /// Each passive type, with the settings (at any depth) that make a resource not passive. With such a setting, it copies
 /// data that another stack may still write, contacts other resources, or refuses its delete.
 ///
 /// SSM parameters and DNS records are missing because they show values to others, and KMS keys because their delete takes a week.
 const PASSIVE: &[(&str, &[&str])] = &[
-    ("AWS::DocDB::DBCluster", DATABASE),
+    ("AWS::DocDB::DBCluster", ACTIVE_IN_DATABASE),
     ("AWS::DocDB::DBClusterParameterGroup", &[]),
     ("AWS::DocDB::DBInstance", &[]),
     ("AWS::DocDB::DBSubnetGroup", &[]),
-    ("AWS::DynamoDB::GlobalTable", TABLE),
-    ("AWS::DynamoDB::Table", TABLE),
+    ("AWS::DynamoDB::GlobalTable", ACTIVE_IN_TABLE),
+    ("AWS::DynamoDB::Table", ACTIVE_IN_TABLE),
     ("AWS::EC2::SecurityGroup", &[]),
     ("AWS::ECR::Repository", &[]),
     ("AWS::ECS::Cluster", &["ServiceConnectDefaults"]),
     ("AWS::EFS::AccessPoint", &[]),
     ("AWS::EFS::FileSystem", &["ReplicationConfiguration"]),
     ("AWS::EFS::MountTarget", &[]),
-    ("AWS::ElastiCache::CacheCluster", CACHE),
+    ("AWS::ElastiCache::CacheCluster", ACTIVE_IN_CACHE),
     ("AWS::ElastiCache::ParameterGroup", &[]),
-    ("AWS::ElastiCache::ReplicationGroup", CACHE),
-    ("AWS::ElastiCache::ServerlessCache", CACHE),
+    ("AWS::ElastiCache::ReplicationGroup", ACTIVE_IN_CACHE),
+    ("AWS::ElastiCache::ServerlessCache", ACTIVE_IN_CACHE),
     ("AWS::ElastiCache::SubnetGroup", &[]),
     (
         "AWS::ElasticLoadBalancingV2::LoadBalancer",
@@ -60,15 +62,15 @@ const PASSIVE: &[(&str, &[&str])] = &[
     ("AWS::ElasticLoadBalancingV2::TargetGroup", &["Targets"]),
     ("AWS::IAM::Group", &[]),
     ("AWS::IAM::InstanceProfile", &[]),
-    ("AWS::IAM::ManagedPolicy", POLICY),
-    ("AWS::IAM::Policy", POLICY),
+    ("AWS::IAM::ManagedPolicy", ACTIVE_IN_POLICY),
+    ("AWS::IAM::Policy", ACTIVE_IN_POLICY),
     ("AWS::IAM::Role", &[]),
     ("AWS::Kinesis::Stream", &[]),
     ("AWS::Logs::LogGroup", &["DeletionProtectionEnabled"]),
     ("AWS::OpenSearchService::Domain", &["CognitoOptions"]),
-    ("AWS::RDS::DBCluster", DATABASE),
+    ("AWS::RDS::DBCluster", ACTIVE_IN_DATABASE),
     ("AWS::RDS::DBClusterParameterGroup", &[]),
-    ("AWS::RDS::DBInstance", DATABASE),
+    ("AWS::RDS::DBInstance", ACTIVE_IN_DATABASE),
     ("AWS::RDS::DBParameterGroup", &[]),
     ("AWS::RDS::DBSubnetGroup", &[]),
     ("AWS::RDS::OptionGroup", &[]),
@@ -93,6 +95,7 @@ pub(crate) fn attached_roles(properties: &Value) -> &[Value] {
     }
 }
 
+/// Whether any of these settings is switched on, at any depth of a value.
 fn has_any(value: &Value, settings: &[&str]) -> bool {
     let is_set = |name: &str, value: &Value| settings.contains(&name) && is_on(value);
     match value {

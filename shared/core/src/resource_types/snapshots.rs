@@ -5,6 +5,7 @@
 //! Backups are not among them, because they hold data. Neither are versions whose properties have their whole content, such as
 //! those of layers.
 
+/// What the resources of one snapshot type capture.
 #[derive(Debug)]
 pub struct Snapshot {
     pub type_name: &'static str,

@@ -58,8 +58,8 @@ pub struct IdentityFacts {
     pub identified_by: &'static [&'static str],
     /// The properties that name a parent within which the name is unique, unless the identifier has them.
     pub name_scope: &'static [&'static str],
-    /// The property for a parent that the identifier lacks, and the only value of it for which Cloud Control finds
-    /// resources (requirement P23).
+    /// For a type whose identifier lacks its parent: the property that names the parent, and the only parent in which Cloud Control
+    /// finds resources. For example, it finds a schedule only if `GroupName` is `default` (requirement P23).
     pub scope_outside_identifier: Option<(&'static str, &'static str)>,
     /// Whether a resource is only a setting of another one, such as a policy, and has no data of its own.
     /// Several resource states of a stack may stand for it.
@@ -106,7 +106,7 @@ impl NameFacts {
 /// What is the identifier by which Cloud Control finds a resource?
 #[derive(Debug)]
 pub struct IdentifierFacts {
-    /// What the identifier has in the place of an empty part.
+    /// The text that stands for an empty part of the identifier, such as `(none)` for an empty base path.
     pub empty_identifier_part: &'static str,
     /// The reverse of [`AttributeFacts::reference_of_identifier`].
     pub identifier_of_reference: Option<fn(&Account, &Region, &str) -> String>,
@@ -115,9 +115,10 @@ pub struct IdentifierFacts {
     /// Returns the identifier from the properties alone. Old stacks have generated physical ids for such a type, which say nothing
     /// (go-to-k/cdkd issue 356).
     pub identifier_of_properties: Option<fn(&Value) -> Option<String>>,
-    /// Finds a part of the identifier that neither the template has nor the physical id as a whole.
+    /// Derives a part of the identifier that is neither a property in the template nor the whole physical id.
     pub missing_identifier_part: Option<IdentifierPart>,
-    /// The parts of the identifier that an update changes. The physical id on record stays, and the properties have them.
+    /// The parts of the identifier that an update can change. The recorded physical id stays the same, so their current values are taken
+    /// from the properties.
     pub changing_identifier: &'static [&'static str],
     /// If the identifier ends with a credential, the property that is its other part: see [`crate::schema::secret_identifier`].
     pub parent_of_credential: Option<&'static str>,
@@ -218,13 +219,14 @@ pub struct RequestFacts {
     pub no_tags_with: &'static [&'static str],
     /// Corrects the names in the properties that CloudFormation accepts although the schema does not.
     pub correct_names: Option<fn(&mut Value)>,
-    /// Takes the values out of a model that the service returns with a read and refuses in an update.
+    /// Removes from a model the values that the service returns in a read, but refuses in an update. Takes the model and the desired
+    /// properties.
     pub drop_refused_echoes: Option<fn(&mut Value, &Value)>,
     /// Write-only properties that an update contains only if they have changed.
     pub not_sent_again: &'static [&'static str],
     /// Write-only properties that take effect again each time they are sent, such as `GenerateSecretString`.
     pub carried_out_again: &'static [&'static str],
-    /// Whether an update needs even those write-only properties again that may replace the resource.
+    /// Whether an update also resends the write-only properties that the schema lists as conditionally create-only.
     pub needs_write_only_again: bool,
     /// For a definition that has several forms: the prefix of their property names, and the property in which the model
     /// has it as text.
@@ -251,20 +253,20 @@ pub struct TimingFacts {
     /// About how long AWS needs for a create. For slow types it is the median from public logs of stack
     /// events.
     pub typical_seconds: u64,
-    /// Whether a resource only stores the name or the ARN of another one.
+    /// Whether a resource only stores the names or ARNs of the resources that it refers to, so that these need not be ready yet.
     pub only_stores_names: bool,
-    /// Whether a resource passes requests on to the one that it names, from the moment of its update.
+    /// Whether a resource forwards live requests to its target as soon as it is updated, as an API route does.
     pub passes_on_requests: bool,
-    /// If others can use a resource before AWS has finished it, the types that can do so in addition to those
-    /// that only store names (requirement P30).
+    /// `Some` if other resources can use a resource while AWS is still working on it. The listed types can do so, and so can all types
+    /// with `only_stores_names` (requirement P30).
     pub usable_early_by: Option<&'static [&'static str]>,
-    /// Whether a resource does its work while AWS still spreads it, so that a run does not wait for the end
-    /// of its create (requirement P31).
+    /// Whether a resource already works while AWS is still rolling it out, as a CloudFront distribution does. A run then does not wait
+    /// for the end of its create (requirement P31).
     pub stabilizes_later: bool,
     /// Whether a resource starts instances. One that starts before EC2 knows the role of its profile gets no credentials.
     pub starts_instances: bool,
-    /// Whether AWS frees a resource only some time after the delete of what has used it, such as a function with its network
-    /// interfaces (requirement P27).
+    /// Whether AWS considers a resource in use for some time after its user was deleted. For example, a subnet still has the network
+    /// interfaces of a deleted function (requirement P27).
     pub is_freed_late: bool,
     /// For how many minutes the handler of an update may work. It is `timeoutInMinutes` in the schema, whose default is 120.
     pub update_minutes: u64,
@@ -288,7 +290,8 @@ impl TimingFacts {
 pub struct UpdateFacts {
     /// Properties whose change needs a new resource, although the schema does not say so.
     pub also_create_only: &'static [&'static str],
-    /// Returns the property that certainly needs a new resource for this change, although the schema leaves that open.
+    /// Takes the old and the new properties. Returns a property whose change certainly needs a replacement, although the schema leaves
+    /// that open.
     pub replaced_because: Option<fn(&Value, &Value) -> Option<&'static str>>,
     /// How to split a change into several updates, if AWS accepts only a part of it at once.
     pub intermediate_state: Option<IntermediateState>,
@@ -296,7 +299,7 @@ pub struct UpdateFacts {
     pub takes_overlapping_updates: bool,
     /// Numbers and versions that AWS never lowers again.
     pub only_grows: &'static [&'static str],
-    /// The property at whose every change AWS generates another value for a secret.
+    /// The property of a secret whose change makes AWS generate a new value.
     pub generator: Option<&'static str>,
     /// The JSON pointer to the values that a handler publishes in another region. It never changes the value of a name.
     pub regional_exports: Option<&'static str>,
@@ -335,7 +338,8 @@ pub struct DeleteFacts {
     pub deleted_identifiers: Option<Identifiers>,
     /// Finds parameters of a delete that Cloud Control does not know, because they are write-only.
     pub delete_options: Option<DeleteOptions>,
-    /// A property with which only the handler can delete the resource. That takes a last snapshot unless a template says otherwise.
+    /// If this property is set, only the handler can delete the resource. It takes a final snapshot unless a template has another
+    /// deletion policy.
     pub deleted_by_handler_with: Option<&'static str>,
     /// Returns the patch that a resource with these properties needs before its service can delete it.
     pub before_delete: Option<fn(&Value) -> Option<Value>>,
@@ -372,9 +376,9 @@ pub struct DriftFacts {
     /// Properties that services of AWS change by themselves, because they scale, upgrade or deploy to a
     /// resource.
     pub changed_by_aws: &'static [&'static str],
-    /// Properties that AWS returns in any case if they have a value.
+    /// Properties that a read always returns if they are set. If a read lacks such a property, somebody has removed it.
     pub always_returned: Properties,
-    /// Whether AWS adds something to documents that are texts. It returns those of most types unchanged.
+    /// Whether AWS adds fields to a document that is given as a string. For most types, it returns such a string unchanged.
     pub adds_to_documents: bool,
     /// Whether AWS returns names that people have chosen in another case.
     pub changes_case_of_names: bool,
@@ -417,7 +421,7 @@ pub struct CloudFormationFacts {
     pub may_wait_for_signals: bool,
     /// Whether a resource has the user data for the instances of an Auto Scaling group, as a launch template does.
     pub has_user_data_of_group: bool,
-    /// The property for which a resource needs a macro, and how the names of its versions begin.
+    /// A property that works only with a macro, and the prefix of that macro's name, such as `AWS::SecretsManager-`.
     pub needed_macro: Option<(&'static str, &'static str)>,
     /// Whether a resource that somebody has deleted would have another identifier if it were made again.
     pub is_made_again_with_new_id: bool,
@@ -451,8 +455,8 @@ pub struct MigrationFacts {
     pub needs_lookup: Option<fn(&str) -> bool>,
     /// Whether CloudFormation can neither import a resource nor create it again beside the existing one.
     pub is_created_once: bool,
-    /// For a type that only its service can make, the property without which CloudFormation can create a
-    /// second resource beside the existing one.
+    /// For a type that cannot be imported: the property with its unique name. If that is not set, CloudFormation can create a second
+    /// resource beside the existing one.
     pub coexists_without: Option<&'static str>,
     /// For an inline policy of IAM, the kind of identity that has it, as the actions of IAM name it.
     pub inline_policy_of: Option<&'static str>,

@@ -64,6 +64,7 @@ pub(crate) enum PatchFailure {
     WrongResult,
 }
 
+/// Returns how Cloud Control would fail at an update from the properties `before` to the `desired` ones, if that is known.
 pub(crate) fn known_failure(type_name: &str, before: &Value, desired: &Value) -> Option<PatchFailure> {
     let mut entries = FAILING.iter().filter(|(name, _)| *name == type_name);
 

@@ -16,9 +16,9 @@ pub enum Naming {
     BySchema,
     /// The name has a meaning outside of the stack, so that a generated one would be wrong.
     Never,
-    /// The name stands in this property, and has at most this length.
+    /// The property with the name, and the maximum length of the name.
     AnyCase(&'static str, usize),
-    /// The same holds, and the name has no capital letters. RDS and similar services store identifiers in lower
+    /// Like `AnyCase`, for a name without capital letters. RDS and similar services store identifiers in lower
     /// case, so any other name would be different when it is read.
     LowerCase(&'static str, usize),
 }
@@ -80,13 +80,13 @@ pub enum ServiceDelete {
 pub struct DeleteAction {
     pub service: Service,
     pub action: &'static str,
-    /// The parameters for the parts of the identifier. One whose name ends with `s` has a list.
+    /// The names of the parameters that get the parts of the identifier. A parameter whose name ends with `s` takes a list.
     pub identifier: &'static [&'static str],
     /// The parameter with the name of the last snapshot.
     pub snapshot: Option<&'static str>,
     /// The parameter that declines a snapshot, if the service requires it. Cloud Control knows it for its types.
     pub no_snapshot: Option<&'static str>,
-    /// The action that describes the resource until it is gone, its parameter, and where the status stands in the response.
+    /// How to poll until the resource is gone: the action, its parameter for the id, and the JSON pointer to the status in the response.
     pub describe: Option<[&'static str; 3]>,
 }
 
@@ -125,7 +125,7 @@ pub struct ListedResources {
     pub item: ListedItem,
 }
 
-/// How a resource stands in the list of another one.
+/// How a resource appears in the list property of another resource.
 #[derive(Clone, Copy, Debug)]
 pub enum ListedItem {
     Identifier,
@@ -135,12 +135,12 @@ pub enum ListedItem {
     Rule,
 }
 
-/// A form of the physical ids of the command line tool, with the way to the identifier for Cloud Control.
+/// The form of the physical ids that the command line tool records for a type, with the function that converts one to an identifier.
 #[derive(Clone, Copy, Debug)]
 pub enum ToolId {
     /// The id has no `|`.
     Whole(fn(&str) -> Option<String>),
-    /// The id has so many parts, joined by `|`. The function gets them and the properties.
+    /// The id has this number of parts, joined by `|`. The function gets them and the properties.
     Parts(usize, fn(&[&str], Option<&Value>) -> Option<String>),
     /// The id is of no use, so the identifier comes from the model.
     Unrelated,

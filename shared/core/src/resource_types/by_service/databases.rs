@@ -46,7 +46,10 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::ElastiCache::CacheCluster",
         names: NameFacts { naming: Naming::LowerCase("ClusterName", 50), ..NameFacts::ORDINARY },
-        delete: DeleteFacts { service_delete: Some(ServiceDelete::Action(&CACHE)), ..DeleteFacts::ORDINARY },
+        delete: DeleteFacts {
+            service_delete: Some(ServiceDelete::Action(&DELETE_CACHE_CLUSTER)),
+            ..DeleteFacts::ORDINARY
+        },
         drift: DriftFacts { changed_by_aws: &["EngineVersion"], ..DriftFacts::ORDINARY },
         ..ORDINARY
     },
@@ -62,7 +65,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                     "ReplicationGroupId",
                     "/ReplicationGroups/ReplicationGroup/Status",
                 ]),
-                ..CACHE
+                ..DELETE_CACHE_CLUSTER
             })),
             ..DeleteFacts::ORDINARY
         },
@@ -120,7 +123,7 @@ fn changed_key(before: &Value, desired: &Value) -> Option<&'static str> {
     None
 }
 
-const CACHE: DeleteAction = DeleteAction {
+const DELETE_CACHE_CLUSTER: DeleteAction = DeleteAction {
     service: Service::ElastiCache,
     action: "DeleteCacheCluster",
     identifier: &["CacheClusterId"],

@@ -13,6 +13,7 @@ use crate::resource_types::{
     RequestFacts, ServiceDelete, TimingFacts, ToolId, TypeFacts, UpdateFacts, echoes,
 };
 
+/// Returns Cloud Control's identifier of a route, `TABLE|DESTINATION`, from its properties.
 fn route_identifier(route: &Value) -> Option<String> {
     let names = ["DestinationCidrBlock", "DestinationIpv6CidrBlock", "DestinationPrefixListId"];
     let destination = names.iter().find_map(|name| route[name].as_str())?;

@@ -19,7 +19,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         attributes: AttributeFacts { more_attributes: &["Port"], ..AttributeFacts::ORDINARY },
         delete: DeleteFacts {
             // DocumentDB has the API of RDS.
-            service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+            service_delete: Some(ServiceDelete::Action(&DELETE_CLUSTER)),
             ..DeleteFacts::ORDINARY
         },
         ..ORDINARY
@@ -33,7 +33,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         name: "AWS::DocDB::DBInstance",
         delete: DeleteFacts {
             // DocumentDB has the API of RDS.
-            service_delete: Some(ServiceDelete::Action(&DeleteAction { snapshot: None, ..INSTANCE })),
+            service_delete: Some(ServiceDelete::Action(&DeleteAction { snapshot: None, ..DELETE_INSTANCE })),
             ..DeleteFacts::ORDINARY
         },
         ..ORDINARY
@@ -48,7 +48,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         names: NameFacts { naming: Naming::LowerCase("DBClusterIdentifier", 63), ..NameFacts::ORDINARY },
         delete: DeleteFacts {
             // Neptune has the API of RDS.
-            service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+            service_delete: Some(ServiceDelete::Action(&DELETE_CLUSTER)),
             delete_options: Some(options_of_neptune_cluster),
             deleted_by_handler_with: Some("GlobalClusterIdentifier"),
             ..DeleteFacts::ORDINARY
@@ -82,7 +82,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         update: UpdateFacts { only_grows: ONLY_GROWS, ..UpdateFacts::ORDINARY },
         delete: DeleteFacts {
             leaves_snapshot: Some(|_| true),
-            service_delete: Some(ServiceDelete::Action(&CLUSTER)),
+            service_delete: Some(ServiceDelete::Action(&DELETE_CLUSTER)),
             delete_options: Some(options_of_database),
             before_delete: Some(leave_global_database),
             ..DeleteFacts::ORDINARY
@@ -113,7 +113,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
                 "SourceDBClusterIdentifier",
                 "SourceDBInstanceIdentifier",
             ],
-            service_delete: Some(ServiceDelete::Action(&INSTANCE)),
+            service_delete: Some(ServiceDelete::Action(&DELETE_INSTANCE)),
             delete_options: Some(options_of_instance),
             ..DeleteFacts::ORDINARY
         },
@@ -128,7 +128,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
     TypeFacts {
         name: "AWS::RDS::DBProxyTargetGroup",
         delete: DeleteFacts {
-            service_delete: Some(ServiceDelete::Action(&PROXY_TARGETS)),
+            service_delete: Some(ServiceDelete::Action(&DEREGISTER_PROXY_TARGETS)),
             deleted_identifiers: Some(proxy_targets),
             ..DeleteFacts::ORDINARY
         },
@@ -166,7 +166,7 @@ pub(crate) const TYPES: &[TypeFacts] = &[
 /// (aws-cloudformation-resource-providers-rds, `Translator`).
 const ONLY_GROWS: &[&str] = &["AllocatedStorage", "EngineVersion"];
 
-const PROXY_TARGETS: DeleteAction = DeleteAction {
+const DEREGISTER_PROXY_TARGETS: DeleteAction = DeleteAction {
     service: Service::Rds,
     action: "DeregisterDBProxyTargets",
     identifier: &["DBProxyName", "DBClusterIdentifiers", "DBInstanceIdentifiers"],
@@ -175,7 +175,7 @@ const PROXY_TARGETS: DeleteAction = DeleteAction {
     describe: None,
 };
 
-/// Returns the targets of a group. The group itself goes with its proxy.
+/// Returns an identifier `PROXY|CLUSTER|INSTANCE` for each target to deregister. AWS deletes the target group itself with its proxy.
 fn proxy_targets(_: &str, properties: &Value) -> Option<Vec<String>> {
     let proxy = properties["DBProxyName"].as_str()?;
     let clusters = strings(&properties["DBClusterIdentifiers"]).map(|cluster| format!("{proxy}|{cluster}|"));
@@ -184,7 +184,7 @@ fn proxy_targets(_: &str, properties: &Value) -> Option<Vec<String>> {
     Some(clusters.chain(instances).collect())
 }
 
-const CLUSTER: DeleteAction = DeleteAction {
+const DELETE_CLUSTER: DeleteAction = DeleteAction {
     service: Service::Rds,
     action: "DeleteDBCluster",
     identifier: &["DBClusterIdentifier"],
@@ -193,7 +193,7 @@ const CLUSTER: DeleteAction = DeleteAction {
     describe: Some(["DescribeDBClusters", "DBClusterIdentifier", "/DBClusters/DBCluster/Status"]),
 };
 
-const INSTANCE: DeleteAction = DeleteAction {
+const DELETE_INSTANCE: DeleteAction = DeleteAction {
     action: "DeleteDBInstance",
     identifier: &["DBInstanceIdentifier"],
     no_snapshot: None,
@@ -202,7 +202,7 @@ const INSTANCE: DeleteAction = DeleteAction {
         "DBInstanceIdentifier",
         "/DBInstances/DBInstance/DBInstanceStatus",
     ]),
-    ..CLUSTER
+    ..DELETE_CLUSTER
 };
 
 /// Returns the parameters for a direct delete, if Cloud Control would do the wrong thing. It always deletes the

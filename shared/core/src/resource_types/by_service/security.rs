@@ -142,6 +142,7 @@ fn capitalize_field_names(value: &mut Value) {
     }
 }
 
+/// Converts the ARN that the command line tool records to Cloud Control's `name|id|scope`.
 fn web_acl_identifier(arn: &str) -> Option<String> {
     // An example is `arn:aws:wafv2:eu-west-1:123456789012:regional/webacl/name/id`.
     let [scope, _, name, id] = Arn::parse(arn)?.resource.split('/').collect::<Vec<_>>().try_into().ok()?;
