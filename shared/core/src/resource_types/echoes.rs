@@ -35,7 +35,7 @@ pub(super) fn trim_job(model: &mut Value, desired: &Value) {
     remove_unless_desired(model, desired, &["AllocatedCapacity"]);
 }
 
-/// An OpenSearch domain returns an option that newer engine versions refuse, and settings for features that most instance types lack.
+/// A search domain returns an option that newer engine versions refuse, and settings for features that most instance types lack.
 pub(super) fn trim_domain(model: &mut Value, desired: &Value) {
     if is_switched_off(&model["AIMLOptions"]) {
         remove_unless_desired(model, desired, &["AIMLOptions"]);

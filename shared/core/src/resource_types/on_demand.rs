@@ -35,7 +35,8 @@ impl OnDemand {
         })
     }
 
-    /// Replaces the capacity by the on-demand mode in the properties for the state record, so that the next deploy sees the change of the mode.
+    /// Replaces the capacity by the on-demand mode in the properties for the state record, so that the next deploy sees the change of
+    /// the mode.
     pub fn record_in(self, properties: &mut Value) {
         if let Some(properties) = properties.as_object_mut() {
             properties.shift_remove(self.capacity_property);
