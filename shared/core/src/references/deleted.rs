@@ -57,6 +57,7 @@ impl DeletedResources {
             return Self::default();
         }
 
+        // The resources that stay. Their ids must not be taken for those of a deleted resource.
         let kept = KeptResources::new(record, |address| addresses.contains(address));
         let mut resources = Vec::new();
         let mut former_stacks = BTreeSet::new();
@@ -75,7 +76,7 @@ impl DeletedResources {
     /// Adds the exports that the plan withdraws because they refer to a deleted resource. The plan may know of
     /// references that the state record does not have.
     #[must_use]
-    pub fn named_by(mut self, withdrawals: &[Withdrawal]) -> Self {
+    pub fn with_withdrawn_exports(mut self, withdrawals: &[Withdrawal]) -> Self {
         for Withdrawal { name, why } in withdrawals {
             if let Why::Names(id) = why {
                 self.exports.insert(name.clone(), id.clone());
@@ -87,7 +88,7 @@ impl DeletedResources {
     /// Adds the exports that move between a stack and its nested stacks, if they refer to a deleted resource.
     /// `inferred` has the provenances that the plan has worked out for values whose record has none.
     #[must_use]
-    pub fn inferred(mut self, withdrawals: &[Withdrawal], inferred: &Provenances) -> Self {
+    pub fn with_moved_exports(mut self, withdrawals: &[Withdrawal], inferred: &Provenances) -> Self {
         for Withdrawal { name, why } in withdrawals {
             if *why != Why::Moves {
                 continue;
@@ -111,13 +112,14 @@ impl DeletedResources {
         self.resources.iter().flat_map(|deleted| &deleted.identifying_texts).map(String::as_str)
     }
 
-    pub(super) fn logical_ids(&self) -> impl Iterator<Item = &ResourceAddress> {
+    /// Returns the address of each deleted resource, including old resources that an earlier run has not deleted yet.
+    pub(super) fn addresses_of_deleted(&self) -> impl Iterator<Item = &ResourceAddress> {
         self.resources.iter().map(|deleted| &deleted.address)
     }
 
     /// Returns the deleted resources that a value was computed from, according to its provenance. Each address is
     /// paired with the stacks that have passed the value on through their exports.
-    pub(crate) fn among<'r>(
+    pub(crate) fn listed_in<'r>(
         &'r self,
         provenance: &'r Provenance,
     ) -> impl Iterator<Item = (&'r ResourceAddress, &'r [String])> {
@@ -129,13 +131,13 @@ impl DeletedResources {
 
     /// Returns the first deleted resource that a provenance lists.
     fn first_source_of<'r>(&'r self, provenance: &'r Provenance) -> Option<&'r ResourceAddress> {
-        let (address, _) = self.among(provenance).next()?;
+        let (address, _) = self.listed_in(provenance).next()?;
         Some(address)
     }
 
     /// Returns a deleted resource that the value of one of this stack's exports refers to. `references` are the
     /// resources that the output's expression names in the template.
-    pub(crate) fn named<'r>(
+    pub(crate) fn referred_to_by<'r>(
         &'r self,
         value: &Value,
         provenance: Option<&'r Provenance>,

@@ -7,6 +7,9 @@
 //!
 //! The *provenance* of a value, which the state records store, lists the resources that the value comes from. Without
 //! it, the text of the value is searched. If no record has even the text, the value may refer to any resource.
+//!
+//! A [`Provenance`] identifies its value by a digest, in the field `value`. It is *partial* if its list of resources may be
+//! incomplete. [`find`] is the entry point: it checks the imports and then the exports of every other stack.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,17 +132,17 @@ impl StackRecord<'_> {
     }
 
     /// Returns the current value of an export, even if a run has withdrawn the export in order to remove it.
-    fn current(&self, export: &ExportName) -> Option<&Value> {
+    fn current_value(&self, export: &ExportName) -> Option<&Value> {
         self.record.exports.get(export).or_else(|| self.record.withdrawn.get(export))
     }
 
     /// Returns the earlier values of an export that the record remembers.
-    fn earlier(&self, export: &ExportName) -> &[Value] {
+    fn earlier_values(&self, export: &ExportName) -> &[Value] {
         self.record.earlier.get(export).and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the names of all exports that the stack has, is withdrawing, or remembers.
-    fn names(&self) -> impl Iterator<Item = &ExportName> {
+    fn export_names(&self) -> impl Iterator<Item = &ExportName> {
         self.record.exports.keys().chain(&self.record.withdrawing).chain(&self.record.superseded)
     }
 }
@@ -164,7 +167,7 @@ impl<'s> Search<'s> {
 
         let stacks_in_region = || stacks.iter().filter(|stack| stack.key.region == producer.region);
         for stack in stacks_in_region() {
-            for name in stack.names().collect::<BTreeSet<_>>() {
+            for name in stack.export_names().collect::<BTreeSet<_>>() {
                 search.exporters.entry(name).or_default().push(stack);
             }
         }
@@ -173,7 +176,7 @@ impl<'s> Search<'s> {
         let mut importers: BTreeMap<RecordKey, Vec<RecordKey>> = BTreeMap::new();
         for stack in stacks_in_region() {
             for (export, source) in stack.imports(producer.region.as_str()) {
-                for (_, exporter) in search.sources(export, source) {
+                for (_, exporter) in search.possible_exporters(export, source) {
                     importers.entry(root_stack_of(exporter.key)).or_default().push(root_stack_of(stack.key));
                 }
             }
@@ -182,9 +185,9 @@ impl<'s> Search<'s> {
             |first: Vec<RecordKey>| reachable(first, |key| importers.get(key).cloned().unwrap_or_default());
 
         // The resources may have been exported by the producer, or by a stack from which they have moved to it.
-        let mut origins = vec![producer.clone()];
+        let mut start_stacks = vec![producer.clone()];
         for name in &deleted.former_stacks {
-            origins.push(RecordKey::new(name.clone(), producer.region.clone()));
+            start_stacks.push(RecordKey::new(name.clone(), producer.region.clone()));
         }
 
         // A retired export, which has left the template and stays for its consumers, may pass on an import that the
@@ -193,11 +196,11 @@ impl<'s> Search<'s> {
         for stack in stacks_in_region().filter(|stack| !stack.record.retired.is_empty()) {
             let root = root_stack_of(stack.key);
             if !downstream_of(vec![root.clone()]).contains(producer) {
-                origins.push(root);
+                start_stacks.push(root);
             }
         }
 
-        search.downstream = downstream_of(origins).into_iter().collect();
+        search.downstream = downstream_of(start_stacks).into_iter().collect();
         search
     }
 
@@ -208,7 +211,7 @@ impl<'s> Search<'s> {
 
     /// Returns the exports that an import may refer to, each with its stack. `source` is the stack from which the
     /// consumer has read the value. A name that another tool has masked matches any name.
-    fn sources(
+    fn possible_exporters(
         &self,
         export: &ExportName,
         source: Option<&str>,
@@ -235,6 +238,7 @@ impl<'s> Search<'s> {
         let source_still_exports =
             stacks.iter().any(|stack| is_source(stack) && stack.record.exports.contains_key(export));
         for &stack in stacks {
+            // `says_exports` is false for a record below version 9, which owns no names and so cannot take one over.
             if is_source(stack) || stack.record.says_exports && !source_still_exports {
                 sources.push((name, stack));
             }
@@ -246,8 +250,8 @@ impl<'s> Search<'s> {
     fn find_through_imports(&self, stack: &StackRecord<'_>, found: &mut Dependents) {
         // If the record does not say which value was imported, it may be any that the export has had.
         let any_value = [Provenance::unknown(None)];
-        for (imported, source) in stack.imports(self.producer.region.as_str()) {
-            let sources = self.sources(imported, source);
+        for (imported_name, source) in stack.imports(self.producer.region.as_str()) {
+            let sources = self.possible_exporters(imported_name, source);
             let dependent = |export: &ExportName, how, (resource, chain): HeldResource| DependentStack {
                 consumer: Consumer { key: stack.key.clone(), export: export.to_owned() },
                 how,
@@ -255,23 +259,26 @@ impl<'s> Search<'s> {
                 chain,
             };
 
-            for held in stack.reads.holds.get(imported).map_or(&any_value[..], Vec::as_slice) {
+            for imported_value in stack.reads.holds.get(imported_name).map_or(&any_value[..], Vec::as_slice) {
                 // The consumer's own record may say from which resources the value comes.
-                let is_current =
-                    sources.iter().any(|(name, exporter)| exporter.current(name).map(digest) == held.value);
+                let is_current = sources
+                    .iter()
+                    .any(|(name, exporter)| exporter.current_value(name).map(digest) == imported_value.value);
                 let how = if is_current { How::Imports } else { How::ImportedEarlier };
-                if let Some(resource) = self.deleted_in_provenance(held) {
-                    found.dependents.push(dependent(imported, how, resource));
+                if let Some(resource) = self.deleted_in_provenance(imported_value) {
+                    found.dependents.push(dependent(imported_name, how, resource));
                 }
 
                 // The record of the exporter may know more.
                 for &(export, exporter) in &sources {
-                    if held.is_partial && self.belongs_to_producer(exporter) {
+                    if imported_value.is_partial && self.belongs_to_producer(exporter) {
                         let export = export.to_owned();
-                        let value = held.value.clone();
+                        let value = imported_value.value.clone();
                         found.untraced.insert(UntracedValue { export, value });
                     }
-                    let Some((how, (resource, mut chain))) = self.held_through(exporter, export, held) else {
+                    let Some((how, (resource, mut chain))) =
+                        self.held_through(exporter, export, imported_value)
+                    else {
                         continue;
                     };
                     chain.insert(0, exporter.key.stack.to_string());
@@ -281,26 +288,28 @@ impl<'s> Search<'s> {
         }
     }
 
-    /// Looks up an imported value (`held`) in the exporter's record. Returns a deleted resource that it refers to.
+    /// Looks up an imported value (`imported_value`) in the exporter's record. Returns a deleted resource that it refers to.
     fn held_through(
         &self,
         exporter: &StackRecord<'_>,
         export: &ExportName,
-        held: &Provenance,
+        imported_value: &Provenance,
     ) -> Option<(How, HeldResource)> {
-        let is_held = |value: &&Value| held.value.as_ref().is_none_or(|known| *known == digest(value));
-        let current = exporter.current(export);
-        let earlier = exporter.earlier(export);
+        let may_be_imported_value =
+            |value: &&Value| imported_value.value.as_ref().is_none_or(|known| *known == digest(value));
+        let current = exporter.current_value(export);
+        let earlier = exporter.earlier_values(export);
 
         // The consumer may have the current value, which may come from other resources than when it was imported.
-        if let Some(named) =
-            current.filter(is_held).and_then(|value| self.deleted_in_current_value(exporter, export, value))
+        if let Some(resource) = current
+            .filter(may_be_imported_value)
+            .and_then(|value| self.deleted_in_current_value(exporter, export, value))
         {
-            return Some((How::Imports, named));
+            return Some((How::Imports, resource));
         }
 
         // A complete provenance lists all resources of the value, and the caller has checked those.
-        if !held.is_partial {
+        if !imported_value.is_partial {
             return None;
         }
 
@@ -308,15 +317,17 @@ impl<'s> Search<'s> {
         // Extracts of earlier versions of cdkd have only the names of withdrawn and earlier values.
         let lacks_values = is_listed(&exporter.record.superseded) && earlier.is_empty()
             || is_listed(&exporter.record.withdrawing) && current.is_none();
-        let mut is_unknown = match held.value {
-            Some(_) => !current.into_iter().chain(earlier).any(|value| is_held(&value)),
+
+        // The value is unknown if the exporter's record has no value with its digest.
+        let mut is_unknown = match imported_value.value {
+            Some(_) => !current.into_iter().chain(earlier).any(|value| may_be_imported_value(&value)),
             None => lacks_values,
         };
 
         // Otherwise the consumer has an earlier value. It stays unknown unless the exporter has kept its provenance.
-        for value in earlier.iter().filter(is_held) {
-            if let Some(named) = self.deleted_in_value(exporter, export, value) {
-                return Some((How::ImportedEarlier, named));
+        for value in earlier.iter().filter(may_be_imported_value) {
+            if let Some(resource) = self.deleted_in_value(exporter, export, value) {
+                return Some((How::ImportedEarlier, resource));
             }
             is_unknown |= origins::find(&exporter.record.origins, export, value).is_none();
         }
@@ -325,7 +336,7 @@ impl<'s> Search<'s> {
             return None;
         }
         // The value may refer to any of the deleted resources. The refusal needs only one as an example.
-        let example = self.deleted.logical_ids().next()?;
+        let example = self.deleted.addresses_of_deleted().next()?;
         Some((How::MayHold, (example.to_owned(), Vec::new())))
     }
 
@@ -336,8 +347,8 @@ impl<'s> Search<'s> {
             return dependents;
         }
 
-        for export in stack.names() {
-            let Some(value) = stack.current(export) else { continue };
+        for export in stack.export_names() {
+            let Some(value) = stack.current_value(export) else { continue };
             let Some((resource, chain)) = self.deleted_in_value(stack, export, value) else { continue };
 
             let consumer = Consumer { key: stack.key.clone(), export: export.clone() };
@@ -352,7 +363,7 @@ impl<'s> Search<'s> {
 
     /// Returns a deleted resource from which a value comes according to its provenance.
     fn deleted_in_provenance(&self, provenance: &Provenance) -> Option<HeldResource> {
-        self.deleted.among(provenance).next().map(|(id, chain)| (id.to_owned(), chain.to_vec()))
+        self.deleted.listed_in(provenance).next().map(|(id, chain)| (id.to_owned(), chain.to_vec()))
     }
 
     /// Returns a deleted resource that a value of an export refers to.
@@ -364,15 +375,15 @@ impl<'s> Search<'s> {
     ) -> Option<HeldResource> {
         let provenance = origins::find(&exporter.record.origins, export, value);
         if let Some(provenance) = provenance {
-            let held = self.deleted_in_provenance(provenance);
-            if held.is_some() || !provenance.is_partial {
-                return held;
+            let resource = self.deleted_in_provenance(provenance);
+            if resource.is_some() || !provenance.is_partial {
+                return resource;
             }
         }
 
         // The provenance is missing or incomplete, so the text of the value is searched. That is needed for downstream
         // stacks, and for all earlier values, which may have passed on an import that the exporter no longer has.
-        if !self.is_downstream(exporter) && !exporter.earlier(export).contains(value) {
+        if !self.is_downstream(exporter) && !exporter.earlier_values(export).contains(value) {
             return None;
         }
         self.deleted.found_in(value).next().map(|address| (address.to_owned(), Vec::new()))
@@ -397,7 +408,7 @@ impl<'s> Search<'s> {
 
 impl DependentStack {
     /// Returns the stacks from the producer to the dependent stack.
-    fn stacks(&self, producer: &RecordKey) -> Vec<String> {
+    fn path_from(&self, producer: &RecordKey) -> Vec<String> {
         let mut stacks: Vec<String> = self.chain.iter().rev().cloned().collect();
         if stacks.first().is_none_or(|first| StackPath::split_stack_name(first).0 != producer.stack.as_str())
         {
@@ -419,13 +430,13 @@ impl DependentStack {
             }
             How::Exports => format!("exports `{export}`, which refers to"),
         };
-        let chain = self.stacks(producer).join(" → ");
+        let chain = self.path_from(producer).join(" → ");
         format!("{key} {relation} `{resource}`, which is replaced or deleted ({chain})")
     }
 }
 
 impl Dependents {
-    /// Removes the dependent stacks that match a predicate, and returns them.
+    /// Removes the dependent stacks that match a predicate from the result, and returns them.
     pub fn take(&mut self, is_taken: impl Fn(&DependentStack) -> bool) -> Vec<DependentStack> {
         self.dependents.extract_if(.., |dependent| is_taken(dependent)).collect()
     }
@@ -449,7 +460,7 @@ impl Dependents {
         let consumers = self.dependents.iter().map(|dependent| dependent.consumer.clone()).collect();
         let scan = Scan { consumers, ..Scan::default() };
         let chains: Vec<_> =
-            self.dependents.iter().take(scan::NAMED).map(|dependent| dependent.stacks(producer)).collect();
+            self.dependents.iter().take(scan::NAMED).map(|dependent| dependent.path_from(producer)).collect();
 
         let hint = format!(
             "add `--update-consumers` to your deploy, which also gives these stacks the new values. If they \

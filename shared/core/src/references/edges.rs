@@ -13,7 +13,7 @@ use super::readers::for_moved_resources;
 use crate::error::{Error, Result};
 use crate::name::RecordKey;
 
-/// What a record says about references, or why it cannot be read.
+/// The key of a state record with its extract, the part that lists exports and imports, or with the error from reading it.
 pub type Extract<'r> = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>);
 
 /// The kinds of edges, the strongest first.
@@ -68,7 +68,7 @@ pub fn readable<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = (&'r Record
     records.iter().filter_map(|(key, record)| Some((*key, record.ok()?.reads.as_ref().ok()?)))
 }
 
-/// The edges between some stacks.
+/// A graph of stacks, in which the edges can be looked up by their producer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Edges {
     by_producer: BTreeMap<RecordKey, BTreeSet<Edge>>,
@@ -123,17 +123,17 @@ impl Edges {
     /// Returns the indirect dependencies among `stacks` that lead only through other stacks. If C depends on B and B on
     /// A, the result for A and C is one edge from C to A.
     pub fn shortcuts(&self, stacks: &[RecordKey]) -> Vec<Edge> {
-        let ends: BTreeSet<&RecordKey> = stacks.iter().collect();
+        let given_stacks: BTreeSet<&RecordKey> = stacks.iter().collect();
         let mut found = Vec::new();
         for producer in stacks {
             let mut to_visit: Vec<&Edge> =
-                self.to(producer).filter(|edge| !ends.contains(&edge.consumer)).collect();
+                self.to(producer).filter(|edge| !given_stacks.contains(&edge.consumer)).collect();
             let mut visited = BTreeSet::from([producer]);
             while let Some(Edge { consumer, .. }) = to_visit.pop() {
                 if !visited.insert(consumer) {
                     continue;
                 }
-                if ends.contains(consumer) {
+                if given_stacks.contains(consumer) {
                     found.push(Edge {
                         kind: EdgeKind::Order,
                         consumer: consumer.clone(),
@@ -151,6 +151,7 @@ impl Edges {
     /// keeps a resource from being deleted. So each `Fn::GetStackOutput` edge is unprotected, and so is each import
     /// after it.
     pub fn unprotected(&self, origin: &RecordKey) -> BTreeSet<&Edge> {
+        // Each item is a stack, and whether the path to it has passed an `Fn::GetStackOutput` edge.
         let mut to_visit = vec![(origin, false)];
         let mut visited = BTreeSet::new();
         let mut found = BTreeSet::new();

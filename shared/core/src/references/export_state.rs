@@ -5,6 +5,10 @@
 //! does the same with its imports. S3 is strongly consistent, so at least one of two concurrent runs sees the other
 //! (`docs/contributing/decisions/references.md#record-the-intent-then-read`). The
 //! [handshake](crate::protocol::handshake) calls these functions in that order.
+//!
+//! In a record, `outputs` has the values of both outputs and exports, and `exportNames` says which keys are exports. A record
+//! below version 9 lacks that list (see [`Record::says_exports`]). `withdrawing` has the withdrawn exports, and `superseded` has
+//! earlier values that consumers may still use.
 
 #[cfg(test)]
 mod interleaving_tests;
@@ -66,7 +70,7 @@ pub fn withdraw_all(record: &mut Record) -> Vec<ExportName> {
     withdraw(record, names.keys().map(ExportName::borrowed))
 }
 
-/// Publishes again what was withdrawn. Returns the names.
+/// Publishes all withdrawn exports again, and returns their names.
 ///
 /// If another value has been published under a name in the meantime, that value is newer and stays.
 pub fn republish(record: &mut Record) -> Vec<ExportName> {
@@ -101,20 +105,20 @@ pub fn republish_except(record: &mut Record, earlier: &[ExportName]) -> Vec<Expo
     names
 }
 
-/// Undoes the withdrawals and claims of a run that was refused before its first call to AWS. `found` is the record at
+/// Undoes the withdrawals and claims of a run that was refused before its first call to AWS. `at_start` is the record at
 /// the start of the run. Unchanged exports and outputs also get their original order back (requirement E28). `earlier`
 /// is the same as for [`republish_except`].
-pub fn roll_back_intent(record: &mut Record, found: Option<&Record>, earlier: &[ExportName]) {
+pub fn roll_back_intent(record: &mut Record, at_start: Option<&Record>, earlier: &[ExportName]) {
     republish_except(record, earlier);
     unclaim(record);
-    let Some(found) = found else { return };
+    let Some(at_start) = at_start else { return };
 
     let names_in = |record: &Record| record.exported_names().into_iter().collect::<BTreeSet<_>>();
-    if names_in(record) == names_in(found) {
-        record.set_export_names(&found.exported_names());
+    if names_in(record) == names_in(at_start) {
+        record.set_export_names(&at_start.exported_names());
     }
-    if record.outputs() == found.outputs() {
-        record.set_published(found.outputs());
+    if record.outputs() == at_start.outputs() {
+        record.set_published(at_start.outputs());
     }
 }
 
@@ -167,9 +171,9 @@ pub fn publish<'n>(
     published: &Published,
     held_exports: impl IntoIterator<Item = &'n ExportName>,
 ) {
-    let before = record.importable();
+    let importable = record.importable();
     let withdrawn = record.withdrawing();
-    let recorded = record.exported_names();
+    let recorded_names = record.exported_names();
     let mut outputs = published.outputs.clone();
     let mut exports = published.export_names.clone();
     let mut superseded = record.superseded();
@@ -178,7 +182,7 @@ pub fn publish<'n>(
         if published.export_names.contains(name) {
             continue;
         }
-        match (before.get(name), withdrawn.get(name)) {
+        match (importable.get(name), withdrawn.get(name)) {
             (Some(value), _) if !published.outputs.contains_key(name) => {
                 outputs.insert(name.to_string(), value.clone());
                 exports.push(name.to_owned());
@@ -190,17 +194,17 @@ pub fn publish<'n>(
 
     // Another order of the same names is no change (requirement E6).
     let as_set = |names: &[ExportName]| names.iter().cloned().collect::<BTreeSet<_>>();
-    if as_set(&recorded) != as_set(&exports) {
+    if as_set(&recorded_names) != as_set(&exports) {
         record.set_export_names(&exports);
     }
 
     // The notes about secrets in held exports are kept.
-    let mut texts = record.output_texts();
-    texts.retain(|name, _| outputs.contains_key(name) && !published.outputs.contains_key(name));
-    texts.extend(published.texts.clone());
+    let mut secret_notes = record.output_texts();
+    secret_notes.retain(|name, _| outputs.contains_key(name) && !published.outputs.contains_key(name));
+    secret_notes.extend(published.texts.clone());
 
     record.set_published(outputs);
-    record.set_output_texts(texts);
+    record.set_output_texts(secret_notes);
     record.set_withdrawing(Map::new());
     record.set_superseded(superseded);
     record.set_claims(&[]);

@@ -69,7 +69,8 @@ pub struct Published {
 pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
     let mut listing = OutputEntries::default();
     for (name, output) in outputs {
-        let entry = |export| OutputEntry { output: name.clone(), export, value: output.value.clone() };
+        let entry =
+            |is_export| OutputEntry { output: name.clone(), export: is_export, value: output.value.clone() };
         let is_exported_under_own_name = output.export_name.as_ref() == Some(ExportName::borrowed(name));
         listing.entries.insert(name.clone(), entry(is_exported_under_own_name));
 
@@ -278,6 +279,7 @@ impl Difference {
         self.withdrawn.iter().map(|withdrawal| withdrawal.name.clone()).collect()
     }
 
+    /// Whether no export is added, changed or withdrawn.
     pub fn is_empty(&self) -> bool {
         self.added.is_empty() && self.changed.is_empty() && self.withdrawn.is_empty()
     }
@@ -316,31 +318,35 @@ pub fn difference(
         }
     }
 
+    // Each export on record is withdrawn, demoted, changed, or stays as it is.
     for (name, value) in &exported {
         let name = ExportName::borrowed(name);
-        let resource = deleted.named(value, origins::find(origins, name, value), references.named_by(name));
+        let deleted_resource =
+            deleted.referred_to_by(value, origins::find(origins, name, value), references.named_by(name));
         let why = if !names.contains(&name) {
-            let stays = !before.says_exports() && now.entries.contains_key(name) && resource.is_none();
-            if stays {
+            // A record below version 9 does not say which outputs are exports, so this name may have been a plain output.
+            let stays_as_output =
+                !before.says_exports() && now.entries.contains_key(name) && deleted_resource.is_none();
+            if stays_as_output {
                 difference.demoted.push(Withdrawal { name: name.clone(), why: Why::NotExported });
                 continue;
             }
             Why::NotExported
-        } else if let Some(id) = resource {
+        } else if let Some(id) = deleted_resource {
             Why::Names(id.to_owned())
         } else {
             let stored = now.entries.get(name).and_then(|entry| entry.value.stored().ok());
-            let same = stored.is_some_and(|stored| strictly_equal(&stored, value));
+            let is_same_value = stored.is_some_and(|stored| strictly_equal(&stored, value));
 
             // An earlier run may have replaced the resource, and ended before it published the new value.
-            let replaced = if same || origins::find(origins, name, value).is_some() {
+            let replaced = if is_same_value || origins::find(origins, name, value).is_some() {
                 None
             } else {
-                references.named_by(name).find(|id| deleted.logical_ids().any(|old| old == *id))
+                references.named_by(name).find(|id| deleted.addresses_of_deleted().any(|old| old == *id))
             };
             let Some(id) = replaced else {
                 let is_likely_to_change = now.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
-                if !same || is_likely_to_change {
+                if !is_same_value || is_likely_to_change {
                     difference.changed.push(name.clone());
                 }
                 continue;

@@ -28,12 +28,11 @@ pub fn object_key(prefix: &str, region: &Region) -> String {
     format!("{prefix}/_index/{region}/references.json")
 }
 
-/// What a record says about references. Empty fields are not stored.
+/// The extract of a state record: what the stack exports and imports. Empty fields are not stored.
 #[serde_with::apply(
     ExportValues => #[serde(default, skip_serializing_if = "IndexMap::is_empty")],
     Vec => #[serde(default, skip_serializing_if = "Vec::is_empty")],
 )]
-/// The extract of a state record: what the stack exports and imports. Empty fields are not stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordReferences {
@@ -59,9 +58,9 @@ pub struct RecordReferences {
     pub claims: Vec<ExportName>,
     /// The exports whose earlier values some consumers may still use.
     pub superseded: Vec<ExportName>,
-    /// The values of `withdrawing`.
+    /// The values of the exports in `withdrawing`, by name.
     pub withdrawn: ExportValues,
-    /// The lists of the values of `superseded`.
+    /// For each export in `superseded`, the list of its earlier values.
     pub earlier: ExportValues,
     /// The resources that each exported value was computed from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -163,12 +162,13 @@ impl RecordReferences {
         }
     }
 
-    /// Whether the stack exports a name only for the consumers that it has.
+    /// Whether an export stays only until its consumers are deployed (see [`Self::held`]).
     pub fn only_holds(&self, name: &ExportName) -> bool {
         self.held.iter().any(|held| held == name)
     }
 
-    /// Whether the stack owns a name, as in [`Record::reserved_names`].
+    /// Whether no other stack may take a name, because this stack exports, claims or is still withdrawing it. The result agrees
+    /// with [`Record::reserved_names`].
     pub fn owns(&self, name: &ExportName) -> bool {
         self.says_exports && self.exports.contains_key(name)
             || [&self.withdrawing, &self.claims, &self.others].into_iter().any(|names| names.contains(name))
@@ -214,7 +214,7 @@ impl References {
     /// Removes the cached extract of a stack. Returns it only if it is current: if it was taken from the record with
     /// this `ETag`.
     pub fn take(&mut self, stack: &StackName, etag: &str) -> Option<RecordReferences> {
-        self.entries.remove(stack).filter(|(known, _)| known == etag).map(|(_, extract)| extract)
+        self.entries.remove(stack).filter(|(cached_etag, _)| cached_etag == etag).map(|(_, extract)| extract)
     }
 
     /// Sets the extract of a record and returns whether that changes anything. A record that could not be
@@ -223,8 +223,8 @@ impl References {
         if extract.reads.is_err() {
             return self.remove(&key.stack);
         }
-        let known = self.entries.get(&key.stack);
-        let has_changed = known.is_none_or(|(known, says)| known != etag || says != extract);
+        let entry = self.entries.get(&key.stack);
+        let has_changed = entry.is_none_or(|(cached_etag, cached)| cached_etag != etag || cached != extract);
         if has_changed {
             self.entries.insert(key.stack.clone(), (etag.to_owned(), extract.clone()));
         }
@@ -266,6 +266,7 @@ impl References {
     }
 }
 
+/// The stored form of `references.json`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Document<'d> {

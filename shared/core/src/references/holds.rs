@@ -4,6 +4,9 @@
 //! An import can have several values. If a deploy fails halfway, one function may have the ARN of the new table, and
 //! another one the ARN of the old table. So [`imports`](super::imports) adds a value before its first use, and removes
 //! it only when none of its *users*, the resources that were given the value, is left.
+//!
+//! Each value is a [`Provenance`]: the digest of the value, its source resources and its users. `Provenance::unknown(None)` has
+//! no digest, and stands for any value that the export has ever had.
 
 use std::collections::BTreeSet;
 
@@ -55,18 +58,19 @@ pub(super) fn with(
     leftovers: Option<&BTreeSet<ResourceAddress>>,
 ) -> Provenances {
     let leftovers = if Safeguard::ForgetEarlierValues.is_on() { leftovers } else { None };
-    let mut before = on_record(record);
-    let mut after = now.holds.clone();
+    let mut earlier_holds = on_record(record);
+    let mut combined = now.holds.clone();
 
     // An import whose value is not known yet may get any value.
     let imports = now.imports.iter().map(Import::export);
     for name in imports.chain(now.cfn_imports.iter().map(CfnImport::export)) {
-        after.entry(name.to_string()).or_insert_with(|| vec![Provenance::unknown(None)]);
+        combined.entry(name.to_string()).or_insert_with(|| vec![Provenance::unknown(None)]);
     }
 
+    // Carry the earlier values over, unless no resource can have them any more.
     for name in imported_names(record) {
-        let earlier = before.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
-        let values = after.entry(name.into()).or_default();
+        let earlier = earlier_holds.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
+        let values = combined.entry(name.into()).or_default();
 
         for mut held in earlier {
             if let Some(leftovers) = leftovers {
@@ -80,24 +84,26 @@ pub(super) fn with(
                 }
             }
 
-            let Some(same) = values.iter_mut().find(|known| known.value == held.value) else {
+            let Some(same_value) = values.iter_mut().find(|known| known.value == held.value) else {
                 values.push(held);
                 continue;
             };
 
             // `None` stands for unknown users, so the union is known only if both sets are.
-            same.users = match (same.users.take(), held.users) {
+            same_value.users = match (same_value.users.take(), held.users) {
                 (Some(one), Some(other)) => Some(&one | &other),
                 _ => None,
             };
+
+            // Until the deploy is applied, the value also keeps the source resources that it had before.
             if leftovers.is_none() {
                 for (fingerprint, chain) in held.resources {
-                    same.resources.entry(fingerprint).or_insert(chain);
+                    same_value.resources.entry(fingerprint).or_insert(chain);
                 }
             }
         }
     }
-    after
+    combined
 }
 
 /// Stores the held values. Call it after the imports are added to the record.

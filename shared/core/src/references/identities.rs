@@ -20,6 +20,7 @@ use crate::state::{Record, ResourceState};
 pub(super) struct KeptResources(Vec<(ResourceAddress, String)>);
 
 impl KeptResources {
+    /// Collects the ids of the resources in `record` that are not removed.
     pub fn new(record: &Record, is_removed: impl Fn(&ResourceAddress) -> bool) -> Self {
         let mut ids = Vec::new();
         // Custom resources are skipped, because a handler may respond with the id of any other resource.
@@ -41,6 +42,8 @@ impl KeptResources {
     /// distinctive attributes.
     pub fn identities(&self, state: &ResourceState) -> Vec<String> {
         let mut texts = vec![state.id().to_string()];
+
+        // Some resources are made of several Cloud Control resources, their parts.
         texts.extend(state.cloud_control_parts().into_iter().map(|(_, identifier)| identifier.into()));
 
         let has_own_name = holds_data(state.type_name())

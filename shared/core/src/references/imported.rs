@@ -59,6 +59,7 @@ impl Imports for Imported {
             return Ok(Node::text(foreign.value.as_str()));
         }
         match self.exports.get(export) {
+            // `node` turns the stored value into a value of the evaluator, with its secrets marked.
             Some(found) => found.node(export),
             None => match self.later_exports.get(export) {
                 Some(producer) => Ok(value_after_deploy_of(producer, export)),
@@ -142,9 +143,11 @@ impl Imported {
         sources.into_values().collect()
     }
 
-    /// Returns the entries for the state record of one stack or nested stack. `read` is what its template reads.
-    /// Outputs of accounts other than `account` are not recorded (requirement G7).
+    /// Returns the imports and reads to store in the record of one stack or nested stack. `self` may have the values for a whole
+    /// tree of stacks, and `read` says which of them this template uses. Outputs of accounts other than `account` are not
+    /// recorded (requirement G7).
     pub fn reads_to_record(&self, read: &template::Reads, account: &str) -> Reads {
+        // For each import: where its value comes from, and which resources use it.
         let mut holds = BTreeMap::new();
         for (name, locations) in &read.exports {
             if let Some(provenance) = self.provenance(name) {
@@ -155,6 +158,7 @@ impl Imported {
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
 
+        // For each output that is read: its entry in the record, with the digest of its value.
         let entry = |output: &OutputRead| {
             let is_recorded = read.outputs.contains_key(output) && output.other_account(account).is_none();
             is_recorded.then(|| crate::state::OutputRead {

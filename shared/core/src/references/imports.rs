@@ -43,12 +43,13 @@ impl Reads {
     /// # Errors
     /// Returns `InvalidState` for an element that does not have the documented form.
     pub fn from_record(record: &Record) -> Result<Self> {
+        // `Record::reads` returns the list that belongs to the type of the entries.
         let mut output_reads: BTreeSet<OutputRead> = record.reads()?.into_iter().collect();
         let mut cfn_output_reads: BTreeSet<CfnOutputRead> =
             record.reads().unwrap_or_default().into_iter().collect();
 
-        // `output_reads` gets the reads of both lists. One that is in both counts as a read from a stack of
-        // cdkd.
+        // Add the reads from CloudFormation to `output_reads`. If a read was there already, `insert` returns `false`, and the
+        // read counts as one from a stack of cdkd.
         cfn_output_reads.retain(|read| output_reads.insert(read.0.clone()));
 
         Ok(Self {
@@ -122,6 +123,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         Save::AsFound { found: None } if record.is_empty() => return RecordAction::Delete,
         // Some resources of the first deploy are left. The imports with which they were created must stay.
         Save::AsFound { found: None } | Save::Midway => update_lists(record, now, None, OldEntries::Keep),
+        // The record already lists exactly what it did before the run.
         Save::RolledBack if Reads::from_record(record).is_ok_and(|listed| listed == *now) => {}
         Save::RolledBack => {
             merge_lists(record, now, OldEntries::Remove);
@@ -130,6 +132,7 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         }
         Save::Applied { leftovers } => update_lists(record, now, Some(leftovers), OldEntries::Keep),
         Save::Success { wanted } => {
+            // Old entries can go only if no resource of an earlier template is left that may use them.
             let nothing_left = record.pending_resources().all(|(_, state)| state.is_custom_leftover())
                 && record
                     .resource_states()
@@ -203,6 +206,7 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
     holds::set(record, held);
 }
 
+/// Applies [`merge`] to all five lists.
 fn merge_lists(record: &mut Record, now: &Reads, old_entries: OldEntries) {
     merge(record, &now.imports, old_entries);
     merge_output_reads(record, now, old_entries);
@@ -223,6 +227,7 @@ fn merge<E: Entry>(record: &mut Record, now: &BTreeSet<E>, old_entries: OldEntri
     let mut missing: BTreeSet<&E> = now.iter().collect();
     let mut list: Vec<Value> = record.raw_reads::<E>();
 
+    // Keep the entries that are still wanted. Afterwards, `missing` has only the entries that the list lacks.
     list.retain(|raw| match E::from_value(raw) {
         // An entry that is listed twice is kept once.
         Some(entry) => missing.remove(&entry) || (keeps_old && !now.contains(&entry)),

@@ -126,6 +126,8 @@ impl Index {
         exports.sort_by_key(|(rank, ..)| *rank);
 
         let mut index = Self::new(region);
+
+        // The first record in the order of precedence gets the name.
         for (_, key, name, value, etag) in exports {
             if index.lookup(name).is_none() {
                 let etag = etag.map(str::to_owned);
@@ -146,7 +148,7 @@ impl Index {
     }
 
     pub fn lookup(&self, name: &ExportName) -> Option<IndexEntry> {
-        let entry = &self.exports.get(name)?.known;
+        let entry = &self.exports.get(name)?.parsed;
         // An import looks only at its own region (requirement E32), so an entry of another region does not count.
         (entry.producer.region == self.region).then(|| entry.clone())
     }
@@ -162,7 +164,7 @@ impl Index {
     pub fn update(&mut self, stacks: &[(&RecordKey, Option<&RecordReferences>)]) {
         let stacks = stacks.iter().copied().filter(|(key, _)| key.region == self.region);
         let stacks: IndexMap<_, _> = stacks.collect();
-        self.exports.retain(|name, entry| match stacks.get(&entry.known.producer) {
+        self.exports.retain(|name, entry| match stacks.get(&entry.parsed.producer) {
             Some(record) => record.is_some_and(|record| record.exports.contains_key(name)),
             None => true,
         });
@@ -190,9 +192,9 @@ impl Index {
 
     /// Sets one entry. If its producer stays the same, its unknown fields are kept.
     pub fn patch(&mut self, name: &ExportName, entry: &IndexEntry) {
-        let earlier = self.exports.get(name).filter(|earlier| earlier.known.producer == entry.producer);
-        let unknown = earlier.map(|earlier| earlier.unknown.clone()).unwrap_or_default();
-        self.exports.insert(name.to_owned(), Arc::new(StoredEntry { known: entry.clone(), unknown }));
+        let earlier = self.exports.get(name).filter(|earlier| earlier.parsed.producer == entry.producer);
+        let unknown_fields = earlier.map(|earlier| earlier.unknown_fields.clone()).unwrap_or_default();
+        self.exports.insert(name.to_owned(), Arc::new(StoredEntry { parsed: entry.clone(), unknown_fields }));
     }
 
     /// Sets the time of the last write.
@@ -248,8 +250,8 @@ pub(super) type Rank<'k> = (bool, bool, &'k RecordKey);
 /// An entry with the fields that other tools have added to it.
 #[derive(Debug, PartialEq)]
 struct StoredEntry {
-    known: IndexEntry,
-    unknown: Vec<(String, Value)>,
+    parsed: IndexEntry,
+    unknown_fields: Vec<(String, Value)>,
 }
 
 impl StoredEntry {
@@ -259,13 +261,16 @@ impl StoredEntry {
         let mut text = |field: &str| fields.shift_remove(field)?.as_str().map(str::to_owned);
         let producer = RecordKey::parse(&text("producerStack")?, &text("producerRegion")?).ok()?;
         let etag = text("producerEtag");
-        Some(Self { known: IndexEntry { value, producer, etag }, unknown: fields.into_iter().collect() })
+        Some(Self {
+            parsed: IndexEntry { value, producer, etag },
+            unknown_fields: fields.into_iter().collect(),
+        })
     }
 }
 
 impl Serialize for StoredEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
-        let IndexEntry { value, producer, etag } = &self.known;
+        let IndexEntry { value, producer, etag } = &self.parsed;
         let mut fields = serializer.serialize_map(None)?;
         fields.serialize_entry("value", value)?;
         fields.serialize_entry("producerStack", producer.stack.as_str())?;
@@ -273,7 +278,7 @@ impl Serialize for StoredEntry {
         if let Some(etag) = etag {
             fields.serialize_entry("producerEtag", etag)?;
         }
-        for (name, value) in &self.unknown {
+        for (name, value) in &self.unknown_fields {
             fields.serialize_entry(name, value)?;
         }
         fields.end()

@@ -33,11 +33,12 @@ struct PlannedStack {
     dropped: BTreeSet<ExportName>,
     /// Where the values on record come from.
     origins: Provenances,
-    plan: Planned,
+    progress: Progress,
 }
 
+/// How far a stack has come in the run, with the values that are known at that point.
 #[derive(Clone, Debug)]
-enum Planned {
+enum Progress {
     NotYet,
     /// The stack is planned, and will publish these entries.
     Listing(OutputEntries),
@@ -50,7 +51,7 @@ enum Planned {
     Failed,
 }
 
-/// What is known about an export or output that a stack of the run will publish.
+/// The prediction for an export or output that a stack of the run will publish.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
 pub enum Ahead {
@@ -75,17 +76,23 @@ impl PlannedStacks {
         let exported: BTreeSet<ExportName> = before.into_iter().flat_map(owned).collect();
         let dropped = exported.difference(&names).cloned().collect();
         let origins = before.map(Record::origins).cloned().unwrap_or_default();
-        self.stacks.push(PlannedStack { key: key.clone(), names, dropped, origins, plan: Planned::NotYet });
+        self.stacks.push(PlannedStack {
+            key: key.clone(),
+            names,
+            dropped,
+            origins,
+            progress: Progress::NotYet,
+        });
     }
 
-    /// Adds a stack that is [applied and not published](crate::run::steps::stage).
+    /// Adds a stack whose resources are deployed, but whose outputs are [not published yet](crate::run::steps::stage).
     pub fn add_staged(&mut self, key: RecordKey, published: Published) {
         self.stacks.push(PlannedStack {
             key,
             names: published.export_names.iter().cloned().collect(),
             dropped: BTreeSet::new(),
             origins: published.origins.clone(),
-            plan: Planned::Staged(published),
+            progress: Progress::Staged(published),
         });
     }
 
@@ -97,14 +104,14 @@ impl PlannedStacks {
             names,
             dropped: BTreeSet::new(),
             origins,
-            plan: Planned::Pending(offered),
+            progress: Progress::Pending(offered),
         });
     }
 
-    /// Sets what a stack will publish.
+    /// Records the outputs and exports that the plan of a stack has computed. The stack has to be added first.
     pub fn plan(&mut self, key: &RecordKey, listing: &OutputEntries) {
         if let Some(stack) = self.stacks.iter_mut().find(|stack| stack.key == *key) {
-            stack.plan = Planned::Listing(listing.clone());
+            stack.progress = Progress::Listing(listing.clone());
         }
     }
 
@@ -112,7 +119,7 @@ impl PlannedStacks {
     pub fn fail(&mut self, root: &RecordKey) {
         for stack in &mut self.stacks {
             if stack.key.region == root.region && is_within(stack.key.stack.as_str(), &root.stack) {
-                stack.plan = Planned::Failed;
+                stack.progress = Progress::Failed;
             }
         }
     }
@@ -176,7 +183,7 @@ impl PlannedStacks {
     pub fn may_change(&self) -> BTreeMap<(RecordKey, String), ChangeLikelihood> {
         let mut all = BTreeMap::new();
         for stack in &self.stacks {
-            if let Planned::Listing(listing) = &stack.plan {
+            if let Progress::Listing(listing) = &stack.progress {
                 for (name, likelihood) in &listing.may_change {
                     all.insert((stack.key.clone(), name.clone()), *likelihood);
                 }
@@ -191,12 +198,12 @@ impl PlannedStacks {
         let stack = self.stacks.iter().find(|stack| {
             stack.key != *own && stack.key.region == own.region && stack.names.contains(name)
         })?;
-        match &stack.plan {
-            Planned::NotYet => None,
-            Planned::Failed => Some(Ahead::After(stack.key.clone())),
-            Planned::Staged(published) => published_value(stack, published, name),
-            Planned::Pending(offered) => Some(offered_or_later(stack, offered, name)),
-            Planned::Listing(listing) => listing
+        match &stack.progress {
+            Progress::NotYet => None,
+            Progress::Failed => Some(Ahead::After(stack.key.clone())),
+            Progress::Staged(published) => published_value(stack, published, name),
+            Progress::Pending(offered) => Some(offered_or_later(stack, offered, name)),
+            Progress::Listing(listing) => listing
                 .entries
                 .get(name)
                 .filter(|entry| entry.export)
@@ -214,14 +221,14 @@ impl PlannedStacks {
         let Some(stack) = self.stacks.iter().find(|stack| stack.key == *source && source != own) else {
             return Ok(None);
         };
-        let (found, names): (_, Vec<&String>) = match &stack.plan {
-            Planned::NotYet => return Ok(None),
-            Planned::Failed => return Ok(Some(Ahead::After(stack.key.clone()))),
-            Planned::Pending(offered) => return Ok(Some(offered_or_later(stack, offered, &name.into()))),
-            Planned::Staged(published) => {
+        let (found, names): (_, Vec<&String>) = match &stack.progress {
+            Progress::NotYet => return Ok(None),
+            Progress::Failed => return Ok(Some(Ahead::After(stack.key.clone()))),
+            Progress::Pending(offered) => return Ok(Some(offered_or_later(stack, offered, &name.into()))),
+            Progress::Staged(published) => {
                 (published_value(stack, published, &name.into()), published.outputs.keys().collect())
             }
-            Planned::Listing(listing) => {
+            Progress::Listing(listing) => {
                 let found = listing.entries.get(name).map(|entry| planned_value(stack, name, entry));
                 (found, listing.entries.keys().collect())
             }
@@ -234,6 +241,7 @@ impl PlannedStacks {
     }
 }
 
+/// Returns the value if a stack that is being deployed already offers it. Otherwise it is known after that deploy.
 fn offered_or_later(stack: &PlannedStack, offered: &Published, name: &ExportName) -> Ahead {
     published_value(stack, offered, name).unwrap_or_else(|| Ahead::After(stack.key.clone()))
 }
@@ -255,6 +263,7 @@ fn published_value(
     }))
 }
 
+/// Returns the value from a stack's plan. If a part of it is unknown, it is known after the deploy of that stack.
 fn planned_value(PlannedStack { key, origins, .. }: &PlannedStack, name: &str, entry: &OutputEntry) -> Ahead {
     match entry.value.stored() {
         Ok(value) => Ahead::Value(FoundValue {

@@ -33,7 +33,7 @@ pub(super) const ABOUT_PROXY: &str =
 pub(super) const HOW_TO_END: &str = "No action is needed. To remove the proxy stack, set `exports: false` in the template metadata \
      `cdkd:proxy-stack`";
 /// The field in the metadata of a proxy stack that has the state prefix of its installation.
-const MARK: &str = "cdkd:proxy-of";
+const OWNER_KEY: &str = "cdkd:proxy-of";
 /// CloudFormation needs at least one resource.
 const PLACEHOLDER: &str = "CdkdProxy";
 /// The metadata of that resource for [`Proxy::keeps_id`]. CloudFormation would ignore a change of the template's own metadata.
@@ -98,6 +98,8 @@ impl ProxyPlan {
         difference: &Difference,
         root: &OutputEntries,
     ) -> Self {
+        // If the proxy stack stops exporting, all exports leave it. Otherwise only those leave that the deploy removes or
+        // changes.
         let leaving = match (before.exports, settings.exports) {
             (false, _) => Vec::new(),
             (true, false) => exported,
@@ -135,7 +137,7 @@ pub struct Proxy {
 
 /// Returns the state prefix of the installation to which a proxy stack belongs, also while it is given back to CloudFormation.
 pub fn owner(template: &Value) -> Option<&str> {
-    template["Metadata"][MARK].as_str()
+    template["Metadata"][OWNER_KEY].as_str()
 }
 
 /// Whether a template is that of a proxy stack. Besides the placeholder, it may have [unadopted](super::unadopted)
@@ -180,7 +182,7 @@ impl Proxy {
     pub fn template(&self, prefix: &str) -> Value {
         let mut template = json!({
             "Description": "Stands for the stack of the same name that cdkd manages. Do not change it.",
-            "Metadata": { MARK: prefix },
+            "Metadata": { OWNER_KEY: prefix },
             "Resources": { PLACEHOLDER: { "Type": "AWS::CloudFormation::WaitConditionHandle" } },
         });
         if self.keeps_id {
@@ -223,7 +225,7 @@ impl Proxy {
             .collect()
     }
 
-    /// Returns the exports that `next` removes or changes. CloudFormation refuses this for those in use.
+    /// Returns the exports that the content `next` removes or changes. CloudFormation refuses that for an imported export.
     pub fn touched_by(&self, next: &Self) -> Vec<ExportName> {
         let after = next.exports();
         let touched = self.exports().into_iter().filter(|(name, before)| after.get(name) != Some(before));
@@ -287,6 +289,7 @@ impl Proxy {
         // first.
         exports.sort_by_key(|(name, _)| !present_exports.contains_key(name.as_str()));
         for (name, value) in exports {
+            // The output keeps its present name, or gets that of the app's template. If the name is taken, one is generated.
             let key = present_exports.get(name.as_str()).map(|(key, _)| (*key).to_owned());
             let key = key
                 .or_else(|| plan.keys.get(name.as_str()).cloned())
@@ -295,6 +298,7 @@ impl Proxy {
             outputs.insert(key, ProxyOutput { value, export: Some(name.into()) });
         }
 
+        // Add the outputs that other accounts read.
         let root = if plan.settings.outputs { records.first() } else { None };
         for (key, value) in root.into_iter().flat_map(|record| plain_texts(record, record.outputs())) {
             if key.starts_with(READ_BY_OTHERS) {

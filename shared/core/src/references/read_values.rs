@@ -30,14 +30,18 @@ pub enum Match {
 }
 
 impl Reads {
-    /// Compares the values of a read with a value of the output, or with its absence.
+    /// Compares the values that this stack has got through `read` with the output's `value`, which is `None` if the output is
+    /// gone.
     pub fn compare(&self, read: &OutputRead, value: Option<&Value>) -> Match {
-        let Some(held) = self.read_values.get(&read.id()) else { return Match::Unknown };
+        let Some(read_digests) = self.read_values.get(&read.id()) else { return Match::Unknown };
         let current = value.map(digest);
         // One known value that differs decides the matter, whatever the unknown ones are.
-        if held.iter().any(|value_digest| value_digest != UNKNOWN && Some(value_digest) != current.as_ref()) {
+        if read_digests
+            .iter()
+            .any(|value_digest| value_digest != UNKNOWN && Some(value_digest) != current.as_ref())
+        {
             Match::Other
-        } else if held.contains(UNKNOWN) {
+        } else if read_digests.contains(UNKNOWN) {
             Match::Unknown
         } else {
             Match::Same
@@ -47,18 +51,20 @@ impl Reads {
     /// Whether this stack may have got one of the `values` through `read`.
     pub fn may_have(&self, read: &OutputRead, values: &ReadValues) -> bool {
         let id = read.id();
-        let held = self.read_values.get(&id);
+        let read_digests = self.read_values.get(&id);
 
+        // `values` may be listed under `*` instead of the name of an output. Then only an equal digest counts.
         let any_output = OutputRead { output_name: ANY_OUTPUT.to_owned(), ..read.clone() };
-        if let Some(held) = held
+        if let Some(read_digests) = read_digests
             && let Some(digests) = values.get(&any_output.id())
-            && !held.is_disjoint(digests)
+            && !read_digests.is_disjoint(digests)
         {
             return true;
         }
 
         let Some(digests) = values.get(&id) else { return false };
-        held.is_none_or(|held| held.contains(UNKNOWN) || !held.is_disjoint(digests))
+        read_digests
+            .is_none_or(|read_digests| read_digests.contains(UNKNOWN) || !read_digests.is_disjoint(digests))
     }
 }
 

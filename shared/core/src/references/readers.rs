@@ -23,7 +23,7 @@ use crate::state::{OutputRead, ReadValues};
 /// How many stacks a message names.
 const NAMED: usize = 20;
 
-/// The outputs that records have, by their keys. A stack without a record is left out.
+/// The current outputs of some stacks, from their state records. A stack without a record is left out.
 pub type Outputs = BTreeMap<RecordKey, Map<String, Value>>;
 
 /// A stack that reads an output.
@@ -46,7 +46,7 @@ pub struct Reader<'r> {
 }
 
 impl<'r> Reader<'r> {
-    /// Returns the reads of a record from other stacks.
+    /// Returns one `Reader` for each output that the stack `key` reads from outside of its own tree of nested stacks.
     pub fn all_of(key: &'r RecordKey, reads: &'r Reads) -> impl Iterator<Item = Self> {
         reads.output_reads.iter().filter_map(move |read| {
             let source = RecordKey::parse(&read.source_stack, &read.source_region).ok()?;
@@ -147,10 +147,12 @@ fn being_destroyed(source: &RecordKey) -> Error {
         .hint("wait until the destroy has ended; then deploy that stack again, or remove the `Fn::GetStackOutput` references to it")
 }
 
-/// The stacks that may have got a value of a producer through a read.
+/// The stacks that may have got a value of a producer through a read, directly or through further stacks. The caller reads the
+/// outputs of [`Self::sources`], and passes them to [`Self::check`].
 pub struct Downstream<'r> {
     producer: &'r RecordKey,
     records: &'r [Extract<'r>],
+    /// The edges along which a value may have spread to a stack that has to be current.
     edges: BTreeSet<Edge>,
 }
 
@@ -161,8 +163,8 @@ impl<'r> Downstream<'r> {
         records: &'r [Extract<'r>],
         must_be_current: impl Fn(&RecordKey) -> bool,
     ) -> Self {
-        let all = Edges::on_record(records);
-        let edges = all.unprotected(producer).into_iter().filter(|edge| must_be_current(&edge.consumer));
+        let graph = Edges::on_record(records);
+        let edges = graph.unprotected(producer).into_iter().filter(|edge| must_be_current(&edge.consumer));
         Self { producer, records, edges: edges.cloned().collect() }
     }
 

@@ -74,7 +74,8 @@ impl FoundValue {
         }
     }
 
-    /// Returns where the value comes from, as a consumer sees it.
+    /// Returns the provenance for the consumer's record: the resources that the value comes from, each with the chain of stacks
+    /// that have passed it on.
     pub fn passed_on(&self) -> Provenance {
         let mut provenance = match &self.provenance {
             Some(provenance) => provenance.clone(),
@@ -144,7 +145,9 @@ impl FoundValue {
 pub struct Resolver {
     /// The importing stack.
     own: RecordKey,
+    /// The exports that stacks of this run take away.
     dropped: DroppedExports,
+    /// The imported names.
     names: IndexMap<ExportName, State>,
     /// The names that other stacks of the region export. They are known after [`Resolver::scan`].
     exported: BTreeSet<ExportName>,
@@ -157,6 +160,7 @@ pub struct Resolver {
     pub retired: BTreeSet<ExportName>,
 }
 
+/// How far the search for one export name has come.
 #[derive(Clone, Debug, PartialEq)]
 enum State {
     /// The index names a producer, whose record has to be read.
@@ -425,7 +429,11 @@ pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<Foun
     let mut outputs = record.outputs();
     outputs.retain(|name, _| !withdrawing.contains_key(name));
     match outputs.shift_remove(name) {
-        Some(value) => Ok(FoundValue::on_record(source, record, &name.into(), value, false)),
+        Some(value) => {
+            // The index lists only exports, and an output is not looked up in it.
+            let needs_index_patch = false;
+            Ok(FoundValue::on_record(source, record, &name.into(), value, needs_index_patch))
+        }
         None => Err(no_such_output(source, name, outputs.keys().map(String::as_str))),
     }
 }

@@ -82,6 +82,7 @@ pub fn consumers<'r>(
                 continue;
             }
 
+            // Without a list of exports, every import from the producer counts. A hidden name matches each listed export.
             for name in exports.unwrap_or(std::slice::from_ref(import.export())) {
                 if *name == import.export_name || is_redacted(import.export()) {
                     consumers.insert(Consumer { key: key.clone(), export: name.clone() });
@@ -297,8 +298,10 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
     if let Some(hint) = first.hint_text() {
         combined = if first.advises_to_destroy_consumers() {
             let advising = errors.iter().filter(|error| error.advises_to_destroy_consumers());
-            let own_command = command_for_consumers([first]);
-            combined.hint_to_destroy_consumers(hint.replace(&own_command, &command_for_consumers(advising)))
+            let own_command = commands_for_listed_consumers([first]);
+            combined.hint_to_destroy_consumers(
+                hint.replace(&own_command, &commands_for_listed_consumers(advising)),
+            )
         } else {
             combined.hint(hint)
         };
@@ -317,7 +320,7 @@ fn listed_consumers(error: &Error) -> &[Value] {
 }
 
 /// Returns the commands that destroy the consumers which some errors list.
-fn command_for_consumers<'e>(errors: impl IntoIterator<Item = &'e Error>) -> String {
+fn commands_for_listed_consumers<'e>(errors: impl IntoIterator<Item = &'e Error>) -> String {
     let mut keys = Vec::new();
     for entry in errors.into_iter().flat_map(listed_consumers) {
         if let (Some(stack), Some(region)) = (entry["stack"].as_str(), entry["region"].as_str()) {
@@ -339,6 +342,8 @@ pub fn check_locks<'r>(
 ) -> Result<()> {
     for (key, lock) in locks {
         let lock = lock.map_err(|error| incomplete(producer, key, error))?;
+
+        // A lock with an execution belongs to a run of cdkd, which records an import before it uses the value.
         if key == producer || lock.execution().is_some() || now > lock.expires_at() + SKEW {
             continue;
         }
@@ -391,6 +396,7 @@ pub(crate) fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
     }
     all.consumers.sort();
 
+    // Build the error as if the first producer had all consumers. For several producers, only its message is replaced.
     let Err(error) = refuse(first, &all, Intent::Destroy) else { return Ok(()) };
     if in_use.len() == 1 {
         return Err(error);

@@ -24,12 +24,12 @@ use crate::value::{Node, Secret};
 
 /// The key in a resource's metadata that names the unadopted resource it belongs to (`of`), and the update that wrote
 /// it last (`call`).
-const MARK: &str = "cdkd:remains";
+const OWNER_KEY: &str = "cdkd:remains";
 /// The key in the metadata of an import template that keeps the unadopted resources as they were before macros ran, as
 /// JSON text.
-const WRITTEN: &str = "cdkd:remains";
+const BEFORE_MACROS_KEY: &str = "cdkd:remains";
 /// The prefix of the outputs that expose the attributes of unadopted resources.
-const OUTPUTS: &str = "CdkdRemains";
+const OUTPUT_PREFIX: &str = "CdkdRemains";
 
 /// The location of an unadopted resource. The state record stores it as `stack#LogicalId`, in the field that otherwise
 /// has the name of the single-resource stack.
@@ -56,7 +56,8 @@ impl<'a> Address<'a> {
         attribute_store::name(&self.to_string())
     }
 
-    /// Adds that secret to the template that the single-resource stack of the resource would have.
+    /// Adds the [`Self::probe_secret`] to the single-resource template, with a *probe* for each attribute in `used`: an
+    /// expression that copies the attribute into the secret.
     pub fn add_probes(self, template: &mut Value, used: &[UsedAttribute]) {
         if used.is_empty() {
             return;
@@ -87,6 +88,7 @@ impl<'a> Address<'a> {
 /// CloudFormation does not resolve references to secrets for a custom resource. So a secret attribute of another
 /// resource is written as `Fn::GetAtt`, which works only if that resource is in the same stack.
 pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Option<Value> {
+    // A template cannot express a secret of another account or region, or one that has only a mask.
     if properties
         .secrets()
         .iter()
@@ -95,19 +97,23 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
         return None;
     }
 
+    // Pair each secret attribute in this stack, as the record has it, with the `Fn::GetAtt` that returns it.
     let mut hidden = Vec::new();
     for (_, state) in record.resource_states() {
         let Some(source) = Address::from_state(state).filter(|source| source.stack == stack) else {
             continue;
         };
-        for (name, value) in state.attributes().into_iter().filter(|(_, value)| has_hidden_part(value)) {
+        for (name, value) in
+            state.attributes().into_iter().filter(|(_, value)| refers_to_attribute_store(value))
+        {
             hidden.push((value, json!({ "Fn::GetAtt": [source.logical_id, name] })));
         }
     }
-    Some(with_expressions(&properties.stored().ok()?, &hidden)).filter(|written| !has_hidden_part(written))
+    Some(with_expressions(&properties.stored().ok()?, &hidden))
+        .filter(|written| !refers_to_attribute_store(written))
 }
 
-fn has_hidden_part(value: &Value) -> bool {
+fn refers_to_attribute_store(value: &Value) -> bool {
     crate::json::strings(value).any(|text| named_in(text).is_some())
 }
 
@@ -133,12 +139,12 @@ fn with_expressions(value: &Value, attributes: &[(Value, Value)]) -> Value {
 }
 
 fn prefix_of_outputs(logical_id: &str) -> String {
-    format!("{OUTPUTS}{}", digest(&json!(logical_id)))
+    format!("{OUTPUT_PREFIX}{}", digest(&json!(logical_id)))
 }
 
 /// Whether a resource of a template is unadopted, or is a helper of an unadopted resource.
 pub(super) fn is_unadopted(resource: &Value) -> bool {
-    resource["Metadata"][MARK].is_object()
+    resource["Metadata"][OWNER_KEY].is_object()
 }
 
 /// The unadopted resources of a stack, with their outputs.
@@ -151,12 +157,12 @@ pub struct UnadoptedResources {
 impl UnadoptedResources {
     pub fn from_template(template: &Value) -> Self {
         let written: Option<Value> =
-            template["Metadata"][WRITTEN].as_str().and_then(|text| text.parse().ok());
+            template["Metadata"][BEFORE_MACROS_KEY].as_str().and_then(|text| text.parse().ok());
         let template = written.as_ref().unwrap_or(template);
         let section = |name: &str| template[name].as_object().cloned().unwrap_or_default();
         let mut unadopted = Self { resources: section("Resources"), outputs: section("Outputs") };
         unadopted.resources.retain(|_, resource| is_unadopted(resource));
-        unadopted.outputs.retain(|name, _| name.starts_with(OUTPUTS));
+        unadopted.outputs.retain(|name, _| name.starts_with(OUTPUT_PREFIX));
         unadopted
     }
 
@@ -197,7 +203,8 @@ impl UnadoptedResources {
                 resource["UpdateReplacePolicy"] = json!(policy);
             }
             let own = json!({ TRANSFORM: template[TRANSFORM], "Resources": { logical_id: resource } });
-            unadopted.insert(logical_id, &own, "");
+            let no_update_yet = "";
+            unadopted.insert(logical_id, &own, no_update_yet);
         }
         Ok(unadopted)
     }
@@ -234,7 +241,8 @@ impl UnadoptedResources {
             let address = Address { stack: name, logical_id };
             record.resource_states().any(|(_, state)| Address::from_state(state) == Some(address))
         };
-        let owners = self.resources.values().filter_map(|resource| resource["Metadata"][MARK]["of"].as_str());
+        let owners =
+            self.resources.values().filter_map(|resource| resource["Metadata"][OWNER_KEY]["of"].as_str());
         let Some(unrecorded) = owners.into_iter().find(|owner| !is_on_record(owner)) else { return Ok(()) };
         let message = format!(
             "the stack cannot go back to CloudFormation yet. `{unrecorded}` has stayed in the CloudFormation \
@@ -285,7 +293,7 @@ impl UnadoptedResources {
             }
         }
 
-        template["Metadata"][WRITTEN] = self.add_to(json!({})).to_string().into();
+        template["Metadata"][BEFORE_MACROS_KEY] = self.add_to(json!({})).to_string().into();
         if let Some(sections) = template.as_object_mut() {
             sections.shift_remove(TRANSFORM);
         }
@@ -298,9 +306,9 @@ impl UnadoptedResources {
         self.remove(logical_id);
         for (name, resource) in template["Resources"].as_object().into_iter().flatten() {
             let mut resource = resource.clone();
-            resource["Metadata"] = json!({ MARK: { "of": logical_id, "call": call } });
+            resource["Metadata"] = json!({ OWNER_KEY: { "of": logical_id, "call": call } });
             if let Some(needed) = macros::needed_by(&resource, template) {
-                resource["Metadata"][MARK]["macro"] = json!(needed);
+                resource["Metadata"][OWNER_KEY]["macro"] = json!(needed);
             }
             if name == logical_id {
                 resource["DeletionPolicy"] = json!("Retain");
@@ -319,7 +327,7 @@ impl UnadoptedResources {
 
     /// Whether this update has written a resource last. CloudFormation returns to the earlier template if an update fails.
     pub fn is_written_by(&self, logical_id: &str, call: &str) -> bool {
-        self.resources.get(logical_id).is_some_and(|resource| resource["Metadata"][MARK]["call"] == call)
+        self.resources.get(logical_id).is_some_and(|resource| resource["Metadata"][OWNER_KEY]["call"] == call)
     }
 
     /// Makes the next change towards removing a resource from the stack. CloudFormation applies the `DeletionPolicy` of
@@ -329,7 +337,7 @@ impl UnadoptedResources {
             Some(resource) if resource["DeletionPolicy"] != deletion_policy => {
                 resource["DeletionPolicy"] = json!(deletion_policy);
                 // CloudFormation may ignore an update that changes only a policy.
-                resource["Metadata"][MARK]["call"] = json!(deletion_policy);
+                resource["Metadata"][OWNER_KEY]["call"] = json!(deletion_policy);
             }
             _ => self.remove(logical_id),
         }
@@ -337,15 +345,17 @@ impl UnadoptedResources {
 
     fn remove(&mut self, logical_id: &str) {
         let prefix = prefix_of_outputs(logical_id);
-        self.resources.retain(|_, resource| resource["Metadata"][MARK]["of"] != logical_id);
+        self.resources.retain(|_, resource| resource["Metadata"][OWNER_KEY]["of"] != logical_id);
         self.outputs.retain(|name, _| !name.starts_with(&prefix));
     }
 }
 
+/// Returns the macro that a resource needs, as [`UnadoptedResources::insert`] has noted it.
 fn macro_of(resource: &Value) -> Option<&str> {
-    resource["Metadata"][MARK]["macro"].as_str()
+    resource["Metadata"][OWNER_KEY]["macro"].as_str()
 }
 
+/// Whether an expression has no intrinsic function.
 fn is_literal(expression: &Value) -> bool {
     match expression {
         Value::Array(items) => items.iter().all(is_literal),

@@ -22,7 +22,7 @@ struct Limit {
 
 impl Limit {
     /// Returns how many of the first objects are within the limit.
-    fn fitting<'o>(&self, objects: impl Iterator<Item = &'o StoredObject>) -> usize {
+    fn count_fitting<'o>(&self, objects: impl Iterator<Item = &'o StoredObject>) -> usize {
         let mut bytes = 0;
         let fits = |object: &&StoredObject| {
             bytes += object.size;
@@ -41,23 +41,26 @@ pub struct Division<'u> {
 
 impl<'u> Division<'u> {
     pub fn new(unit: &'u Unit) -> Self {
+        // The objects of the current deploy never go into the backlog. They are the current objects of the state bucket, without
+        // the history and the older revisions.
         let current = unit.objects.iter().filter(|object| object.current);
         let earlier =
             objects_of_earlier_deploys(current.map(|object| (object.key.as_str(), object.modified)));
-        let is_deployed = |object: &StoredObject| {
+        let is_of_current_deploy = |object: &StoredObject| {
             object.current && object.version.is_some() && !earlier.contains(&object.key)
         };
 
         // Objects that were never examined come first, so that a daily scrub has them all among the recent objects. Next, the
         // versioned objects of the state bucket come before the documents of runs, which give no evidence.
         let mut others: Vec<(usize, &StoredObject)> =
-            unit.objects.iter().enumerate().filter(|(_, object)| !is_deployed(object)).collect();
+            unit.objects.iter().enumerate().filter(|(_, object)| !is_of_current_deploy(object)).collect();
         others.sort_by_key(|(_, object)| {
             (object.known, object.version.is_none(), !object.current, Reverse(object.modified))
         });
 
-        let fitting = RECENT.fitting(others.iter().map(|(_, object)| *object));
-        let in_backlog: BTreeSet<usize> = others[fitting..].iter().map(|(position, _)| *position).collect();
+        let recent_count = RECENT.count_fitting(others.iter().map(|(_, object)| *object));
+        let in_backlog: BTreeSet<usize> =
+            others[recent_count..].iter().map(|(position, _)| *position).collect();
 
         let mut division = Self { recent: Vec::new(), backlog: Vec::new() };
         for (position, object) in unit.objects.iter().enumerate() {
@@ -73,7 +76,7 @@ impl<'u> Division<'u> {
     /// Returns the slice of the backlog that begins at a position. It is empty only at the end.
     pub fn slice(&self, start: usize) -> &[&'u StoredObject] {
         let rest = self.backlog.get(start..).unwrap_or_default();
-        let length = SLICE.fitting(rest.iter().copied()).max(1);
+        let length = SLICE.count_fitting(rest.iter().copied()).max(1);
 
         rest.get(..length).unwrap_or_default()
     }

@@ -57,7 +57,7 @@ impl SecretVersions {
 /// A stack in which no secret stood in plain text.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CleanStack {
-    /// The newest version of each object, by its key.
+    /// For each S3 key, the id of the newest examined version, or its `ETag`.
     pub objects: BTreeMap<String, String>,
     pub secrets: Vec<SecretVersions>,
 }
@@ -70,7 +70,7 @@ impl CleanStack {
     ) -> Self {
         let mut newest = BTreeMap::new();
         for object in objects.into_iter().filter(|object| object.version.is_some()) {
-            newest.entry(object.key.clone()).or_insert_with(|| object.mark().to_owned());
+            newest.entry(object.key.clone()).or_insert_with(|| object.version_or_etag().to_owned());
         }
         Self { objects: newest, secrets }
     }
@@ -78,9 +78,10 @@ impl CleanStack {
     /// Sets `known` on the versions that were already examined: the remembered version of each object, and all older ones. The
     /// versions have to be ordered from newest to oldest.
     pub(crate) fn mark_known(&self, objects: &mut [StoredObject]) {
+        // The key whose remembered version the loop has reached. All further versions of this key are older.
         let mut examined_key: Option<String> = None;
         for object in objects {
-            if self.objects.get(&object.key).is_some_and(|newest| newest == object.mark()) {
+            if self.objects.get(&object.key).is_some_and(|newest| newest == object.version_or_etag()) {
                 examined_key = Some(object.key.clone());
             }
             object.known = examined_key.as_ref() == Some(&object.key);
@@ -138,17 +139,17 @@ impl CleanStacks {
     }
 
     pub fn to_bytes(&self, region: &Region) -> Vec<u8> {
-        let mut numbers: BTreeMap<&SecretVersions, usize> = BTreeMap::new();
+        let mut position_by_secret: BTreeMap<&SecretVersions, usize> = BTreeMap::new();
         let mut secrets = Vec::new();
         let mut stacks = BTreeMap::new();
         for (name, stack) in &self.stacks {
             let mut positions = Vec::with_capacity(stack.secrets.len());
             for secret in &stack.secrets {
-                let number = *numbers.entry(secret).or_insert_with(|| {
+                let position = *position_by_secret.entry(secret).or_insert_with(|| {
                     secrets.push(secret.clone());
                     secrets.len() - 1
                 });
-                positions.push(number);
+                positions.push(position);
             }
             stacks.insert(name.clone(), DocumentStack { objects: stack.objects.clone(), secrets: positions });
         }

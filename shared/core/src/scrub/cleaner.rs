@@ -3,6 +3,9 @@
 //!
 //! If the template has a secret at the same path, the text is matched against the template. Otherwise it is searched for all
 //! known plaintexts. A plaintext stays if an [`Obstacle`] forbids its removal, for example because it is part of a physical id.
+//!
+//! The caller walks through its document with [`Cleaner::enter`] and [`Cleaner::leave`]. It passes values to
+//! [`Cleaner::clean_node`], and names, which must not change, to [`Cleaner::report_name`]. In the end it takes the `findings`.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +22,9 @@ use crate::value::{MASK, Node, Piece, Secret, Text};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     pub secret: Secret,
-    /// The indexes of the matching plaintexts in the list from which the redactor was made. It is empty if the value is unknown,
-    /// and only the template shows that the text is a secret.
+    /// Which plaintexts matched, as indexes into the list of secret values that the caller gave to the [`Redactor`]. The report
+    /// uses them to tell a current value from a rotated one. The list is empty if no known value was matched, as when only the
+    /// template shows that the text is a secret.
     pub numbers: Vec<usize>,
     /// The location in the document, such as `resources.Db.properties.Password`, without plaintexts.
     pub location: String,
@@ -29,11 +33,12 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// Whether the text is no leak, but an ordinary value that happens to equal the secret.
     pub fn is_by_chance(&self) -> bool {
         matches!(self.stays, Some(Obstacle::Chance | Obstacle::InOutput))
     }
 
-    /// Whether versions and revisions that have the plaintext may be deleted for it.
+    /// Whether this is certainly a leak. Only then may the scrub delete old S3 versions and revisions that contain it.
     pub fn is_certain(&self) -> bool {
         !self.is_by_chance() && self.stays != Some(Obstacle::OnlyLooksRandom)
     }
@@ -55,7 +60,8 @@ pub enum Obstacle {
     Chance,
     /// The app shows the value in an output. It is treated as an ordinary setting as long as that output exists.
     InOutput,
-    /// The app does not refer to the field, and nothing says that it is a credential. It may be a public id.
+    /// The text is a random-looking field of a JSON secret. The app refers only to other fields of that secret, and nothing says
+    /// that this one is a credential. It may be a public id.
     OnlyLooksRandom,
 }
 
@@ -94,7 +100,7 @@ pub enum Field<'f> {
     /// A value that AWS has returned. A reference in it would be taken for text (requirement S15), so a plaintext is masked,
     /// unless the property in the same place has a reference.
     FromAws,
-    /// A text of a template, or of a document that was made from one.
+    /// A text in a stored document other than a state record, such as a template, a plan or a journal.
     Written,
     /// Any other value: an output, a parameter, a tag.
     Other,
@@ -102,9 +108,11 @@ pub enum Field<'f> {
 
 /// Replaces plaintexts, and remembers what it has found.
 pub(crate) struct Cleaner<'c> {
+    /// Knows the plaintexts, and finds them in a text.
     redactor: &'c Redactor,
     /// The secrets whose values can no longer be read. Only the template shows where they are.
     lost: &'c BTreeSet<Secret>,
+    /// Knows where the texts of the stack come from, and so decides whether a match is a leak or has to stay.
     evidence: &'c Evidence,
     pub findings: Vec<Finding>,
     /// The keys and indices that lead to the current value.
@@ -134,52 +142,60 @@ impl<'c> Cleaner<'c> {
         done
     }
 
-    /// Looks for a secret whose plaintext has the digest `wanted`, and notes it, because a short secret could be guessed from its
-    /// digest. Returns the secret if the digest may be replaced.
-    pub fn digest(&mut self, wanted: &str, digest: impl Fn(&str) -> String) -> Option<Secret> {
-        let plain = self.redactor.with_digest(wanted, digest)?;
+    /// Reports a digest that was computed from a plaintext, because a short secret could be guessed from it. `digest` is the hash
+    /// function. Returns the secret if the caller may replace the digest.
+    pub fn report_digest(&mut self, stored_digest: &str, digest: impl Fn(&str) -> String) -> Option<Secret> {
+        let plain = self.redactor.plaintext_with_digest(stored_digest, digest)?;
         let found = self.redactor.find(plain).pop()?;
         let secret = self.secret_of(&found)?;
         let stays = self.evidence.obstacle(&secret, plain, found.sensitivity);
-        self.note(&secret, found.numbers, stays);
+        self.add_finding(&secret, found.numbers, stays);
         stays.is_none().then_some(secret)
     }
 
-    /// Notes a plaintext that the caller has removed.
-    pub fn removed(&mut self, secret: &Secret) {
-        self.note(secret, Vec::new(), None);
+    /// Reports a plaintext that the caller has removed itself.
+    pub fn report_removed(&mut self, secret: &Secret) {
+        self.add_finding(secret, Vec::new(), None);
     }
 
-    /// Adds a finding for the current place.
-    fn note(&mut self, secret: &Secret, numbers: Vec<usize>, stays: Option<Obstacle>) {
-        // A key may have the plaintext of a secret, and the place becomes a part of the report.
+    /// Adds a finding at the current path.
+    fn add_finding(&mut self, secret: &Secret, numbers: Vec<usize>, stays: Option<Obstacle>) {
+        // A key may have the plaintext of a secret, and the path becomes a part of the report.
         let location = self.redactor.text(&self.path.join("."));
         self.findings.push(Finding { secret: secret.clone(), numbers, location, stays });
     }
 
-    /// Notes the plaintexts in a name. A name is never changed (requirement S10), and a plain word in it is not taken for a
-    /// secret.
-    pub fn name(&mut self, name: &str, why: Obstacle) {
+    /// Reports the plaintexts in a name. A name is never changed (requirement S10), and a plain word in it is not taken for a
+    /// secret. The findings get `default_obstacle`, unless the evidence has another reason why the plaintext stays.
+    pub fn report_name(&mut self, name: &str, default_obstacle: Obstacle) {
         for found in self.redactor.find(name) {
             if let Some(secret) = self.secret_of(&found)
                 && !is_common(name.get(found.range.clone()).unwrap_or_default())
             {
-                self.note_in_name(name, &secret, found, why);
+                self.add_finding_in_name(name, &secret, found, default_obstacle);
             }
         }
     }
 
-    fn note_in_name(&mut self, name: &str, secret: &Secret, found: Found<'_>, why: Obstacle) {
+    fn add_finding_in_name(
+        &mut self,
+        name: &str,
+        secret: &Secret,
+        found: Found<'_>,
+        default_obstacle: Obstacle,
+    ) {
         let obstacle =
             self.evidence.obstacle(secret, name.get(found.range).unwrap_or_default(), found.sensitivity);
-        self.note(secret, found.numbers, obstacle.or(Some(why)));
+        self.add_finding(secret, found.numbers, obstacle.or(Some(default_obstacle)));
     }
 
-    /// Returns whether a name contains plaintexts, and notes them as removed. The caller has to drop the name.
-    pub(crate) fn drops_name(&mut self, name: &str) -> bool {
+    /// Reports the plaintexts in a name whose whole entry can be dropped from the document. Returns `true` if the name has a
+    /// leak. The findings then say that it was removed, so the caller has to drop the entry.
+    pub(crate) fn report_dropped_name(&mut self, name: &str) -> bool {
         let earlier_findings = self.findings.len();
-        self.name(name, Obstacle::Name);
+        self.report_name(name, Obstacle::Name);
 
+        // The new findings with `Obstacle::Name` are the real leaks: the evidence had no other explanation for them.
         let mut has_leak = false;
         for found in self
             .findings
@@ -193,36 +209,36 @@ impl<'c> Cleaner<'c> {
         has_leak
     }
 
-    /// Notes the plaintexts in the key of an output, as [`Self::name`]. The key may be the name of an export, which a
+    /// Reports the plaintexts in the key of an output. The key may be the name of an export, which a
     /// template can make of a secret. So a key that is a secret as a whole counts, even if it is a mere word.
-    pub fn output_key(&mut self, key: &str) {
-        let whole = self.redactor.find(key).into_iter().find(|found| found.range == (0..key.len()));
-        match whole.and_then(|found| Some((self.secret_of(&found)?, found))) {
-            Some((secret, found)) => self.note_in_name(key, &secret, found, Obstacle::Name),
-            None => self.name(key, Obstacle::Name),
+    pub fn report_output_key(&mut self, key: &str) {
+        let whole_key = self.redactor.find(key).into_iter().find(|found| found.range == (0..key.len()));
+        match whole_key.and_then(|found| Some((self.secret_of(&found)?, found))) {
+            Some((secret, found)) => self.add_finding_in_name(key, &secret, found, Obstacle::Name),
+            None => self.report_name(key, Obstacle::Name),
         }
     }
 
-    /// Notes the secrets that are still in a cleaned value, in any key or text, unless they are known to stay.
-    pub fn leftovers(&mut self, node: &Node) {
+    /// The final check of a cleaned value: reports the plaintexts that are still in any of its keys or texts.
+    pub fn report_remaining(&mut self, node: &Node) {
         match node {
             Node::Text(text) => {
                 for piece in text.pieces() {
                     if let Piece::Plain(plain) = piece {
-                        self.leftover(plain);
+                        self.report_remaining_in_text(plain);
                     }
                 }
             }
             Node::List(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    self.within(&index.to_string(), |this| this.leftovers(item));
+                    self.within(&index.to_string(), |this| this.report_remaining(item));
                 }
             }
             Node::Map(map) => {
                 for (key, item) in map {
                     self.within(key, |this| {
-                        this.leftover(key);
-                        this.leftovers(item);
+                        this.report_remaining_in_text(key);
+                        this.report_remaining(item);
                     });
                 }
             }
@@ -230,11 +246,12 @@ impl<'c> Cleaner<'c> {
         }
     }
 
-    /// Notes the plaintexts in a text, unless an earlier finding already says that their secret stays.
-    fn leftover(&mut self, text: &str) {
+    /// Reports the plaintexts in a text, unless an earlier finding already says that their secret stays.
+    fn report_remaining_in_text(&mut self, text: &str) {
         let earlier_findings = self.findings.len();
-        self.name(text, Obstacle::Name);
+        self.report_name(text, Obstacle::Name);
 
+        // Take the new findings out again, and put back only those that tell something new.
         for found in self.findings.split_off(earlier_findings) {
             let is_alike = |other: &Finding| {
                 other.secret == found.secret && other.is_by_chance() == found.is_by_chance()
@@ -245,43 +262,51 @@ impl<'c> Cleaner<'c> {
         }
     }
 
-    /// Replaces the plaintexts in a value. `wanted` is the value that the template has in this place.
-    pub fn node(&mut self, node: Node, wanted: Option<&Node>, field: Field<'_>) -> Node {
+    /// Returns a value with its plaintexts replaced, and reports them. `in_template` is the template's value at the same path.
+    pub fn clean_node(&mut self, node: Node, in_template: Option<&Node>, field: Field<'_>) -> Node {
         match node {
             Node::Text(text) => {
-                let wanted = if let Some(Node::Text(wanted)) = wanted { Some(wanted) } else { None };
-                Node::Text(self.text(text, wanted, field))
+                let in_template =
+                    if let Some(Node::Text(in_template)) = in_template { Some(in_template) } else { None };
+                Node::Text(self.clean_text(text, in_template, field))
             }
             // A secret that consists of digits may have become a number. Elsewhere, a number is no secret.
-            Node::Number(number) => match wanted {
-                Some(Node::Text(wanted)) if wanted.secrets().next().is_some() => {
+            Node::Number(number) => match in_template {
+                Some(Node::Text(in_template)) if in_template.secrets().next().is_some() => {
                     let text = Text::plain(number.to_string());
-                    let cleaned = self.text(text.clone(), Some(wanted), field);
+                    let cleaned = self.clean_text(text.clone(), Some(in_template), field);
                     if cleaned == text { Node::Number(number) } else { Node::Text(cleaned) }
                 }
                 _ => Node::Number(number),
             },
             Node::List(items) => {
-                let wanted_children =
-                    if let Some(Node::List(wanted)) = wanted { wanted.as_slice() } else { &[] };
+                let template_children = if let Some(Node::List(in_template)) = in_template {
+                    in_template.as_slice()
+                } else {
+                    &[]
+                };
 
                 let mut cleaned = Vec::new();
                 for (index, item) in items.into_iter().enumerate() {
-                    let wanted =
-                        crate::secrets::redactor::find_counterpart(&item.preview(), index, wanted_children);
-                    cleaned.push(self.within(&index.to_string(), |this| this.node(item, wanted, field)));
+                    let in_template =
+                        crate::secrets::redactor::find_counterpart(&item.preview(), index, template_children);
+                    cleaned.push(
+                        self.within(&index.to_string(), |this| this.clean_node(item, in_template, field)),
+                    );
                 }
                 Node::List(cleaned)
             }
             Node::Map(map) => {
-                let wanted_children = if let Some(Node::Map(wanted)) = wanted { Some(wanted) } else { None };
+                let template_children =
+                    if let Some(Node::Map(in_template)) = in_template { Some(in_template) } else { None };
 
                 let mut cleaned = IndexMap::new();
                 for (key, item) in map {
-                    let wanted = wanted_children.and_then(|wanted_children| wanted_children.get(&key));
+                    let in_template =
+                        template_children.and_then(|template_children| template_children.get(&key));
                     let item = self.within(&key, |this| {
-                        this.name(&key, Obstacle::Name);
-                        this.node(item, wanted, field)
+                        this.report_name(&key, Obstacle::Name);
+                        this.clean_node(item, in_template, field)
                     });
                     cleaned.insert(key, item);
                 }
@@ -293,13 +318,13 @@ impl<'c> Cleaner<'c> {
 
     /// Replaces the plaintexts in a text. If the template has a secret in this text, the text is matched against the template.
     /// Otherwise it is searched for the values of secrets.
-    fn text(&mut self, text: Text, wanted: Option<&Text>, field: Field<'_>) -> Text {
+    fn clean_text(&mut self, text: Text, in_template: Option<&Text>, field: Field<'_>) -> Text {
         let stored = text.stored().unwrap_or_default();
-        if let Some(wanted) = wanted.filter(|wanted| wanted.secrets().next().is_some()) {
-            if wanted.stored().as_ref() == Some(&stored) {
+        if let Some(in_template) = in_template.filter(|in_template| in_template.secrets().next().is_some()) {
+            if in_template.stored().as_ref() == Some(&stored) {
                 return text;
             }
-            if let Some(parts) = self.split_like_template(&stored, wanted.pieces()) {
+            if let Some(parts) = self.split_like_template(&stored, in_template.pieces()) {
                 return self.replace_by_position(parts, field);
             }
         }
@@ -309,7 +334,7 @@ impl<'c> Cleaner<'c> {
             match piece {
                 Piece::Plain(plain) => self.replace_by_value(plain, field, &mut out),
                 // The plaintext of a secret may itself look like a reference (requirement S2).
-                Piece::Secret(secret) if self.is_plaintext(secret) => {
+                Piece::Secret(secret) if self.is_plaintext_like_reference(secret) => {
                     self.replace_by_value(&secret.token, field, &mut out);
                 }
                 other => out.push(other.clone()),
@@ -319,7 +344,7 @@ impl<'c> Cleaner<'c> {
     }
 
     /// Whether a text that looks like a reference is the value of a secret.
-    fn is_plaintext(&self, secret: &Secret) -> bool {
+    fn is_plaintext_like_reference(&self, secret: &Secret) -> bool {
         let found = self.redactor.find(&secret.token);
         found.iter().any(|found| found.exact && found.range == (0..secret.token.len()))
     }
@@ -338,7 +363,8 @@ impl<'c> Cleaner<'c> {
         None
     }
 
-    /// Returns the beginnings of a text that a piece of the template may stand for, each with its length, the most likely first.
+    /// Returns the prefixes of `text` that one piece of the template may stand for, each with its length. Exact matches come
+    /// first. If the piece can have any length, all prefixes follow, from the shortest to the longest.
     fn candidates<'t>(&self, text: &'t str, piece: &Piece) -> impl Iterator<Item = (usize, Part<'t>)> {
         let beginning = |expected: &str| text.get(..expected.len()).filter(|start| *start == expected);
         let mut exact = Vec::new();
@@ -353,7 +379,7 @@ impl<'c> Cleaner<'c> {
                 let as_reference = beginning(&secret.token).map(|part| (part, None));
                 let as_plaintext = self
                     .redactor
-                    .at_start(text, secret)
+                    .plaintexts_at_start(text, secret)
                     .into_iter()
                     .map(|(part, number)| (part, Some(number)));
                 for (part, number) in as_reference.into_iter().chain(as_plaintext) {
@@ -383,7 +409,7 @@ impl<'c> Cleaner<'c> {
                 Part::Text(text) => self.replace_by_value(text, field, &mut out),
                 Part::Secret { secret, part, number } => {
                     if part != secret.token {
-                        self.note(&secret, number.into_iter().collect(), None);
+                        self.add_finding(&secret, number.into_iter().collect(), None);
                     }
                     out.push(Piece::Secret(secret));
                 }
@@ -405,18 +431,18 @@ impl<'c> Cleaner<'c> {
                 continue;
             }
 
-            let is_fixed = matches!(field, Field::Property(schema) if self.is_create_only(schema));
+            let is_create_only = matches!(field, Field::Property(schema) if self.is_create_only(schema));
             let obstacle = self.evidence.obstacle(&secret, part, found.sensitivity);
-            let stays = obstacle.or(is_fixed.then_some(Obstacle::CreateOnly));
-            self.note(&secret, found.numbers, stays);
+            let stays = obstacle.or(is_create_only.then_some(Obstacle::CreateOnly));
+            self.add_finding(&secret, found.numbers, stays);
             if stays.is_some() {
                 continue;
             }
 
             out.push(Piece::Plain(text.get(copied..found.range.start).unwrap_or_default().to_owned()));
             // A reference stands for the plaintext as it is, and not for another form of it.
-            let whole = found.exact && !matches!(field, Field::FromAws);
-            out.push(if whole { Piece::Secret(secret) } else { Piece::Plain(MASK.to_owned()) });
+            let can_be_reference = found.exact && !matches!(field, Field::FromAws);
+            out.push(if can_be_reference { Piece::Secret(secret) } else { Piece::Plain(MASK.to_owned()) });
             copied = found.range.end;
         }
         out.push(Piece::Plain(text.get(copied..).unwrap_or_default().to_owned()));
@@ -425,7 +451,7 @@ impl<'c> Cleaner<'c> {
     /// Returns the secret to which a plaintext belongs. If several secrets have it, it is the first one, and the next
     /// deploy of the stack corrects the record if it was another.
     fn secret_of(&self, found: &Found<'_>) -> Option<Secret> {
-        found.secret.or_else(|| self.redactor.secret(*found.numbers.first()?)).cloned()
+        found.secret.or_else(|| self.redactor.secret_by_number(*found.numbers.first()?)).cloned()
     }
 
     /// Whether the current property, or a part of it, is fixed when the resource is created, or says how a secret is generated.
@@ -439,10 +465,11 @@ impl<'c> Cleaner<'c> {
     }
 }
 
-/// A part of a text that was divided like the template.
+/// The part of a stored text that corresponds to one piece of the template's text.
 enum Part<'t> {
     Text(&'t str),
-    /// `number` is the position of the plaintext among those with which the redactor was made, if it is known.
+    /// The template has `secret` where the stored text has `part`. If that is a known plaintext, `number` is its index, as in
+    /// [`Finding::numbers`].
     Secret {
         secret: Secret,
         part: &'t str,

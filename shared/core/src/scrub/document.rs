@@ -14,7 +14,7 @@ use crate::secrets::redactor::Redactor;
 use crate::value::{Node, Secret};
 
 /// The keys whose values name something.
-const NAMES: [&str; 14] = [
+const IDENTIFIER_KEYS: [&str; 14] = [
     "Type",
     "execution",
     "identifier",
@@ -31,7 +31,8 @@ const NAMES: [&str; 14] = [
     "waitedFor",
 ];
 
-/// Replaces the plaintexts in a document. Returns the findings, and the new document unless it is as it was.
+/// Replaces the plaintexts in a document. Returns the findings, and the new document if anything was replaced.
+/// `lost` has the secrets whose values can no longer be read.
 ///
 /// A document that is not JSON, such as the text of a plan, is one text.
 pub fn clean(
@@ -48,7 +49,7 @@ pub fn clean(
     };
 
     let mut replaced = document.clone();
-    visit(&mut replaced, &mut cleaner);
+    clean_in_place(&mut replaced, &mut cleaner);
     if replaced == document {
         return (cleaner.findings, None);
     }
@@ -58,7 +59,7 @@ pub fn clean(
     (cleaner.findings, body.ok())
 }
 
-fn visit(value: &mut Value, cleaner: &mut Cleaner<'_>) {
+fn clean_in_place(value: &mut Value, cleaner: &mut Cleaner<'_>) {
     match value {
         Value::String(text) => {
             if let Some(replaced) = cleaned_text(text, cleaner) {
@@ -68,19 +69,19 @@ fn visit(value: &mut Value, cleaner: &mut Cleaner<'_>) {
         Value::Array(items) => {
             for (index, item) in items.iter_mut().enumerate() {
                 cleaner.enter(&index.to_string());
-                visit(item, cleaner);
+                clean_in_place(item, cleaner);
                 cleaner.leave();
             }
         }
         Value::Object(map) => {
             for (key, item) in map {
                 cleaner.enter(key);
-                cleaner.name(key, Obstacle::Name);
+                cleaner.report_name(key, Obstacle::Name);
                 match item {
-                    Value::String(name) if NAMES.contains(&key.as_str()) => {
-                        cleaner.name(name, Obstacle::Identifier);
+                    Value::String(name) if IDENTIFIER_KEYS.contains(&key.as_str()) => {
+                        cleaner.report_name(name, Obstacle::Identifier);
                     }
-                    _ => visit(item, cleaner),
+                    _ => clean_in_place(item, cleaner),
                 }
                 cleaner.leave();
             }
@@ -92,7 +93,7 @@ fn visit(value: &mut Value, cleaner: &mut Cleaner<'_>) {
 /// Returns a text without its plaintexts, or `None` if it has none.
 fn cleaned_text(text: &str, cleaner: &mut Cleaner<'_>) -> Option<String> {
     let node = Node::text(text);
-    let replaced = cleaner.node(node.clone(), None, Field::Written);
+    let replaced = cleaner.clean_node(node.clone(), None, Field::Written);
     if replaced == node {
         return None;
     }

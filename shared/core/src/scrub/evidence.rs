@@ -7,6 +7,9 @@
 //!
 //! cdkd itself always writes references. A value in its own documents has therefore come from the app, from AWS or from the
 //! handler of a custom resource. Only a record that another tool has written can have leaked it.
+//!
+//! The scrub first fills it with [`Evidence::add_stack`] and [`Evidence::add_version`]. The cleaner then asks `obstacle` about
+//! each match.
 
 use std::collections::BTreeSet;
 
@@ -32,22 +35,22 @@ use crate::value::Secret;
 #[derive(Clone, Default)]
 pub struct Evidence {
     /// What AWS shows to everybody: the account, the region, and the identifiers and attributes that it has chosen.
-    public: KnownTexts,
+    public_ids: KnownTexts,
     /// What a deploy of the same app starts from: its templates and parameters, and the attributes of handlers that they use.
-    inputs: KnownTexts,
+    deploy_inputs: KnownTexts,
     /// The properties and outputs that the last deploy has computed.
     computed: KnownTexts,
-    /// See [`declared_outputs`].
+    /// The values that the app shows in outputs on purpose. See [`declared_outputs`].
     declared_outputs: BTreeSet<String>,
     /// Every text that is known to have another source than a secret, including the texts of earlier deploys.
     explained: KnownTexts,
     /// The ids and the attributes that handlers have chosen themselves.
-    returned: KnownTexts,
+    chosen_by_handlers: KnownTexts,
     /// What other tools have written into records.
-    foreign: KnownTexts,
+    from_other_tools: KnownTexts,
     has_foreign_records: bool,
     /// The references in outputs. Before a scrub, their plaintexts may have been passed on to other stacks.
-    in_outputs: BTreeSet<String>,
+    references_in_outputs: BTreeSet<String>,
     /// When the documents of a run are examined, the results of the search in the stacks.
     pub in_stacks: StackVerdicts,
 }
@@ -55,6 +58,7 @@ pub struct Evidence {
 /// The dynamic references whose values were found in the documents of stacks.
 #[derive(Clone, Default)]
 pub struct StackVerdicts {
+    /// The references whose values were judged to be leaks.
     pub leaked: BTreeSet<String>,
     /// The references whose values were judged to be ordinary settings.
     pub settings: BTreeSet<String>,
@@ -74,7 +78,7 @@ impl Evidence {
     pub fn new(account: &Account, region: &Region) -> Self {
         let mut evidence = Self::default();
         for text in [account.as_str(), region.as_str(), region.partition().url_suffix] {
-            evidence.public.add(text);
+            evidence.public_ids.add(text);
         }
         evidence
     }
@@ -89,15 +93,18 @@ impl Evidence {
             // AWS or a handler has generated this secret. A handler's value cannot be read again, so it must not be masked while
             // a resource still uses it.
             let is_needed = schema::is_custom(&minted.type_name) && self.computed.contains(part);
-            return (is_needed || self.inputs.contains(part)).then_some(Obstacle::InApp);
+            return (is_needed || self.deploy_inputs.contains(part)).then_some(Obstacle::InApp);
         }
 
+        // The value is a setting in a JSON secret, and the app does not even refer to that field.
         if sensitivity == Sensitivity::OtherSetting {
             return Some(Obstacle::Chance);
         }
 
         // The value is a public id, which somebody has copied into the secret.
-        if self.public.contains(part) || self.returned.contains(part) && may_be_returned_id(secret, part) {
+        if self.public_ids.contains(part)
+            || self.chosen_by_handlers.contains(part) && may_be_returned_id(secret, part)
+        {
             return Some(Obstacle::Chance);
         }
 
@@ -107,7 +114,7 @@ impl Evidence {
             return Some(Obstacle::Chance);
         }
 
-        let is_from_other_tool = self.foreign.contains(part) || has_leaked;
+        let is_from_other_tool = self.from_other_tools.contains(part) || has_leaked;
         let is_credential = sensitivity == Sensitivity::Credential;
 
         // A setting or a plain word is a leak only if nothing else explains it.
@@ -117,7 +124,8 @@ impl Evidence {
         }
 
         // An app that shows a field in an output treats it as a setting, unless the value has come from another stack.
-        let may_be_imported = self.foreign.contains(part) || self.in_outputs.contains(&secret.token);
+        let may_be_imported =
+            self.from_other_tools.contains(part) || self.references_in_outputs.contains(&secret.token);
         if self.declared_outputs.contains(part)
             && may_be_setting(secret, part)
             && !may_be_imported
@@ -133,7 +141,7 @@ impl Evidence {
         // The deployed app may need the value in plain text. That does not apply to an attribute that cdkd keeps in Secrets
         // Manager: it never changes, so its reference always means the same.
         let is_computed = self.computed.contains(part) && !may_be_imported && !is_kept(secret);
-        let is_deployed = self.inputs.contains(part) || is_computed;
+        let is_deployed = self.deploy_inputs.contains(part) || is_computed;
         is_deployed.then_some(Obstacle::InApp)
     }
 
@@ -143,6 +151,7 @@ impl Evidence {
         let record = match kind {
             Kind::Revision(_) => return self.explained.add_all(&document()),
             Kind::Record(key) => Record::parse(body, key).ok(),
+            // Only other tools have written records in this location.
             Kind::OldRecord(_) => None,
             _ => return,
         };
@@ -155,17 +164,17 @@ impl Evidence {
         let states = record.iter().flat_map(Record::resources).map(|(_, state)| state);
         if record.as_ref().is_some_and(is_written_by_cdkd) {
             self.explained.add_all(&document);
-            self.public.add_all(&document["stackName"]);
+            self.public_ids.add_all(&document["stackName"]);
             for state in states {
-                add_chosen_by_aws(&mut self.public, state);
-                add_chosen_by_handler(&mut self.returned, state);
+                add_chosen_by_aws(&mut self.public_ids, state);
+                add_chosen_by_handler(&mut self.chosen_by_handlers, state);
             }
             return;
         }
 
         // Another tool has written this record, so its texts may be leaks.
         self.has_foreign_records = true;
-        self.foreign.add_all(&document);
+        self.from_other_tools.add_all(&document);
         self.explained.add_all(&document["stackName"]);
         for state in states {
             add_chosen_by_aws(&mut self.explained, state);
@@ -187,29 +196,30 @@ impl Evidence {
         }
 
         // Each record names the document with its deployed templates.
-        let mut sources = BTreeSet::new();
+        let mut template_keys = BTreeSet::new();
         let mut has_revision = false;
         for (key, record) in &records {
             let Some(deploy) = record.deploy() else { continue };
             has_revision |= deploy.revision.is_some();
-            sources.insert(
+            template_keys.insert(
                 deploy
                     .revision
                     .map_or_else(|| key.kept_template(prefix), |digest| key.revision(prefix, &digest)),
             );
         }
 
-        let deployed = documents.iter().filter(|(object_key, _)| sources.contains(object_key));
+        let deployed = documents.iter().filter(|(object_key, _)| template_keys.contains(object_key));
         let deployed: Value =
             deployed.filter_map(|(_, body)| serde_json::from_slice::<Value>(body).ok()).collect();
         self.add_input(&deployed);
 
+        // Add what the deploy has computed from these templates.
         let templates = deployed.to_string();
         for (key, record) in &records {
             self.add_used_attributes(record, &templates);
 
             let outputs = Value::Object(record.outputs());
-            self.in_outputs
+            self.references_in_outputs
                 .extend(json::strings(&outputs).flat_map(find_all).map(|token| token.text.to_owned()));
             if has_revision && record.is_intact() {
                 self.computed.add_all(&outputs);
@@ -220,7 +230,7 @@ impl Evidence {
     }
 
     fn add_input(&mut self, input: &Value) {
-        self.inputs.add_all(input);
+        self.deploy_inputs.add_all(input);
         self.explained.add_all(input);
     }
 
@@ -229,9 +239,10 @@ impl Evidence {
         for (id, state) in record.resource_states().filter(|(_, state)| schema::is_custom(state.type_name()))
         {
             for (_, plain) in state.exposed_credentials() {
-                self.inputs.add(&plain);
+                self.deploy_inputs.add(&plain);
             }
             for (name, value) in state.attributes() {
+                // `templates` is compact JSON. An attribute is written as `["Id","Name"]` in `Fn::GetAtt`, or as `Id.Name`.
                 if templates.contains(&format!("{},\"{name}", json!(id)))
                     || templates.contains(&format!("{id}.{name}"))
                 {
@@ -252,7 +263,7 @@ pub fn declared_outputs(key: &RecordKey, record: &Record) -> BTreeSet<String> {
     outputs.filter_map(|(_, value)| value.as_str().map(str::to_owned)).collect()
 }
 
-/// Adds the identifier of a resource, its ARNs, and its other attributes unless it has got a secret.
+/// Adds the texts that AWS has chosen for a resource: its ARNs, its identifiers and its read-only attributes.
 fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
     for arn in state.stored_attributes().into_iter().flat_map(json::strings).filter(|text| is_arn(text)) {
         texts.add(arn);
@@ -266,6 +277,8 @@ fn add_chosen_by_aws(texts: &mut KnownTexts, state: &ResourceState) {
         texts.add(&identifier);
     }
     let Some(schema) = schema::lookup(state.type_name()) else { return };
+
+    // The attributes of a resource that was given a secret may repeat that secret.
     if !state.lifted().secrets().is_empty() {
         return;
     }

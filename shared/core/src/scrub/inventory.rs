@@ -38,14 +38,14 @@ pub struct StoredObject {
     pub modified: Timestamp,
     /// Whether this is what a read of the object returns.
     pub current: bool,
-    /// Whether an earlier run has found this version clean.
+    /// Whether an earlier scrub has found this version clean.
     #[serde(default)]
     pub known: bool,
 }
 
 impl StoredObject {
     /// Returns the id of this version, or its `ETag` if it has no id.
-    pub fn mark(&self) -> &str {
+    pub fn version_or_etag(&self) -> &str {
         // All versions from before versioning was switched on are called `null`.
         self.version.as_deref().filter(|version| *version != "null").unwrap_or(&self.etag)
     }
@@ -76,7 +76,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Tells what an object is by its key. Returns `None` for locks, indexes and anything else that is not examined.
+    /// Tells what an object is by its key. Returns `None` for locks and anything else that is not examined.
     pub fn classify(key: &str, prefix: &str) -> Option<Self> {
         if let Some(rest) = key.strip_prefix("runs/") {
             return Self::classify_in_run(rest);
@@ -92,6 +92,8 @@ impl Kind {
                 return record_key(rest).map(if is_revision { Self::Revision } else { kind });
             }
         }
+
+        // Indexes and state records are directly below the prefix.
         let rest = strip_folder(key, prefix)?;
         if let Some(index) = rest.strip_prefix("_index/") {
             return index.split('/').next()?.parse().ok().map(Self::Index);
@@ -102,6 +104,7 @@ impl Kind {
         rest.ends_with("/state.json").then(|| record_key(rest).map(Self::Record))?
     }
 
+    /// Classifies a key in the runs bucket. `rest` follows `runs/`, and begins with the name of the run.
     fn classify_in_run(rest: &str) -> Option<Self> {
         let parts: Vec<&str> = rest.split('/').collect();
         let run = (*parts.first()?).to_owned();
@@ -170,7 +173,7 @@ pub struct Unit {
 }
 
 impl Unit {
-    /// Returns the objects that have to be searched in any case.
+    /// Returns the objects that are new since the last scrub, or all objects if a secret has been rotated.
     pub(crate) fn unsearched(&self) -> impl Iterator<Item = &StoredObject> {
         self.objects.iter().filter(|object| self.rotated || !object.known)
     }
@@ -223,7 +226,7 @@ impl Inventory {
         self.stacks.entry(root).or_default().push(object);
     }
 
-    /// Returns the stacks for which anything is stored.
+    /// Returns the root stacks for which anything is stored.
     pub fn stacks(&self) -> impl Iterator<Item = &RecordKey> {
         self.stacks.keys()
     }
@@ -233,7 +236,7 @@ impl Inventory {
         self.stacks.keys().map(|key| key.region.clone()).chain(self.indexes.keys().cloned()).collect()
     }
 
-    /// Returns the selected regions whose index has changed since an earlier run has corrected it.
+    /// Returns the selected regions whose index has changed since an earlier scrub has corrected it.
     pub fn changed_indexes(
         &self,
         selection: &Selection,
@@ -243,7 +246,8 @@ impl Inventory {
         for (region, objects) in &self.indexes {
             let is_selected = selection.region.as_ref().is_none_or(|selected| selected == region);
             let corrected_versions = clean.get(region).map(|clean| &clean.index);
-            let versions: BTreeSet<String> = objects.iter().map(|object| object.mark().to_owned()).collect();
+            let versions: BTreeSet<String> =
+                objects.iter().map(|object| object.version_or_etag().to_owned()).collect();
 
             if is_selected && corrected_versions != Some(&versions) {
                 changed.push(region.clone());
@@ -254,7 +258,7 @@ impl Inventory {
 
     /// Returns the units that have to be examined, and the number of stacks that have not changed since they were clean.
     ///
-    /// `clean` has what earlier runs have found, by region, and `is_rotated` says whether a secret has a value that they did
+    /// `clean` has what earlier scrubs have found, by region, and `is_rotated` says whether a secret has a value that they did
     /// not know.
     pub fn changed(
         self,
@@ -270,18 +274,20 @@ impl Inventory {
         let mut units = Vec::new();
         let mut unchanged = 0;
         for (owner, mut objects) in all.filter(|(owner, _)| selection.has(owner)) {
-            let earlier = match &owner {
+            let last_result = match &owner {
                 Owner::Stack(key) => clean.get(&key.region).and_then(|clean| clean.stacks.get(&key.stack)),
                 Owner::Run { .. } => None,
             };
 
             let mut secrets = Vec::new();
-            if let Some(earlier) = earlier {
-                earlier.mark_known(&mut objects);
-                secrets.clone_from(&earlier.secrets);
+            // Mark the objects that an earlier scrub has found clean as `known`.
+            if let Some(last_result) = last_result {
+                last_result.mark_known(&mut objects);
+                secrets.clone_from(&last_result.secrets);
             }
-            if earlier.is_some() || matches!(owner, Owner::Run { .. }) {
-                // Documents of runs never change.
+            if last_result.is_some() || matches!(owner, Owner::Run { .. }) {
+                // Objects without a version are documents of runs. They never change, so their time tells whether they were
+                // examined.
                 let until = clean.values().map(|clean| clean.runs_until).max().unwrap_or_default();
                 for object in objects.iter_mut().filter(|object| object.version.is_none()) {
                     object.known = object.modified < until;
@@ -295,14 +301,14 @@ impl Inventory {
             }
             // A record can only be examined together with its template, so the current documents are read again even if they are
             // known.
-            let earlier = objects_of_earlier_deploys(
+            let keys_of_earlier_deploys = objects_of_earlier_deploys(
                 objects
                     .iter()
                     .filter(|object| object.current)
                     .map(|object| (object.key.as_str(), object.modified)),
             );
             for object in objects.iter_mut().filter(|object| object.current && object.version.is_some()) {
-                object.known &= earlier.contains(&object.key);
+                object.known &= keys_of_earlier_deploys.contains(&object.key);
             }
             units.push(Unit { owner, objects, secrets, rotated });
         }
@@ -314,6 +320,8 @@ impl Inventory {
 /// from each other.
 pub fn batches(units: Vec<Unit>) -> Vec<Vec<Unit>> {
     let mut batches: Vec<Vec<Unit>> = Vec::new();
+
+    // The totals of the last batch.
     let mut objects = 0;
     let mut bytes = 0;
     let mut listed = 0;
@@ -341,6 +349,7 @@ pub fn batches(units: Vec<Unit>) -> Vec<Vec<Unit>> {
 }
 
 impl Selection {
+    /// Whether the input of the scrub selects a stack, or any stack of a run.
     fn has(&self, owner: &Owner) -> bool {
         match owner {
             Owner::Stack(key) => self.has_stack(key),

@@ -5,6 +5,10 @@
 //!
 //! This works on the JSON and not on a [`Record`](crate::state::Record), because plaintexts may also be in fields that cdkd does
 //! not know, and everything else has to stay as it is.
+//!
+//! Where the dynamic references in a stored string do not tell which of its parts are secrets, the record has a *note* about the
+//! string: in `outputTexts` for outputs, and in `metadata.cdkd.texts` for the properties of a resource. [`lift`] turns stored
+//! JSON and its notes into a [`Node`], in which secrets and text are apart.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -28,7 +32,7 @@ use crate::secrets::redactor::Redactor;
 use crate::state::ResourceState;
 use crate::value::{GeneratedSecret, MASK, Node, Secret};
 
-/// The fields that say which stack this is and in which version it was written.
+/// The fields that say which stack this is and in which version it was written. They are not cleaned.
 const STRUCTURE: [&str; 10] = [
     "checksum",
     "version",
@@ -67,6 +71,7 @@ pub fn parse(body: &[u8]) -> serde_json::Result<Map<String, Value>> {
     Ok([("imports".to_owned(), imports), ("outputReads".to_owned(), output_reads)].into_iter().collect())
 }
 
+/// Whether the bytes of a record mention the type of a custom resource.
 pub fn has_custom_resources(body: &[u8]) -> bool {
     ["Custom::", "::CustomResource"].iter().any(|mark| memchr::memmem::find(body, mark.as_bytes()).is_some())
 }
@@ -82,10 +87,13 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         }
 
         let Some(state) = ResourceState::from_value(value) else { continue };
+
+        // Attributes of a custom resource that are named like credentials.
         for (name, plain) in state.exposed_credentials() {
             found.push((generated(state.type_name(), state.id(), &name), Zeroizing::new(plain)));
         }
 
+        // A credential that is part of the physical id.
         let identifier = state.cloud_control_id().unwrap_or(PhysicalId::unknown());
         if let Some(plain) =
             SecretIdentifier::parse(state.type_name(), identifier).and_then(SecretIdentifier::credential)
@@ -93,6 +101,7 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
             found.push((credential_in(state.type_name(), identifier), Zeroizing::new(plain.to_owned())));
         }
 
+        // Attributes that AWS generates as secrets, unless they are already masked or replaced by a reference.
         for attribute in attributes {
             for field in ["attributes", "observedProperties"] {
                 let returned = schema::attribute(state.type_name(), &value[field], attribute);
@@ -108,6 +117,7 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
     found
 }
 
+/// Describes a secret that is an attribute of a resource. No dynamic reference leads to it, so a mask takes its place.
 fn generated(type_name: &str, identifier: &str, attribute: &str) -> Secret {
     let minted = GeneratedSecret {
         type_name: type_name.to_owned(),
@@ -157,7 +167,7 @@ fn resource_states(record: &Map<String, Value>) -> impl Iterator<Item = &Value> 
 /// Replaces the plaintexts in a record. `wanted` says where the template has which secret, and `lost` are the secrets of
 /// which no value can be read.
 ///
-/// Returns the findings, and the new record unless it is as it was.
+/// Returns the findings, and the new record if anything has changed.
 pub fn clean(
     record: &Map<String, Value>,
     wanted: &Wanted,
@@ -165,10 +175,11 @@ pub fn clean(
     lost: &BTreeSet<Secret>,
     evidence: &Evidence,
 ) -> (Vec<Finding>, Option<Map<String, Value>>) {
-    let mut work = RecordCleaner { cleaner: Cleaner::new(redactor, lost, evidence), wanted };
+    let mut walker = RecordCleaner { cleaner: Cleaner::new(redactor, lost, evidence), wanted };
     let mut cleaned = Map::new();
 
-    // Some physical ids end with a credential. It is removed from them, in whichever field they are.
+    // Some physical ids end with a credential. `conceal_all` removes it wherever such an id occurs, and calls back for each.
+    // Only the fields below report it: the notes just repeat the outputs.
     let mut notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
     for note in notes.values_mut() {
         conceal_all(note, &mut |_, _| {});
@@ -176,11 +187,13 @@ pub fn clean(
 
     for (name, value) in record {
         let mut value = value.clone();
-        work.within(name, |work| {
-            conceal_all(&mut value, &mut |type_name, id| work.cleaner.removed(&credential_in(type_name, id)));
+        walker.within(name, |walker| {
+            conceal_all(&mut value, &mut |type_name, id| {
+                walker.cleaner.report_removed(&credential_in(type_name, id))
+            });
         });
         if !STRUCTURE.contains(&name.as_str()) && name != "outputTexts" {
-            value = work.field(name, &value, &mut notes);
+            value = walker.clean_field(name, &value, &mut notes);
         }
         cleaned.insert(name.clone(), value);
     }
@@ -196,11 +209,11 @@ pub fn clean(
 
     // Report the plaintexts that remain in any field.
     for (name, value) in &cleaned {
-        work.cleaner.leftovers(&Node::Map([(name.clone(), lift(value, None))].into()));
+        walker.cleaner.report_remaining(&Node::Map([(name.clone(), lift(value, None))].into()));
     }
 
     let changed = cleaned != *record;
-    (work.cleaner.findings, changed.then_some(cleaned))
+    (walker.cleaner.findings, changed.then_some(cleaned))
 }
 
 /// Knows the fields of a record, and gives each to the [`Cleaner`] with what the template says about it.
@@ -211,48 +224,48 @@ struct RecordCleaner<'w> {
 
 impl RecordCleaner<'_> {
     /// Cleans one of the top-level fields. `notes` are those about the secrets in the outputs.
-    fn field(&mut self, name: &str, value: &Value, notes: &mut SecretNotes) -> Value {
+    fn clean_field(&mut self, name: &str, value: &Value, notes: &mut SecretNotes) -> Value {
         self.within(name, |this| match (name, value) {
-            ("resources", Value::Object(states)) => this.resources(states),
-            ("pendingDeletes", Value::Array(states)) => this.pending_deletes(states),
-            ("outputs" | "withdrawing", Value::Object(outputs)) => this.outputs(outputs, notes),
+            ("resources", Value::Object(states)) => this.clean_resources(states),
+            ("pendingDeletes", Value::Array(states)) => this.clean_pending_deletes(states),
+            ("outputs" | "withdrawing", Value::Object(outputs)) => this.clean_outputs(outputs, notes),
             // Consumers find their producer by these names, so they are only reported.
             ("imports", Value::Array(imports)) => {
                 for name in imports.iter().filter_map(|import| import["exportName"].as_str()) {
-                    this.cleaner.name(name, Obstacle::Name);
+                    this.cleaner.report_name(name, Obstacle::Name);
                 }
                 value.clone()
             }
-            ("outputReads" | "cfnOutputReads" | "cfnImports", Value::Array(reads)) => this.reads(reads),
-            ("deploy", Value::Object(deploy)) => this.deploy(deploy),
-            _ => this.value(value, None, Field::Other),
+            ("outputReads" | "cfnOutputReads" | "cfnImports", Value::Array(reads)) => this.clean_reads(reads),
+            ("deploy", Value::Object(deploy)) => this.clean_deploy(deploy),
+            _ => this.clean_value(value, None, Field::Other),
         })
     }
 
-    fn resources(&mut self, states: &Map<String, Value>) -> Value {
+    fn clean_resources(&mut self, states: &Map<String, Value>) -> Value {
         let mut cleaned = Map::new();
         for (address, state) in states {
             let wanted = self.wanted.resources.get(address);
-            cleaned.insert(address.clone(), self.within(address, |this| this.resource(state, wanted)));
+            cleaned.insert(address.clone(), self.within(address, |this| this.clean_resource(state, wanted)));
         }
         Value::Object(cleaned)
     }
 
-    fn pending_deletes(&mut self, states: &[Value]) -> Value {
+    fn clean_pending_deletes(&mut self, states: &[Value]) -> Value {
         let mut cleaned = Vec::new();
         for (index, state) in states.iter().enumerate() {
-            cleaned.push(self.within(&index.to_string(), |this| this.resource(state, None)));
+            cleaned.push(self.within(&index.to_string(), |this| this.clean_resource(state, None)));
         }
         Value::Array(cleaned)
     }
 
-    fn outputs(&mut self, outputs: &Map<String, Value>, notes: &mut SecretNotes) -> Value {
+    fn clean_outputs(&mut self, outputs: &Map<String, Value>, notes: &mut SecretNotes) -> Value {
         let mut cleaned = Map::new();
         for (key, value) in outputs {
             let wanted = self.wanted.outputs.get(key);
             let value = self.within(key, |this| {
-                this.cleaner.output_key(key);
-                this.output(value, wanted, key, notes)
+                this.cleaner.report_output_key(key);
+                this.clean_output(value, wanted, key, notes)
             });
             cleaned.insert(key.clone(), value);
         }
@@ -261,17 +274,18 @@ impl RecordCleaner<'_> {
 
     /// Cleans a list of references to other stacks that is only informative, so that its names may be masked. The name of a stack
     /// cannot be masked, so such an entry is removed.
-    fn reads(&mut self, reads: &[Value]) -> Value {
+    fn clean_reads(&mut self, reads: &[Value]) -> Value {
         let mut cleaned = Vec::new();
         for read in reads {
-            if self.cleaner.drops_name(read["sourceStack"].as_str().unwrap_or_default()) {
+            if self.cleaner.report_dropped_name(read["sourceStack"].as_str().unwrap_or_default()) {
                 continue;
             }
 
             let mut read = read.clone();
             for name in ["outputName", "exportName"] {
                 if let Some(text) = read.get_mut(name).filter(|text| text.is_string()) {
-                    *text = self.value(text, None, Field::FromAws);
+                    // `Field::FromAws` gives a mask instead of a reference.
+                    *text = self.clean_value(text, None, Field::FromAws);
                 }
             }
             cleaned.push(read);
@@ -280,20 +294,20 @@ impl RecordCleaner<'_> {
     }
 
     /// Cleans what the record says about the last deploy, such as its parameters and tags.
-    fn deploy(&mut self, deploy: &Map<String, Value>) -> Value {
+    fn clean_deploy(&mut self, deploy: &Map<String, Value>) -> Value {
         let mut cleaned = Map::new();
         for (name, value) in deploy {
             let value = self.within(name, |this| match (name.as_str(), value) {
                 ("stackId" | "revision" | "leftOver", _) => value.clone(),
-                ("builtOn", Value::Object(digests)) => this.built_on(digests),
-                _ => this.value(value, None, Field::Other),
+                ("builtOn", Value::Object(digests)) => this.clean_built_on(digests),
+                _ => this.clean_value(value, None, Field::Other),
             });
             cleaned.insert(name.clone(), value);
         }
         Value::Object(cleaned)
     }
 
-    /// Does some work one step further down in the document. Findings get their place from these steps.
+    /// Does some work one step further down in the document. Findings get their path from these steps.
     fn within<T>(&mut self, segment: &str, work: impl FnOnce(&mut Self) -> T) -> T {
         self.cleaner.enter(segment);
         let done = work(self);
@@ -302,21 +316,28 @@ impl RecordCleaner<'_> {
     }
 
     /// Cleans a value that has no notes about its secrets.
-    fn value(&mut self, value: &Value, wanted: Option<&Node>, field: Field<'_>) -> Value {
+    fn clean_value(&mut self, value: &Value, wanted: Option<&Node>, field: Field<'_>) -> Value {
         let node = match field {
             // What AWS returns has no references.
             Field::FromAws => Node::literal(value),
             _ => lift(value, None),
         };
-        let cleaned = self.cleaner.node(node.clone(), wanted, field);
+        let cleaned = self.cleaner.clean_node(node.clone(), wanted, field);
         if cleaned == node { value.clone() } else { cleaned.preview() }
     }
 
     /// Cleans an output, and the note about its secrets.
-    fn output(&mut self, value: &Value, wanted: Option<&Node>, key: &str, notes: &mut SecretNotes) -> Value {
+    fn clean_output(
+        &mut self,
+        value: &Value,
+        wanted: Option<&Node>,
+        key: &str,
+        notes: &mut SecretNotes,
+    ) -> Value {
+        // `lift` takes notes by JSON pointer, and the empty pointer stands for the whole value.
         let note_of_output = notes.get(key).map(|note| json!({ "": note }));
         let node = lift(value, note_of_output.as_ref());
-        let cleaned = self.cleaner.node(node.clone(), wanted, Field::Other);
+        let cleaned = self.cleaner.clean_node(node.clone(), wanted, Field::Other);
 
         if cleaned == node {
             return value.clone();
@@ -329,7 +350,7 @@ impl RecordCleaner<'_> {
     }
 
     /// Cleans a resource state. `wanted` are the properties that the template has for it.
-    fn resource(&mut self, value: &Value, wanted: Option<&IndexMap<String, Node>>) -> Value {
+    fn clean_resource(&mut self, value: &Value, wanted: Option<&IndexMap<String, Node>>) -> Value {
         let Some(fields) = value.as_object() else { return value.clone() };
         let mut state = fields.clone();
         let type_name = fields.get("resourceType").and_then(Value::as_str).unwrap_or_default();
@@ -338,7 +359,7 @@ impl RecordCleaner<'_> {
         });
 
         if let Some(id) = fields.get("physicalId").and_then(Value::as_str) {
-            self.within("physicalId", |this| this.cleaner.name(id, Obstacle::Identifier));
+            self.within("physicalId", |this| this.cleaner.report_name(id, Obstacle::Identifier));
         }
 
         // The properties come first: they say which secret AWS repeats.
@@ -346,15 +367,15 @@ impl RecordCleaner<'_> {
         let sent = lift(fields.get("properties").unwrap_or(&Value::Null), notes);
         let wanted = wanted.map(|wanted| Node::Map(wanted.clone()));
         let properties = self.within("properties", |this| {
-            this.cleaner.node(sent.clone(), wanted.as_ref(), Field::Property(&schema))
+            this.cleaner.clean_node(sent.clone(), wanted.as_ref(), Field::Property(&schema))
         });
 
         // If a property was cleaned, the notes about the secrets in the properties have to be renewed too.
         if properties != sent
-            && let Ok((marked, placeholders)) = SecretPlaceholders::substitute(&properties)
+            && let Ok((with_placeholders, placeholders)) = SecretPlaceholders::substitute(&properties)
         {
-            state.insert("properties".into(), placeholders.stored(&marked));
-            let notes = placeholders.notes(&marked);
+            state.insert("properties".into(), placeholders.stored(&with_placeholders));
+            let notes = placeholders.notes(&with_placeholders);
             if value["metadata"]["cdkd"].get("texts").and_then(Value::as_object) != Some(&notes)
                 && let Some(mut noted) = ResourceState::from_value(&Value::Object(state.clone()))
             {
@@ -369,7 +390,7 @@ impl RecordCleaner<'_> {
         let attempted =
             state.get_mut("metadata").and_then(|own| own.pointer_mut("/cdkd/attempted/properties"));
         if let Some(properties) = attempted {
-            *properties = self.within("attempted", |this| this.value(properties, None, Field::Other));
+            *properties = self.within("attempted", |this| this.clean_value(properties, None, Field::Other));
         }
 
         // All other fields of the resource state follow.
@@ -384,19 +405,19 @@ impl RecordCleaner<'_> {
                 // These attributes are only masked. A reference in the attributes of a custom resource would be passed on as
                 // literal text. And where cdkd has written the entry, it has already masked what is not visible anyway.
                 ("attributes", _) if schema::is_custom(type_name) || is_written_by_cdkd => {
-                    this.value(value, None, Field::FromAws)
+                    this.clean_value(value, None, Field::FromAws)
                 }
                 ("attributes" | "observedProperties", _) => {
-                    this.value(value, Some(&properties), Field::FromAws)
+                    this.clean_value(value, Some(&properties), Field::FromAws)
                 }
-                ("metadata", Value::Object(metadata)) => this.metadata(metadata),
-                _ => this.value(value, None, Field::Other),
+                ("metadata", Value::Object(metadata)) => this.clean_metadata(metadata),
+                _ => this.clean_value(value, None, Field::Other),
             });
             if cleaned == *value {
                 continue;
             }
 
-            // The notes in `metadata.cdkd` may have changed with the properties.
+            // `state` may have new notes in `metadata.cdkd` from above. They must not be overwritten with the old ones.
             let mut cleaned = cleaned;
             if name == "metadata"
                 && let Some(cdkd) = state.get(name).and_then(|metadata| metadata.get("cdkd"))
@@ -410,11 +431,11 @@ impl RecordCleaner<'_> {
     }
 
     /// Cleans the metadata of a resource state. `cdkd` has identifiers, tokens and the notes about the properties, and stays as it is.
-    fn metadata(&mut self, metadata: &Map<String, Value>) -> Value {
+    fn clean_metadata(&mut self, metadata: &Map<String, Value>) -> Value {
         let mut cleaned = metadata.clone();
         for (name, value) in &mut cleaned {
             if name != "cdkd" {
-                *value = self.within(name, |this| this.value(value, None, Field::Other));
+                *value = self.within(name, |this| this.clean_value(value, None, Field::Other));
             }
         }
         Value::Object(cleaned)
@@ -422,13 +443,14 @@ impl RecordCleaner<'_> {
 
     /// Cleans `builtOn`, which has a digest of each imported value. A short secret could be guessed from its digest, so that is
     /// replaced by the digest of the reference that the exporting stack's record now has.
-    fn built_on(&mut self, digests: &Map<String, Value>) -> Value {
+    fn clean_built_on(&mut self, digests: &Map<String, Value>) -> Value {
         let digest_text = |text: &str| digest(&Value::from(text));
 
         let mut cleaned = digests.clone();
         for (export, value) in &mut cleaned {
             let Some(stored) = value.as_str() else { continue };
-            if let Some(secret) = self.within(export, |this| this.cleaner.digest(stored, digest_text)) {
+            if let Some(secret) = self.within(export, |this| this.cleaner.report_digest(stored, digest_text))
+            {
                 *value = digest_text(&secret.token).into();
             }
         }

@@ -107,7 +107,7 @@ pub struct Examined {
     /// again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub depends_on_app: bool,
-    /// The references whose values stand in the objects, and count as settings.
+    /// The dynamic references whose values occur in the objects, but were judged to be ordinary settings.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub settings: BTreeSet<String>,
     /// Why the stack was not examined.
@@ -116,7 +116,7 @@ pub struct Examined {
     /// The stacks from which a stack that was not examined may have secrets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reads: Vec<RecordKey>,
-    /// What the next run needs to know about a clean stack.
+    /// What the next scrub needs to know about a clean stack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clean: Option<CleanStack>,
 }
@@ -159,10 +159,13 @@ impl Examined {
         self.outcome = self.outcome.max(outcome);
     }
 
-    /// Adds what an earlier try has found and begun to remove, partly in the same objects.
+    /// Adds the result of an interrupted attempt, which has already removed some plaintexts. Both attempts may have seen the same
+    /// versions, so their counts are not summed.
     pub fn add_earlier_try(&mut self, earlier: Self) {
         self.merge(earlier.secrets, usize::max);
-        // What had to stay is now in a version that this search has not listed.
+
+        // The earlier attempt has written the plaintexts that must stay into a new S3 version, which this attempt has not
+        // listed.
         self.outcome = self.outcome.max(earlier.outcome);
         self.depends_on_app |= earlier.depends_on_app;
     }
@@ -170,17 +173,17 @@ impl Examined {
     /// Merges secrets into this result. If both have the same location, `count` combines their numbers of versions.
     fn merge(&mut self, secrets: Vec<FoundSecret>, count: fn(usize, usize) -> usize) {
         for secret in secrets {
-            let is_same = |known: &&mut FoundSecret| {
-                known.reference == secret.reference && known.region == secret.region
+            let is_same = |entry: &&mut FoundSecret| {
+                entry.reference == secret.reference && entry.region == secret.region
             };
-            let Some(known) = self.secrets.iter_mut().find(is_same) else {
+            let Some(entry) = self.secrets.iter_mut().find(is_same) else {
                 self.secrets.push(secret);
                 continue;
             };
 
-            known.add_times(&secret);
+            entry.add_times(&secret);
             for location in secret.locations {
-                match known
+                match entry
                     .locations
                     .iter_mut()
                     .find(|other| other.object == location.object && other.path == location.path)
@@ -189,7 +192,7 @@ impl Examined {
                         other.versions = count(other.versions, location.versions);
                         other.remedy = other.remedy.take().or(location.remedy);
                     }
-                    None => known.locations.push(location),
+                    None => entry.locations.push(location),
                 }
             }
         }
@@ -212,9 +215,11 @@ impl Examined {
 /// Collects what was found in the objects of one owner.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
+    /// The leaked secrets, by reference and region.
     secrets: BTreeMap<(String, String), FoundSecret>,
     /// Whether any plaintext stays.
     pub left: bool,
+    /// See [`Examined::depends_on_app`].
     depends_on_app: bool,
     /// For each reference whose value matches only by chance, the location of the first match.
     by_chance: BTreeMap<String, String>,
@@ -225,8 +230,8 @@ impl Findings {
         self.secrets.is_empty()
     }
 
-    /// Adds the findings in one version of an object. `region` is that of the stack. `is_newest` gets one of a finding's
-    /// `numbers`, and says whether that plaintext is the current value of its secret.
+    /// Adds the findings in one version of an object. `region` is that of the stack. `is_newest` gets the index of a
+    /// plaintext (see [`Finding::numbers`]), and says whether it is the current value of its secret, if that is known.
     pub fn add(
         &mut self,
         object: &StoredObject,
@@ -238,14 +243,14 @@ impl Findings {
             self.depends_on_app |=
                 matches!(stays, Some(Obstacle::InApp | Obstacle::InOutput | Obstacle::OnlyLooksRandom));
             if finding.is_by_chance() {
-                self.by_chance.entry(reference(secret)).or_insert_with(|| location.clone());
+                self.by_chance.entry(display_name(secret)).or_insert_with(|| location.clone());
                 continue;
             }
 
             self.left |= stays.is_some();
-            let reference = reference(secret);
+            let reference = display_name(secret);
             let region = secret.region.as_deref().unwrap_or(region).to_owned();
-            let known =
+            let entry =
                 self.secrets.entry((reference.clone(), region.clone())).or_insert_with(|| FoundSecret {
                     reference,
                     region,
@@ -254,20 +259,20 @@ impl Findings {
                     locations: Vec::new(),
                 });
 
-            known.since = known.since.min(object.modified);
+            entry.since = entry.since.min(object.modified);
             for newest in numbers.iter().filter_map(|number| is_newest(*number)) {
                 // If any location has the current value, the secret still has to be rotated.
-                known.rotated = Some(known.rotated.unwrap_or(true) && !newest);
+                entry.rotated = Some(entry.rotated.unwrap_or(true) && !newest);
             }
 
             let same = |other: &&mut SecretLocation| other.object == object.key && other.path == *location;
             let remedy = stays.map(|obstacle: Obstacle| obstacle.remedy().to_owned());
-            match known.locations.iter_mut().find(same) {
-                Some(known) => {
-                    known.versions += 1;
-                    known.remedy = known.remedy.take().or(remedy);
+            match entry.locations.iter_mut().find(same) {
+                Some(listed) => {
+                    listed.versions += 1;
+                    listed.remedy = listed.remedy.take().or(remedy);
                 }
-                None => known.locations.push(SecretLocation {
+                None => entry.locations.push(SecretLocation {
                     object: object.key.clone(),
                     path: location.clone(),
                     versions: 1,
@@ -306,14 +311,14 @@ impl Findings {
 }
 
 /// Returns the reference to a secret, or for one that AWS has generated, where it is from.
-fn reference(secret: &Secret) -> String {
+fn display_name(secret: &Secret) -> String {
     match &secret.minted {
         Some(minted) => format!("{} of {} ({})", minted.attribute, minted.identifier, minted.type_name),
         None => secret.token.clone(),
     }
 }
 
-/// The whole result of a run.
+/// The whole result of a scrub.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
     pub dry_run: bool,
@@ -329,11 +334,11 @@ impl Report {
     fn secrets(&self) -> Vec<FoundSecret> {
         let mut all: BTreeMap<(&str, &str), FoundSecret> = BTreeMap::new();
         for secret in self.examined.iter().flat_map(|examined| &examined.secrets) {
-            let known = all
+            let entry = all
                 .entry((&secret.reference, &secret.region))
                 .or_insert_with(|| FoundSecret { locations: Vec::new(), ..secret.clone() });
-            known.add_times(secret);
-            known.locations.extend(secret.locations.clone());
+            entry.add_times(secret);
+            entry.locations.extend(secret.locations.clone());
         }
         let mut all: Vec<FoundSecret> = all.into_values().collect();
         all.sort_by_key(|secret| (secret.rotated == Some(true), secret.since));
@@ -356,7 +361,7 @@ impl Report {
         })
     }
 
-    /// Returns the outcome of the run: the worst of its stacks and runs.
+    /// Returns the outcome of the scrub: the worst of its stacks and runs.
     pub fn outcome(&self) -> Outcome {
         self.examined.iter().map(|examined| examined.outcome).max().unwrap_or(Outcome::Clean)
     }
@@ -365,9 +370,9 @@ impl Report {
         self.examined.iter().filter(|examined| examined.outcome == Outcome::NotExamined).collect()
     }
 
-    /// Returns the stacks that were not examined in the order in which they can be: those that pass a secret on before
-    /// those that get it (requirement S8).
-    fn order(&self) -> Vec<String> {
+    /// Returns the stacks that could not be examined, in the order in which the user should scrub them: a stack that passes a
+    /// secret on comes before the stacks that read it (requirement S8).
+    fn retry_order(&self) -> Vec<String> {
         let mut needs: IndexMap<String, Vec<String>> = IndexMap::new();
         for examined in self.not_examined() {
             let Owner::Stack(key) = &examined.owner else { continue };
@@ -402,7 +407,7 @@ impl Report {
             "counts": self.counts(),
             "secrets": self.secrets(),
             "stacks": stacks.collect::<Vec<_>>(),
-            "order": self.order(),
+            "order": self.retry_order(),
             "warnings": self.warnings,
         })
     }
@@ -449,7 +454,7 @@ impl Report {
                 several(not_examined.len(), "stack"),
                 abridged(&reasons, 5, "; ")
             );
-            let order = self.order();
+            let order = self.retry_order();
             let mut error = Error::new(Code::ScrubIncomplete, message);
             if order.len() > 1 {
                 error = error.hint(format!(
@@ -508,6 +513,7 @@ fn owner_name(owner: &Owner) -> String {
     }
 }
 
+/// Returns the name of a stack or run that could not be examined, with the reason.
 fn explained(examined: &Examined) -> String {
     let why = examined.error.as_ref().map_or("", |error| error.message.as_str());
     format!("{}: {why}", owner_name(&examined.owner))

@@ -58,6 +58,7 @@ impl BatchResult {
         Self { execution, examined: Vec::new(), ahead: BTreeMap::new() }
     }
 
+    /// Whether the unit at this position of the batch has a result.
     pub fn has(&self, position: usize) -> bool {
         position < self.examined.len() || self.ahead.contains_key(&position)
     }
@@ -113,6 +114,7 @@ impl BacklogProgress {
     }
 }
 
+// Each document is stored under this name in the folder of the run.
 document!(SearchPlan, "scrub/plan.json", execution);
 
 document!(Batch, "scrub/batch", execution);

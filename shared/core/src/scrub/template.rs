@@ -65,14 +65,17 @@ pub fn wanted(
 ) -> Result<Wanted> {
     let template = Template::parse(template, key.stack.as_str())?;
 
+    // Use the pseudo parameters and parameters of the last deploy, as far as the record has them.
     let stack_id =
         record.deploy().map_or_else(|| placeholder_stack_id(account, key), |deploy| deploy.stack_id);
     let stack_name = key.stack.flattened();
     let pseudo = PseudoParameters { stack_name, stack_id, ..selection::pseudo(key, account, &[]) };
 
-    let previous = record.deploy().map(|deploy| deploy.parameters).unwrap_or_default();
-    let sources =
-        ParameterSources { previous: previous.into_iter().collect(), ..ParameterSources::default() };
+    let recorded_parameters = record.deploy().map(|deploy| deploy.parameters).unwrap_or_default();
+    let sources = ParameterSources {
+        previous: recorded_parameters.into_iter().collect(),
+        ..ParameterSources::default()
+    };
 
     // Without its parameters, nothing in the template can be evaluated.
     let evaluated = template::bind(&template, &sources).and_then(|bound| {
@@ -106,7 +109,7 @@ pub fn wanted(
     }
 
     (wanted.outputs, wanted.warnings) =
-        outputs(&template, |value| template::evaluate(value, &scope, &location));
+        evaluate_outputs(&template, |value| template::evaluate(value, &scope, &location));
     Ok(wanted)
 }
 
@@ -117,12 +120,12 @@ fn not_evaluated(key: &RecordKey) -> String {
     )
 }
 
-/// Returns the value for each key of `outputs`, and warnings.
+/// Returns the template's value for each key in the `outputs` of the record, and warnings.
 ///
 /// A deploy publishes an output under its own name and under its export name. If both are the same key for two outputs,
-/// nobody can tell which value an earlier tool has stored there, so the key gets no value. This counts every declared
-/// output, also one whose condition is false now. If the name of an export is not known, it could be any key (requirement S14).
-fn outputs(
+/// nobody can tell which value an earlier tool has stored there, so the key gets no value. That includes an
+/// output whose condition is false now. If the name of an export is not known, it could be any key (requirement S14).
+fn evaluate_outputs(
     template: &Template,
     evaluate: impl Fn(&Value) -> Result<Node>,
 ) -> (BTreeMap<String, Node>, Vec<String>) {

@@ -44,7 +44,7 @@ pub fn name(seed: &str) -> String {
 }
 
 /// Returns the store and the field of the first reference to any store in a text.
-fn location(text: &str) -> Option<(&str, &str)> {
+fn store_and_key(text: &str) -> Option<(&str, &str)> {
     find_all(text).iter().find_map(|token| match parse(token).ok()? {
         Reference::SecretsManager { id, key, .. } if id.starts_with(PREFIX) => {
             Some((id, key.unwrap_or_default()))
@@ -55,7 +55,7 @@ fn location(text: &str) -> Option<(&str, &str)> {
 
 /// Returns the store to which a text refers.
 pub(crate) fn named_in(text: &str) -> Option<&str> {
-    location(text).map(|(store, _)| store)
+    store_and_key(text).map(|(store, _)| store)
 }
 
 /// Whether a secret is kept in an attribute store.
@@ -71,25 +71,27 @@ pub fn pieces(attribute: &str) -> Text {
 /// Whether a kept part of an attribute may contain `delimiter`. `Fn::Split` cannot be evaluated then, because it does not see the
 /// value.
 pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
-    let Some((_, key)) = location(&secret.token) else { return false };
-    let mut label = key.split('-').skip(1);
-    matches!(label.next(), Some(PART | CREDENTIAL))
-        && label.all(|excluded| excluded != hex::encode(delimiter))
+    let Some((_, key)) = store_and_key(&secret.token) else { return false };
+
+    // After its number, the key has the label and then the delimiters that the part is known not to contain.
+    let mut key_parts = key.split('-').skip(1);
+    matches!(key_parts.next(), Some(PART | CREDENTIAL))
+        && key_parts.all(|excluded| excluded != hex::encode(delimiter))
 }
 
-/// Whether a secret is kept only because nobody knows whether it is a credential.
+/// Whether a kept value is not known to be a credential, and is kept only as a precaution.
 pub fn is_kept_on_suspicion(secret: &Secret) -> bool {
-    location(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(PART))
+    store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(PART))
 }
 
 /// Whether a secret is an attribute that is known to be a credential.
 pub fn is_kept_credential(secret: &Secret) -> bool {
-    location(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(CREDENTIAL))
+    store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(CREDENTIAL))
 }
 
 /// Returns the delimiters at which the kept parts of an attribute were split.
 pub(crate) fn delimiters_of(attribute: &str) -> BTreeSet<String> {
-    let encoded = location(attribute).into_iter().flat_map(|(_, key)| key.split('-').skip(2));
+    let encoded = store_and_key(attribute).into_iter().flat_map(|(_, key)| key.split('-').skip(2));
     encoded.filter_map(|delimiter| String::from_utf8(hex::decode(delimiter).ok()?).ok()).collect()
 }
 
@@ -115,6 +117,8 @@ pub(crate) fn in_base64(text: &Text) -> Option<Secret> {
     if !text.secrets().all(is_kept) {
         return None;
     }
+
+    // The text travels in the `identifier` of a generated secret with a made-up type. `text_to_encode` takes it out again.
     let identifier = Node::Text(text.clone()).to_document().to_string();
     let minted = GeneratedSecret { type_name: BASE64.to_owned(), identifier, attribute: String::new() };
     Some(Secret { minted: Some(minted), ..Secret::own(MASK) })
@@ -135,6 +139,7 @@ pub struct AttributeStore {
 }
 
 impl AttributeStore {
+    /// Parses `content`, the JSON that Secrets Manager has for the store. Anything else gives an empty store.
     pub fn new(name: &str, content: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -203,6 +208,8 @@ impl AttributeStore {
         self.fields.iter().rfind(|(key, _)| key.ends_with(&label))?.1.as_str()?.split_once(' ')
     }
 
+    /// Splits a text recursively, at the longest delimiter first, and keeps each part that is not visible anyway. Returns the
+    /// text with references in place of these parts.
     fn keep_parts(
         &mut self,
         text: &str,
@@ -223,9 +230,10 @@ impl AttributeStore {
             return parts.join(delimiter);
         }
 
-        let label: Vec<String> =
+        // The key lists the delimiters, to tell `may_have_delimiter` that this part contains none of them.
+        let label_parts: Vec<String> =
             [label.to_owned()].into_iter().chain(delimiters.iter().map(hex::encode)).collect();
-        self.keep(text, &label.join("-"))
+        self.keep(text, &label_parts.join("-"))
     }
 
     /// Conceals a value that may be an ordinary setting, in a way that templates can still split. A plain word, such as the name
@@ -234,7 +242,8 @@ impl AttributeStore {
         if is_common(text) && text.chars().all(char::is_alphabetic) {
             return text.to_owned();
         }
-        self.conceal_parts(text, &DELIMITERS.map(str::to_owned).into(), &|_| false)
+        let no_part_is_visible = |_: &str| false;
+        self.conceal_parts(text, &DELIMITERS.map(str::to_owned).into(), &no_part_is_visible)
     }
 
     /// Conceals the key of an object only if it contains a credential, because templates cannot look up a concealed key.
@@ -258,6 +267,8 @@ impl AttributeStore {
             }
             Value::String(text) => {
                 let mut concealed = text.clone();
+
+                // Replace from the end, so that the ranges of earlier matches stay valid.
                 for found in redactor.find(text).into_iter().rev() {
                     let part = text.get(found.range.clone()).unwrap_or_default();
                     let reference = if found.may_be_credential() {

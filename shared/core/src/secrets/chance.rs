@@ -107,6 +107,7 @@ pub(super) fn ends_in_credential(key: &str) -> bool {
     const QUALIFIERS: &str = "admin b base current dev development live new old plain previous primary prod production qa raw \
         readonly ro rw secondary stage staging string test text v value";
 
+    // Drop the qualifiers at the end, unless they belong to the credential's name, as `string` does in `connectionString`.
     let mut words = words(key);
     while words.last().is_some_and(|last| is_in_word_list(QUALIFIERS, last))
         && !ends_in_credential_part(&words)
@@ -175,7 +176,7 @@ fn words(name: &str) -> Vec<String> {
 
 /// Whether a name says that its value is a credential. `ApiToken` does, but `TokenUrl` only names something about a credential.
 pub(crate) fn names_credential(name: &str) -> bool {
-    const ABOUT: &str = "algorithm arn audience count date enabled endpoint expiration expiry header host id issuer length lifetime name path \
+    const DESCRIBING_WORDS: &str = "algorithm arn audience count date enabled endpoint expiration expiry header host id issuer length lifetime name path \
         prefix region scope status time timeout ttl type uri url validity version";
 
     let words = words(name);
@@ -183,12 +184,16 @@ pub(crate) fn names_credential(name: &str) -> bool {
 
     let has_word = CREDENTIAL_PARTS.split(' ').any(|part| joined.contains(part))
         || words.iter().any(|word| is_in_word_list(CREDENTIAL_WORDS, word));
-    let is_about = words.last().is_some_and(|last| {
-        is_in_word_list(ABOUT, last) || is_in_word_list(ABOUT, last.trim_end_matches('s'))
+    let describes_credential = words.last().is_some_and(|last| {
+        is_in_word_list(DESCRIBING_WORDS, last)
+            || is_in_word_list(DESCRIBING_WORDS, last.trim_end_matches('s'))
     });
     // Such tokens are published in DNS.
     let is_public = joined.contains("dkimtoken") || joined == "verificationtoken";
-    has_word && !is_about && !is_public && !is_in_word_list("clienttoken nexttoken servicetoken", &joined)
+    has_word
+        && !describes_credential
+        && !is_public
+        && !is_in_word_list("clienttoken nexttoken servicetoken", &joined)
 }
 
 /// Whether a text consists of words and numbers, such as a region, a version or a path.
@@ -255,11 +260,14 @@ pub(crate) fn is_address(value: &str) -> bool {
 
 /// Whether a long word switches between lower case and other characters more often than a name does.
 fn looks_generated(word: &str) -> bool {
-    let runs: Vec<usize> = word
+    let lower_case_runs: Vec<usize> = word
         .split(|letter: char| !letter.is_ascii_lowercase())
         .map(str::len)
         .filter(|length| *length > 0)
         .collect();
-    let has_short_runs = runs.len() >= 4 && runs.iter().sum::<usize>() * 2 < runs.len() * 5;
+
+    // On average, the runs are shorter than 2.5 letters.
+    let has_short_runs =
+        lower_case_runs.len() >= 4 && lower_case_runs.iter().sum::<usize>() * 2 < lower_case_runs.len() * 5;
     word.len() >= 12 && has_short_runs && word.contains(|letter: char| letter.is_ascii_uppercase())
 }

@@ -44,10 +44,12 @@ impl UndecidedValue {
     ///
     /// A secret may have been rotated since the last deploy, so the value in AWS takes precedence over the recorded reference.
     pub fn compare(&self, recorded: Option<&str>, desired: &str, in_aws: &[&Value]) -> Comparison {
+        // The recorded text with a wildcard, or gap, for each secret. Without gaps, or if the desired value differs outside of
+        // them, AWS need not be asked.
         let pattern = Pattern::new(&self.recorded.stored().unwrap_or_default());
-        let is_equal = recorded == Some(desired);
+        let live_forms_are_equal = recorded == Some(desired);
         if pattern.gaps() == 0 {
-            return if is_equal { Comparison::Same } else { Comparison::Different };
+            return if live_forms_are_equal { Comparison::Same } else { Comparison::Different };
         }
         if !pattern.matches(desired) {
             return Comparison::Different;
@@ -59,22 +61,24 @@ impl UndecidedValue {
                 .filter_map(|value| json::scalar(value).map(zeroize::Zeroizing::new))
                 .any(|text| test(&text))
         };
-        if !is_equal && aws_has(&|text| Some(text) == recorded) {
+
+        // AWS still has the old value.
+        if !live_forms_are_equal && aws_has(&|text| Some(text) == recorded) {
             return Comparison::Different;
         }
         // AWS returns some names in lower case, and some ids as ARNs.
         let is_respelled = |text: &str| {
             text.eq_ignore_ascii_case(desired) || text.starts_with("arn:") && text.ends_with(desired)
         };
-        if aws_has(&|text| text == desired || is_equal && is_respelled(text)) {
+        if aws_has(&|text| text == desired || live_forms_are_equal && is_respelled(text)) {
             return Comparison::Same;
         }
 
         // AWS does not have the desired value. It may have another value of the recorded form, or return nothing useful.
         let aws_has_other_value = aws_has(&|text| pattern.matches(text));
-        if is_equal && !aws_has_other_value {
+        if live_forms_are_equal && !aws_has_other_value {
             Comparison::SameToday
-        } else if !is_equal && aws_has_other_value {
+        } else if !live_forms_are_equal && aws_has_other_value {
             Comparison::Different
         } else {
             Comparison::Unknown
@@ -112,6 +116,7 @@ pub fn has_bare_mask(text: &Text) -> bool {
     text.pieces().iter().any(|piece| matches!(piece, Piece::Plain(plain) if plain.contains(MASK)))
 }
 
+/// Whether two list items differ in the member that names them, such as `Name` or `Key`.
 fn has_other_name(item: &Value, desired_item: &Value) -> bool {
     let mut members = desired_item.as_object().into_iter().flatten();
     members.find(|(key, _)| is_name_key(key)).is_some_and(|(key, name)| item[key] != *name)

@@ -3,6 +3,8 @@
 //! A secret such as `{"host": "db.internal", "password": "…"}` mixes both. The redactor and the scrub have to remove credentials
 //! wherever they occur, but must leave settings alone. Settings take too many forms to be recognized, so this module looks for
 //! the signs of a credential, and treats every other field as a setting.
+//!
+//! [`FieldKind::classify`] is the entry point. It judges the key, splits the value into items, and judges each item.
 
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -88,6 +90,7 @@ impl FieldKind {
     fn classify_member(name: &str, member: &Value) -> Self {
         match member {
             Value::String(text) if !text.is_empty() => Self::classify(name, text),
+            // The name of a container says nothing about the values inside, so it is left out.
             Value::Object(_) | Value::Array(_) => Self::classify("", &member.to_string()),
             _ => Self::Setting,
         }
@@ -190,15 +193,16 @@ fn is_readable(part: &str) -> bool {
     const LONGEST_CODE: usize = 3;
     const LONGEST_NUMBER: usize = 14;
 
-    let pieces = pieces(part);
+    let word_pieces = word_pieces(part);
     let is_number = |piece: &str| piece.starts_with(|letter: char| letter.is_ascii_digit());
-    let numbers = pieces.iter().filter(|piece| is_number(piece)).count();
+    let numbers = word_pieces.iter().filter(|piece| is_number(piece)).count();
 
-    let has_short_pieces = pieces.len() > 3 && part.len() < pieces.len() * 4;
+    let has_short_pieces = word_pieces.len() > 3 && part.len() < word_pieces.len() * 4;
     let is_one_long_word = part.len() > LONGEST_WORD && !part.contains(char::is_uppercase);
 
+    // Count the characters in words and in a single number. They have to be three quarters of the part.
     let mut readable = 0;
-    for piece in pieces {
+    for piece in word_pieces {
         let is_only_number = is_number(piece) && numbers == 1 && piece.len() <= LONGEST_NUMBER;
         if is_only_number || is_word(piece) {
             readable += piece.len();
@@ -209,7 +213,7 @@ fn is_readable(part: &str) -> bool {
 }
 
 /// Splits a text such as `OrderAPIs2` between letters and digits, and before a capital that follows a small letter.
-fn pieces(part: &str) -> Vec<&str> {
+fn word_pieces(part: &str) -> Vec<&str> {
     let stay_together = |one: &u8, next: &u8| {
         one.is_ascii_digit() == next.is_ascii_digit()
             && !(one.is_ascii_lowercase() && next.is_ascii_uppercase())
@@ -223,8 +227,8 @@ fn is_word(piece: &str) -> bool {
 
     let is_vowel = |letter: char| "aeiouy".contains(letter.to_ascii_lowercase());
     // An abbreviation may stand before a whole word, as in `APIGateway`.
-    let small = piece.trim_start_matches(|letter: char| letter.is_ascii_uppercase()).len();
-    let has_odd_capitals = piece.len() - small > 1 && (1..=3).contains(&small);
+    let after_capitals = piece.trim_start_matches(|letter: char| letter.is_ascii_uppercase()).len();
+    let has_odd_capitals = piece.len() - after_capitals > 1 && (1..=3).contains(&after_capitals);
 
     (3..=LONGEST_WORD).contains(&piece.len())
         && !has_odd_capitals

@@ -22,6 +22,7 @@ const DISTINCT: usize = 8;
 /// A text in which plaintexts are searched.
 pub(super) struct Haystack<'t> {
     text: &'t str,
+    /// This and `unescaped` are computed at most once, when the first search needs them.
     lower_case: OnceCell<Zeroizing<String>>,
     unescaped: OnceCell<Option<Unescaped>>,
 }
@@ -56,6 +57,7 @@ impl Unescaped {
         (bytes.len() < text.len()).then_some(Self { bytes, positions })
     }
 
+    /// Appends the ranges of the original text that decode to `form`.
     fn find(&self, form: &str, found: &mut Vec<Range<usize>>) {
         for start in memmem::find_iter(&self.bytes, form) {
             if let (Some(start), Some(end)) =
@@ -76,17 +78,20 @@ impl<'t> Haystack<'t> {
 /// The forms of one plaintext.
 pub(super) struct Forms {
     plain: Zeroizing<String>,
-    all: Vec<Form>,
+    /// Empty for a short plaintext (see [`SHORT`]).
+    forms: Vec<Form>,
     /// How many characters the plaintext has.
     length: usize,
     /// How many bytes its first [`DISTINCT`] characters have, if more follow.
     head_bytes: Option<usize>,
 }
 
+/// One spelling of a plaintext, with the rules for matching it.
 struct Form {
     /// In lower case if case is ignored.
     text: Zeroizing<String>,
     ignores_case: bool,
+    /// Whether a match counts only if no letter or digit is next to it.
     whole_word: bool,
     overhang: Overhang,
 }
@@ -118,23 +123,26 @@ impl Form {
         Self { ignores_case: true, ..Self::derived(text.to_ascii_lowercase()) }
     }
 
-    fn find(&self, within: &Haystack<'_>, found: &mut Vec<Range<usize>>) {
+    /// Appends the ranges at which this form occurs.
+    fn find(&self, haystack: &Haystack<'_>, found: &mut Vec<Range<usize>>) {
         // This spares a short text its copy in lower case.
-        if within.text.len() < self.text.len() {
+        if haystack.text.len() < self.text.len() {
             return;
         }
 
-        let lower_case = || Zeroizing::new(within.text.to_ascii_lowercase());
-        let text = if self.ignores_case { within.lower_case.get_or_init(lower_case) } else { within.text };
+        let lower_case = || Zeroizing::new(haystack.text.to_ascii_lowercase());
+        let text =
+            if self.ignores_case { haystack.lower_case.get_or_init(lower_case) } else { haystack.text };
         for start in occurrences(text, &self.text) {
             let end = start + self.text.len();
-            let before = within.text.get(..start).and_then(|before| before.chars().next_back());
-            let after = within.text.get(end..).and_then(|after| after.chars().next());
+            let before = haystack.text.get(..start).and_then(|before| before.chars().next_back());
+            let after = haystack.text.get(end..).and_then(|after| after.chars().next());
             let is_word = |letter: Option<char>| letter.is_some_and(char::is_alphanumeric);
             if self.whole_word && (is_word(before) || is_word(after)) {
                 continue;
             }
 
+            // Widen the match by the Base64 characters that share bits with the plaintext.
             let is_base64 = |letter: &char| letter.is_ascii_alphanumeric() || "+/-_".contains(*letter);
             let extra_length = |wanted: bool, letter: Option<char>| {
                 usize::from(wanted && letter.as_ref().is_some_and(is_base64))
@@ -165,7 +173,7 @@ impl Forms {
             forms.extend(in_json(plain).map(Form::exact));
             forms.extend(in_base64(plain));
         }
-        Self { plain: Zeroizing::new(plain.to_owned()), all: forms, length, head_bytes }
+        Self { plain: Zeroizing::new(plain.to_owned()), forms, length, head_bytes }
     }
 
     pub fn plain(&self) -> &str {
@@ -173,26 +181,26 @@ impl Forms {
     }
 
     /// Returns the places at which the plaintext stands in a text, in any form. They may overlap.
-    pub fn find(&self, within: &Haystack<'_>) -> Vec<Range<usize>> {
+    pub fn find(&self, haystack: &Haystack<'_>) -> Vec<Range<usize>> {
         let mut found = Vec::new();
-        if self.all.is_empty() {
-            if !self.plain.is_empty() && within.text == self.plain() {
-                found.push(0..within.text.len());
+        if self.forms.is_empty() {
+            if !self.plain.is_empty() && haystack.text == self.plain() {
+                found.push(0..haystack.text.len());
             }
             return found;
         }
 
-        for form in &self.all {
-            form.find(within, &mut found);
+        for form in &self.forms {
+            form.find(haystack, &mut found);
         }
-        if let Some(unescaped) = within.unescaped.get_or_init(|| Unescaped::parse(within.text)) {
+        if let Some(unescaped) = haystack.unescaped.get_or_init(|| Unescaped::parse(haystack.text)) {
             unescaped.find(&self.plain, &mut found);
             // In a form (WHATWG URL Standard), a plus sign stands for a space.
             if self.plain.contains(' ') {
                 unescaped.find(&Zeroizing::new(self.plain.replace(' ', "+")), &mut found);
             }
         }
-        self.find_cut_off(within.text, &mut found);
+        self.find_cut_off(haystack.text, &mut found);
         found
     }
 
@@ -261,7 +269,7 @@ fn in_base64(plain: &str) -> Vec<Form> {
     // Most plaintexts have the same form in both alphabets.
     let mut distinct: Vec<Form> = Vec::new();
     for form in forms {
-        if !form.text.is_empty() && distinct.iter().all(|other| *other.text != *form.text) {
+        if !form.text.is_empty() && distinct.iter().forms(|other| *other.text != *form.text) {
             distinct.push(form);
         }
     }

@@ -5,6 +5,9 @@
 //! (requirements S1, S7), in whatever form AWS repeats it (requirement S22).
 //!
 //! A JSON secret has several *fields*, and some are ordinary settings. `Sensitivity` says how serious a match is.
+//!
+//! A [`Redactor`] is made from a list of plaintexts, and the *number* of a plaintext is its index in that list.
+//! [`Redactor::text`] then redacts messages, and [`Redactor::value`] redacts JSON. Both rest on `find`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -27,7 +30,7 @@ use crate::value::{MASK, Node, Piece, Secret, Text};
 /// attributes of the database, and words such as `postgres` stand in many places by chance. So they are recognized only in
 /// the place where the template has them. Source: AWS Secrets Manager User Guide, "JSON structure of AWS Secrets Manager
 /// secrets".
-const CONNECTION: [&str; 8] = [
+const CONNECTION_KEYS: [&str; 8] = [
     "dbClusterIdentifier",
     "dbInstanceIdentifier",
     "dbname",
@@ -73,10 +76,10 @@ pub struct SecretFlow {
 struct SearchedValue {
     secret: Secret,
     forms: Forms,
-    /// The position of the secret among those with which the redactor was made.
+    /// The index in the list from which the redactor was made. The fields of a JSON secret share the number of that secret.
     number: usize,
-    /// Whether the value says where a database is and who connects to it ([`CONNECTION`]).
-    connection: bool,
+    /// Whether the value says where a database is and who connects to it ([`CONNECTION_KEYS`]).
+    is_connection_field: bool,
     sensitivity: Sensitivity,
 }
 
@@ -94,13 +97,16 @@ pub(crate) enum Sensitivity {
 
 impl SearchedValue {
     fn new(secret: Secret, plain: &str, number: usize) -> Self {
-        let (connection, is_setting) = match key_of(&secret) {
+        let (is_connection_field, is_setting) = match json_key_of(&secret) {
+            // A value that cdkd keeps in an attribute store has a key that cdkd has chosen, so the key is not classified.
             Some(_) if is_kept(&secret) => (false, is_kept_on_suspicion(&secret)),
-            Some(key) => (CONNECTION.contains(&key), FieldKind::classify(key, plain) == FieldKind::Setting),
+            Some(key) => {
+                (CONNECTION_KEYS.contains(&key), FieldKind::classify(key, plain) == FieldKind::Setting)
+            }
             None => (false, is_address(plain)),
         };
         let sensitivity = if is_setting { Sensitivity::Setting } else { Sensitivity::Credential };
-        Self { secret, forms: Forms::new(plain), number, connection, sensitivity }
+        Self { secret, forms: Forms::new(plain), number, is_connection_field, sensitivity }
     }
 
     /// Whether a match of this value can raise the sensitivity of a longer match that contains it.
@@ -111,7 +117,7 @@ impl SearchedValue {
                 self.sensitivity == Sensitivity::Credential && !is_common(self.forms.plain())
             }
             // If the longer field is harmless, so is a field inside of it, unless the key of that field names a credential.
-            _ => is_kept(&self.secret) || key_of(&self.secret).is_none_or(names_credential),
+            _ => is_kept(&self.secret) || json_key_of(&self.secret).is_none_or(names_credential),
         }
     }
 
@@ -169,7 +175,7 @@ pub(crate) struct Found<'r> {
     pub exact: bool,
     /// How serious the match is. Not every match is a leak: a field may be a setting, and many URLs and ARNs begin alike.
     pub sensitivity: Sensitivity,
-    /// The positions of the secrets among those with which the redactor was made.
+    /// The numbers of the plaintexts that match here: their indexes in the list from which the redactor was made.
     pub numbers: Vec<usize>,
 }
 
@@ -181,17 +187,20 @@ impl Found<'_> {
 
 impl Redactor {
     pub fn new<'a>(secrets: impl IntoIterator<Item = KnownSecret<'a>>) -> Self {
-        let mut known = Vec::new();
+        let mut searched = Vec::new();
         for (number, KnownSecret { plain, secret }) in secrets.into_iter().enumerate() {
             if plain.is_empty() {
                 continue;
             }
             for (secret, value) in fields(secret, plain) {
-                known.push(SearchedValue { connection: false, ..SearchedValue::new(secret, &value, number) });
+                searched.push(SearchedValue {
+                    is_connection_field: false,
+                    ..SearchedValue::new(secret, &value, number)
+                });
             }
-            known.push(SearchedValue::new(secret.clone(), plain, number));
+            searched.push(SearchedValue::new(secret.clone(), plain, number));
         }
-        Self { secrets: known, visible: None }
+        Self { secrets: searched, visible: None }
     }
 
     /// Creates the redactor for a scrub, which searches stored documents for leaks. `secrets` may include [fields](fields_beside)
@@ -202,7 +211,8 @@ impl Redactor {
         for known in &mut redactor.secrets {
             // The fields of a secret to which the app refers as a whole have no entries of their own.
             let has_own_entry = secrets.get(known.number).is_some_and(|given| *given.secret == known.secret);
-            if let Some(key) = key_of(&known.secret).filter(|_| has_own_entry && !is_kept(&known.secret)) {
+            if let Some(key) = json_key_of(&known.secret).filter(|_| has_own_entry && !is_kept(&known.secret))
+            {
                 known.sensitivity =
                     sensitivity_of_field(key, known.forms.plain(), referred_to.contains(&known.secret));
             }
@@ -210,7 +220,7 @@ impl Redactor {
         redactor
     }
 
-    /// Creates the redactor for the model of one resource.
+    /// Creates the redactor for the properties that AWS returns for one resource. It masks only secrets that can have reached it.
     pub fn for_resource(secrets: &[KnownSecret<'_>], flow: &SecretFlow) -> Self {
         let is_given = |known: &KnownSecret<'_>| flow.given.contains(known.secret);
         let mut redactor = Self::new(secrets.iter().copied().filter(is_given));
@@ -238,6 +248,7 @@ impl Redactor {
         is_arn(text) || visible.contains(part) || is_common(part) && is_inside_word(text, range)
     }
 
+    /// Whether there is no plaintext to search for.
     pub fn is_empty(&self) -> bool {
         self.secrets.is_empty()
     }
@@ -306,15 +317,15 @@ impl Redactor {
         }
     }
 
-    /// Returns the stored form of `wanted` if it contains secrets and `text` is its live form.
+    /// Returns `wanted` with dynamic references (its *stored form*), if it has secrets and `text` is the same text with their
+    /// plaintexts (its *live form*).
     fn stored_form(&self, text: &str, wanted: &Text) -> Option<String> {
         let has_secrets = wanted.secrets().next().is_some();
         if has_secrets && self.is_live_form(text, wanted.pieces()) { wanted.stored() } else { None }
     }
 
-    /// Returns the plaintexts of a secret that begin a text, each with its position among those with which the redactor was
-    /// made.
-    pub(crate) fn at_start<'t>(&self, text: &'t str, secret: &Secret) -> Vec<(&'t str, usize)> {
+    /// Returns the plaintexts of `secret` with which `text` begins, each with its number.
+    pub(crate) fn plaintexts_at_start<'t>(&self, text: &'t str, secret: &Secret) -> Vec<(&'t str, usize)> {
         let own = self.secrets.iter().filter(|known| known.secret == *secret);
         let starts = own
             .filter(|&known| text.starts_with(known.forms.plain()))
@@ -323,24 +334,28 @@ impl Redactor {
     }
 
     /// Returns the plaintext that has this digest.
-    pub(crate) fn with_digest(&self, wanted: &str, digest: impl Fn(&str) -> String) -> Option<&str> {
+    pub(crate) fn plaintext_with_digest(
+        &self,
+        wanted: &str,
+        digest: impl Fn(&str) -> String,
+    ) -> Option<&str> {
         self.secrets.iter().map(|known| known.forms.plain()).find(|plain| digest(plain) == wanted)
     }
 
-    /// Returns a secret by its position among those with which the redactor was made.
-    pub(crate) fn secret(&self, number: usize) -> Option<&Secret> {
+    /// Returns the secret with this number. The search is from the end, because a whole secret follows its fields.
+    pub(crate) fn secret_by_number(&self, number: usize) -> Option<&Secret> {
         self.secrets.iter().rfind(|known| known.number == number).map(|known| &known.secret)
     }
 
     /// Whether a text consists of these pieces, each secret being one of its plaintexts.
     fn is_live_form(&self, text: &str, pieces: &[Piece]) -> bool {
         let Some((first, others)) = pieces.split_first() else { return text.is_empty() };
-        let goes_on =
+        let matches_after =
             |part: &str| text.strip_prefix(part).is_some_and(|rest| self.is_live_form(rest, others));
         match first {
-            Piece::Plain(plain) => goes_on(plain),
+            Piece::Plain(plain) => matches_after(plain),
             Piece::Secret(secret) => {
-                self.secrets.iter().any(|known| known.secret == *secret && goes_on(known.forms.plain()))
+                self.secrets.iter().any(|known| known.secret == *secret && matches_after(known.forms.plain()))
             }
             Piece::Unknown(_) => false,
         }
@@ -350,12 +365,13 @@ impl Redactor {
     pub(crate) fn find(&self, text: &str) -> Vec<Found<'_>> {
         let within = Haystack::new(text);
         let mut matches: Vec<(Range<usize>, &SearchedValue)> = Vec::new();
-        for known in self.secrets.iter().filter(|known| !known.connection) {
+        for known in self.secrets.iter().filter(|known| !known.is_connection_field) {
             matches.extend(known.forms.find(&within).into_iter().map(|range| (range, known)));
         }
         matches.retain(|(range, _)| !self.is_harmless(text, range));
         matches.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
 
+        // The matches are sorted by start, the longest first. Each round takes one match, and joins all that overlap with it.
         let mut joined = Vec::new();
         let mut next = 0;
         while let Some((range, known)) = matches.get(next) {
@@ -417,22 +433,22 @@ impl Redactor {
 
 /// Whether the value of a field may be an id that a handler has returned.
 pub(crate) fn may_be_returned_id(secret: &Secret, plain: &str) -> bool {
-    !is_kept(secret) && key_of(secret).is_some_and(|key| may_be_id(key, plain))
+    !is_kept(secret) && json_key_of(secret).is_some_and(|key| may_be_id(key, plain))
 }
 
 /// Whether neither the key nor the value of a field says that it is a credential.
 pub(crate) fn may_be_public(secret: &Secret, plain: &str) -> bool {
     !is_kept(secret)
-        && key_of(secret).is_some_and(|key| FieldKind::classify(key, plain) != FieldKind::Credential)
+        && json_key_of(secret).is_some_and(|key| FieldKind::classify(key, plain) != FieldKind::Credential)
 }
 
 /// Whether a secret is a field whose key does not name a credential, so that its value may be a setting.
 pub(crate) fn may_be_setting(secret: &Secret, plain: &str) -> bool {
-    !is_kept(secret) && key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
+    !is_kept(secret) && json_key_of(secret).is_some_and(|key| !is_credential_by_key(key, plain))
 }
 
 /// Returns the key of a dynamic reference to one value in a secret.
-fn key_of(secret: &Secret) -> Option<&str> {
+fn json_key_of(secret: &Secret) -> Option<&str> {
     match parse(find_all(&secret.token).first()?).ok()? {
         Reference::SecretsManager { key, .. } => key,
         Reference::Parameter { .. } => None,
@@ -455,7 +471,7 @@ fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
         let stage = stage.unwrap_or_default();
         let version = version.unwrap_or_default();
         let token = format!("{{{{resolve:secretsmanager:{id}:SecretString:{key}:{stage}:{version}{TAIL}");
-        let is_secret = !CONNECTION.contains(&key.as_str()) && !text.is_empty();
+        let is_secret = !CONNECTION_KEYS.contains(&key.as_str()) && !text.is_empty();
         is_secret.then(|| (Secret { token, ..secret.clone() }, text))
     };
     document.into_iter().filter_map(with_reference).collect()
@@ -490,6 +506,8 @@ pub(crate) fn find_counterpart<'n>(item: &Value, index: usize, wanted: &'n [Node
             Some(item.get(key).and_then(Value::as_str) == Some(name))
         })
     };
+
+    // `Some(None)`: there is an element at this index, and it has no name.
     match wanted.get(index).map(|node| has_same_name(&node)) {
         Some(None) => wanted.get(index),
         _ => wanted.iter().find(|node| has_same_name(node) == Some(true)),

@@ -65,6 +65,8 @@ pub(crate) fn recheck_export(
 /// Returns [`Code::ProducerBeingDestroyedError`] while another tool destroys the producer.
 pub(crate) fn check_producer_lock(key: &RecordKey, names: &[&ExportName], lock: Option<&Lock>) -> Result<()> {
     let Some(lock) = lock else { return Ok(()) };
+
+    // A lock with an execution belongs to a run of cdkd, which records its intent. `recheck_export` covers that case.
     if lock.execution().is_some() || lock.operation() != Some("destroy") {
         return Ok(());
     }

@@ -77,12 +77,13 @@ impl ReaderSearch {
             }
         }
 
+        // A template that was not searched may read any output.
         if !self.gaps.is_empty() {
             possibly_read.extend(stack.outputs.iter().map(String::as_str));
             reasons.extend(self.gaps.iter().cloned());
         }
 
-        let (secret, possibly_read): (BTreeSet<&str>, BTreeSet<&str>) =
+        let (with_secrets, possibly_read): (BTreeSet<&str>, BTreeSet<&str>) =
             possibly_read.difference(&certainly_read).partition(|name| secrets::may_have_secret(stack, name));
 
         let readers = abridged(&Vec::from_iter(readers), NAMED, ", ");
@@ -102,12 +103,12 @@ impl ReaderSearch {
                 quoted(possibly_read.iter().copied())
             ));
         }
-        if !secret.is_empty() {
+        if !with_secrets.is_empty() {
             warnings.push(format!(
                 "the adoption removes the outputs {} of {key} from CloudFormation, because they contain \
                  secrets. CloudFormation stacks may read them: {reasons}. If a stack does read them, adopt \
                  that stack too",
-                quoted(secret)
+                quoted(with_secrets)
             ));
         }
 

@@ -42,6 +42,7 @@ impl ForeignRead {
             && self.output.as_deref().is_none_or(|name| name == output)
     }
 
+    /// Whether all arguments of the call are known.
     pub(super) const fn is_certain(&self) -> bool {
         self.stack.is_some() && self.region.is_some() && self.output.is_some()
     }
@@ -78,25 +79,25 @@ impl ForeignStack<'_> {
 
     /// Evaluates the arguments of one call. Returns `None` if the call reads from another account.
     fn read(&self, arguments: &Value) -> Option<ForeignRead> {
-        let role = self.text(&arguments["RoleArn"]);
+        let role = self.evaluate(&arguments["RoleArn"]);
         let account = role.as_deref().and_then(Arn::parse).map(|arn| arn.account);
         if account.is_some_and(|account| account != self.account.as_str()) {
             return None;
         }
         let region = match arguments.get("Region") {
-            Some(given) if given["Ref"] != "AWS::NoValue" => self.text(given),
+            Some(given) if given["Ref"] != "AWS::NoValue" => self.evaluate(given),
             _ => Some(self.key.region.to_string()),
         };
         Some(ForeignRead {
             reader: self.key.clone(),
-            stack: self.text(&arguments["StackName"]).map(|name| stack_name(&name).to_owned()),
+            stack: self.evaluate(&arguments["StackName"]).map(|name| stack_name(&name).to_owned()),
             region: region.map(|name| name.to_ascii_lowercase()),
-            output: self.text(&arguments["OutputName"]),
+            output: self.evaluate(&arguments["OutputName"]),
         })
     }
 
     /// Evaluates an expression, if its value is known without the resources.
-    fn text(&self, expression: &Value) -> Option<String> {
+    fn evaluate(&self, expression: &Value) -> Option<String> {
         if let Some(text) = expression.as_str() {
             return (!text.contains("{{resolve:")).then(|| text.to_owned());
         }
@@ -107,13 +108,13 @@ impl ForeignStack<'_> {
             "Fn::Sub" => self.substitute(&argument[0], &argument[1]),
             "Fn::Join" => {
                 let items = argument[1].as_array()?.iter();
-                let texts: Option<Vec<String>> = items.map(|item| self.text(item)).collect();
+                let texts: Option<Vec<String>> = items.map(|item| self.evaluate(item)).collect();
                 Some(texts?.join(argument[0].as_str()?))
             }
             "Fn::FindInMap" => {
-                let mapping = &self.template["Mappings"][self.text(&argument[0])?];
-                let entry = &mapping[self.text(&argument[1])?];
-                entry[self.text(&argument[2])?].as_str().map(str::to_owned)
+                let mapping = &self.template["Mappings"][self.evaluate(&argument[0])?];
+                let entry = &mapping[self.evaluate(&argument[1])?];
+                entry[self.evaluate(&argument[2])?].as_str().map(str::to_owned)
             }
             _ => None,
         }
@@ -121,13 +122,13 @@ impl ForeignStack<'_> {
 
     /// Evaluates an `Fn::Sub`.
     fn substitute(&self, pattern: &Value, variables: &Value) -> Option<String> {
-        let pattern = self.text(pattern)?;
+        let pattern = self.evaluate(pattern)?;
         let mut pieces = pattern.split("${");
         let mut text = pieces.next()?.to_owned();
         for piece in pieces {
             let (name, rest) = piece.split_once('}')?;
             let value = match variables.get(name) {
-                Some(expression) => self.text(expression),
+                Some(expression) => self.evaluate(expression),
                 None => self.variable(name),
             };
             text.push_str(&value?);

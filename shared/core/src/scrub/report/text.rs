@@ -11,7 +11,7 @@ use crate::scrub::inventory::Owner;
 use crate::text::{format_time, several, wrap};
 
 /// How many places of a secret in one stack the brief report names.
-const NAMED: usize = 3;
+const MAX_NAMED_PATHS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Detail {
@@ -78,6 +78,7 @@ impl Report {
         out
     }
 
+    /// Writes the brief list for one secret: a line for each stack that had it, with the first paths in its state records.
     fn add_stacks(&self, out: &mut String, secret: &FoundSecret) {
         let mut named_locations = 0;
         for examined in &self.examined {
@@ -93,12 +94,16 @@ impl Report {
                 .filter(|location| !location.path.is_empty())
                 .map(|location| location.path.clone())
                 .collect();
-            named_locations += paths.len().min(NAMED);
+            named_locations += paths.len().min(MAX_NAMED_PATHS);
 
             if paths.is_empty() {
                 wrap(out, 4, &format!("in {key}"));
             } else {
-                wrap(out, 4, &format!("in {key}, at {}", abridged(&Vec::from_iter(paths), NAMED, ", ")));
+                wrap(
+                    out,
+                    4,
+                    &format!("in {key}, at {}", abridged(&Vec::from_iter(paths), MAX_NAMED_PATHS, ", ")),
+                );
             }
         }
         if secret.locations.len() > named_locations {
@@ -109,6 +114,7 @@ impl Report {
             );
         }
 
+        // Name each remedy once, with the first location that needs it.
         let mut first_locations = IndexMap::<&str, &SecretLocation>::new();
         for location in &secret.locations {
             if let Some(remedy) = &location.remedy {
@@ -181,6 +187,7 @@ fn add_heading(out: &mut String, secret: &FoundSecret) {
     wrap(out, 2, &format!("{}, in plain text since {}, {rotated}", secret.region, format_time(secret.since)));
 }
 
+/// Writes the full list for one secret: every S3 object and path that had it.
 fn add_objects(out: &mut String, secret: &FoundSecret) {
     for SecretLocation { object, path, versions, remedy } in &secret.locations {
         let versions = if *versions > 1 { format!(" ({versions} versions)") } else { String::new() };
