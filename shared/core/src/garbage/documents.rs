@@ -101,6 +101,7 @@ struct ReadDocument {
 /// The JSON form of [`ReadDocuments`].
 #[derive(Serialize, Deserialize)]
 struct Stored {
+    /// The [`CACHE_VERSION`] with which the hashes were found.
     reader: u64,
     /// The `ETag` of each document, and its hashes in Base64.
     documents: BTreeMap<String, (String, String)>,

@@ -39,21 +39,21 @@ pub fn hash_of(name: &str) -> Option<ShortHash> {
 /// Returns all hashes that a document contains, also inside of Base64 text. The document may be JSON, with its escapes.
 pub fn hashes_in(document: &[u8]) -> BTreeSet<ShortHash> {
     let mut hashes = BTreeSet::new();
-    add_plain(document, &mut hashes);
-    add_encoded(document, &mut hashes);
+    add_plain_hashes(document, &mut hashes);
+    add_encoded_hashes(document, &mut hashes);
     hashes
 }
 
 /// Adds every window of 64 hexadecimal digits. A hash may directly follow other digits, such as those of an escaped slash (`%2F`
 /// or `\u002f`).
-fn add_plain(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
+fn add_plain_hashes(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
     for digits in text.split(|byte| !byte.is_ascii_hexdigit()) {
         hashes.extend(digits.windows(DIGITS).map(ShortHash::from_digits));
     }
 }
 
 /// Adds the hashes in every run of Base64 characters.
-fn add_encoded(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
+fn add_encoded_hashes(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
     let mut sextets = Vec::new();
     let mut is_escaped = false;
     // The extra quote ends a run of Base64 characters at the end of the document.
@@ -94,12 +94,13 @@ fn decode(sextets: &mut Vec<u8>, hashes: &mut BTreeSet<ShortHash>) {
         for start in 0..4 {
             let groups = sextets.get(start..).unwrap_or_default().chunks(4);
             let bytes = groups.flat_map(|group| {
+                // Four characters give 24 bits, which are the last three bytes of a `u32`.
                 let bits =
                     (0..4).fold(0_u32, |bits, index| bits << 6 | u32::from(*group.get(index).unwrap_or(&0)));
                 let [_, bytes @ ..] = bits.to_be_bytes();
                 bytes
             });
-            add_plain(&bytes.collect::<Vec<u8>>(), hashes);
+            add_plain_hashes(&bytes.collect::<Vec<u8>>(), hashes);
         }
     }
     sextets.clear();

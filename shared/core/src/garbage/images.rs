@@ -61,6 +61,7 @@ pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
 
     let mut assets = Vec::new();
     for image in images {
+        // An image stays as long as any image of its group does: its indexes, its subject, and theirs.
         let digests = with_ancestors(&image.digest, &parents);
         let group: Vec<&Image> = digests.iter().filter_map(|digest| by_digest.get(digest).copied()).collect();
         let group_names: BTreeSet<String> =

@@ -7,6 +7,8 @@
 //! - An asset is deleted only if it has been marked for a day. A deploy that needs the asset removes the mark.
 //! - Before the asset is deleted, its mark gets a deadline for the delete. A deploy that finds such a mark publishes the asset again
 //!   after that deadline.
+//!
+//! The collection calls [`Marks::update`] and then [`Marks::delete`]. A deploy calls [`Marks::keep`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -108,7 +110,8 @@ impl Marks {
         self.marks.extend(assets.into_iter().map(|name| (name.to_owned(), Mark::Deleting(until))));
     }
 
-    /// Removes the marks from the assets that a run relies on, and returns the assets that it has to publish again.
+    /// Removes the marks from the assets that a run relies on. Returns the assets for which it is too late, because they are
+    /// being deleted: the run has to publish those again.
     pub fn keep<'a>(&mut self, assets: impl IntoIterator<Item = &'a str>, now: Timestamp) -> PublishAgain {
         let mut again = PublishAgain::default();
         for name in assets {

@@ -13,10 +13,10 @@ use crate::run::documents::result::Outcome;
 use crate::run::{Run, RunOperation};
 
 /// The most characters that a title may have, and the most that a description should have to be shown whole.
-const TITLE: usize = 100;
-const DESCRIPTION: usize = 3000;
+const MAX_TITLE_LENGTH: usize = 100;
+const MAX_DESCRIPTION_LENGTH: usize = 3000;
 /// The number of stacks that a title names.
-const NAMED: usize = 3;
+const MAX_NAMED_STACKS: usize = 3;
 
 /// An execution that has ended, as Step Functions describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Deserialize)]
@@ -33,7 +33,7 @@ impl EndedExecution {
     /// Whether somebody has to look at the run, because it has failed. That does not apply to a dry run, to a run that a newer
     /// one has superseded, or to a run that has stopped to ask the user.
     pub fn needs_attention(&self) -> bool {
-        let input = parse(self.input.as_deref());
+        let input = parse_json(self.input.as_deref());
         let is_superseded = self.error.as_deref() == Some(Code::Superseded.name());
         let has_failed = ["FAILED", "TIMED_OUT"].contains(&self.status.as_str());
         has_failed && !is_superseded && !asks_for_dry_run(&input) && !self.has_stopped_to_ask(&input)
@@ -42,7 +42,7 @@ impl EndedExecution {
     /// Whether the run has stopped before any change, so that `cdkdctl` can show the plan and ask for approval.
     fn has_stopped_to_ask(&self, input: &Value) -> bool {
         let failed_with = |code: Code| self.error.as_deref() == Some(code.name());
-        let details = &parse(self.cause.as_deref())["details"];
+        let details = &parse_json(self.cause.as_deref())["details"];
 
         let needs_answer = failed_with(Code::ApprovalRequired)
             || failed_with(Code::RefusedByRule) && details["rule"] == "savedPlan";
@@ -63,7 +63,7 @@ pub struct Notice {
 impl Notice {
     /// Warns that a stack will be destroyed. `date` is when it expires.
     pub fn for_expiry(key: &RecordKey, date: &str) -> Self {
-        let title = cut(&format!("{} expires at {date}", key.stack), TITLE);
+        let title = cut(&format!("{} expires at {date}", key.stack), MAX_TITLE_LENGTH);
         let facts = format!(
             "{key} expires at {date}. It is destroyed then, unless it has termination protection or other stacks import from it."
         );
@@ -80,7 +80,7 @@ impl Notice {
     /// Reports that somebody has deleted or replaced a state record.
     pub fn for_lost_record(lost: &LostRecord) -> Self {
         let key = &lost.key;
-        let title = cut(&format!("The state record of {} is lost", key.stack), TITLE);
+        let title = cut(&format!("The state record of {} is lost", key.stack), MAX_TITLE_LENGTH);
         let facts =
             format!("cdkd refuses to deploy or destroy the stack, because {}.", lost.loss.describe(key));
         let step = lost.hint();
@@ -98,13 +98,13 @@ impl Notice {
     ///
     /// `stacks` are those that the run has selected, if it has come so far.
     pub fn for_run(run: &Run, ended: &EndedExecution, stacks: &[RecordKey]) -> Option<Self> {
-        let input = parse(ended.input.as_deref());
-        let output = parse(ended.output.as_deref());
+        let input = parse_json(ended.input.as_deref());
+        let output = parse_json(ended.output.as_deref());
         if run.operation.only_examines() || asks_for_dry_run(&input) || ended.has_stopped_to_ask(&input) {
             return None;
         }
 
-        let cause: Option<Cause> = serde_json::from_value(parse(ended.cause.as_deref())).ok();
+        let cause: Option<Cause> = serde_json::from_value(parse_json(ended.cause.as_deref())).ok();
         let details = cause.as_ref().map(|cause| json!(cause.details)).unwrap_or_default();
 
         // A successful run lists its stacks in its output, and a failed run in the details of its error.
@@ -125,8 +125,9 @@ impl Notice {
         let has_failed = ended.status != "SUCCEEDED";
         let retains_all = input["retainAll"] == true;
         let verb = verb_of_title(run.operation, ended, &input, &output);
-        let title = cut(&format!("{verb} {}", list_of_stacks(&names)), TITLE);
+        let title = cut(&format!("{verb} {}", list_of_stacks(&names)), MAX_TITLE_LENGTH);
 
+        // The body has a line for each stack, followed by the error if there is one.
         let line = |entry: &Value| {
             let outcome = match entry["outcome"].as_str().unwrap_or_default() {
                 "destroyed" => Outcome::Destroyed.in_words_of_run(retains_all),
@@ -157,7 +158,7 @@ impl Notice {
             "content": {
                 "textType": "client-markdown",
                 "title": title,
-                "description": cut(&lines.iter().cloned().chain(started_by).collect::<Vec<_>>().join("\n"), DESCRIPTION),
+                "description": cut(&lines.iter().cloned().chain(started_by).collect::<Vec<_>>().join("\n"), MAX_DESCRIPTION_LENGTH),
             },
             "metadata": {
                 "threadId": run.name,
@@ -171,7 +172,7 @@ impl Notice {
             },
         });
         if let Some(hint) = hint {
-            chat["content"]["nextSteps"] = json!([cut(&hint, DESCRIPTION)]);
+            chat["content"]["nextSteps"] = json!([cut(&hint, MAX_DESCRIPTION_LENGTH)]);
         }
 
         let is_printable = |letter: &char| (' '..='~').contains(letter);
@@ -203,7 +204,7 @@ fn verb_of_title(
 }
 
 /// Returns `null` for a text that is missing or is no JSON.
-fn parse(text: Option<&str>) -> Value {
+fn parse_json(text: Option<&str>) -> Value {
     text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
@@ -216,9 +217,9 @@ fn asks_for_dry_run(input: &Value) -> bool {
 fn list_of_stacks(names: &[String]) -> String {
     match names {
         [] => "an app".to_owned(),
-        names if names.len() <= NAMED => names.join(", "),
+        names if names.len() <= MAX_NAMED_STACKS => names.join(", "),
         names => {
-            let (first, more) = names.split_at(NAMED);
+            let (first, more) = names.split_at(MAX_NAMED_STACKS);
             format!("{} and {} more", first.join(", "), more.len())
         }
     }
@@ -346,7 +347,7 @@ mod tests {
         let long = EndedExecution { cause: Some("x".repeat(50_000)), ..failed };
         let notice = Notice::for_run(&run("deploy"), &long, &[]).unwrap();
         let description = notice.chat["content"]["description"].as_str().unwrap();
-        assert!(description.len() <= DESCRIPTION && description.ends_with("..."));
+        assert!(description.len() <= MAX_DESCRIPTION_LENGTH && description.ends_with("..."));
     }
 
     #[test]

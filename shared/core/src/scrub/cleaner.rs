@@ -4,8 +4,8 @@
 //! If the template has a secret at the same path, the text is matched against the template. Otherwise it is searched for all
 //! known plaintexts. A plaintext stays if an [`Obstacle`] forbids its removal, for example because it is part of a physical id.
 //!
-//! The caller walks through its document with [`Cleaner::enter`] and [`Cleaner::leave`]. It passes values to
-//! [`Cleaner::clean_node`], and names, which must not change, to [`Cleaner::report_name`]. In the end it takes the `findings`.
+//! The caller walks through its document with `Cleaner::enter` and `Cleaner::leave`. It passes values to
+//! `Cleaner::clean_node`, and names, which must not change, to `Cleaner::report_name`. In the end it takes the `findings`.
 
 use std::collections::BTreeSet;
 

@@ -269,7 +269,7 @@ fn in_base64(plain: &str) -> Vec<Form> {
     // Most plaintexts have the same form in both alphabets.
     let mut distinct: Vec<Form> = Vec::new();
     for form in forms {
-        if !form.text.is_empty() && distinct.iter().forms(|other| *other.text != *form.text) {
+        if !form.text.is_empty() && distinct.iter().all(|other| *other.text != *form.text) {
             distinct.push(form);
         }
     }

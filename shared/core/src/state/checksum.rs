@@ -63,6 +63,7 @@ fn add(hash: &mut Sha256, value: &Value) {
     }
 }
 
+/// Adds a string with its length, so that its end cannot be confused with what follows.
 fn add_text(hash: &mut Sha256, text: &str) {
     hash.update(b"\"");
     hash.update((text.len() as u64).to_be_bytes());

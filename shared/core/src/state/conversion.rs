@@ -168,6 +168,7 @@ fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
 
 /// Returns the `AWS::StackId` that the tool has given to templates. Apps make names of resources from it.
 fn stack_id(account: &Account, key: &RecordKey, document: &Value) -> Result<String> {
+    // The tool either uses a fixed id, or derives the UUID from the `stackInstanceId` of the record.
     match (&document["stackIdFromInstance"], document["stackInstanceId"].as_str()) {
         (Value::Null, _) => {
             let partition = key.region.partition().name;

@@ -2,7 +2,7 @@
 //!
 //! The service may still be changing the resource. With this note in the record, the next call for the resource waits or retries
 //! instead of failing with a conflict.
-//! The note is in the resource's field `metadata.cdkd`, which `own` reads and `change_cdkd_metadata` writes.
+//! The note is in the resource's field `metadata.cdkd`, which `cdkd_metadata` reads and `change_cdkd_metadata` writes.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::timestamp::Timestamp;
 impl ResourceState {
     /// Notes a request that was sent at the time `at` and then given up. Pass its token if the request may still be in progress.
     pub(crate) fn note_given_up_request(&mut self, at: Timestamp, request_token: Option<&str>) {
-        self.change_cdkd_metadata(|own| {
-            own.given_up_at.set(Some(at));
-            own.given_up_request.set(request_token.map(str::to_owned));
+        self.change_cdkd_metadata(|metadata| {
+            metadata.given_up_at.set(Some(at));
+            metadata.given_up_request.set(request_token.map(str::to_owned));
         });
     }
 

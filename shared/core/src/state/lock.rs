@@ -226,6 +226,7 @@ pub fn decide(
         };
     }
     let liveness = match (lock.execution(), asked) {
+        // Another tool holds the lock, so there is no execution to ask about.
         (None, _) => Liveness::Unknown,
         (Some(execution), Some((asked, liveness))) if asked == execution => liveness,
         (Some(execution), _) => return Decision::Ask { execution: execution.to_owned() },

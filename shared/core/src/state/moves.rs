@@ -5,7 +5,7 @@
 //! `New` gets the resource with an *arrival*. The record of `Old` keeps a *departure*: an entry in its list of pending deletes that
 //! retains the resource. `docs/reference/errors/CannotMove.md` describes the steps of a move.
 //!
-//! Both notes are in the resource's field `metadata.cdkd`, which `own` reads and `change_cdkd_metadata` writes.
+//! Both notes are in the resource's field `metadata.cdkd`, which `cdkd_metadata` reads and `change_cdkd_metadata` writes.
 
 use std::fmt;
 
@@ -69,10 +69,12 @@ impl ResourceState {
         Some(self.cdkd_metadata().departure.get()?.to.clone())
     }
 
+    /// Returns the note of a move to this address, until a deploy of this stack has succeeded.
     pub fn arrival(&self) -> Option<Arrival> {
         self.cdkd_metadata().arrival.cloned()
     }
 
+    /// Returns the last other stack to which the resource has belonged.
     pub fn former_stack(&self) -> Option<StackName> {
         self.cdkd_metadata().former_stack.get().cloned()
     }
@@ -87,11 +89,13 @@ impl ResourceState {
         for (id, digests) in outputs {
             all.entry(id).or_default().extend(digests);
         }
-        self.change_cdkd_metadata(|own| own.former_outputs.set((!all.is_empty()).then(|| all.into())));
+        self.change_cdkd_metadata(|metadata| {
+            metadata.former_outputs.set((!all.is_empty()).then(|| all.into()))
+        });
     }
 
     pub(crate) fn set_arrival(&mut self, arrival: Option<Arrival>) {
-        self.change_cdkd_metadata(|own| own.arrival.set(arrival.map(Into::into)));
+        self.change_cdkd_metadata(|metadata| metadata.arrival.set(arrival.map(Into::into)));
     }
 
     /// Returns the resource state that stays behind as a pending delete. Its policy retains the resource, so
@@ -100,7 +104,7 @@ impl ResourceState {
     pub fn departed(mut self, to: &ResourceLocation) -> Self {
         self.restore_policy();
         let departure = Departure { to: to.clone(), deletion_policy: self.deletion_policy.clone() };
-        self.change_cdkd_metadata(|own| own.departure.set(Some(departure.into())));
+        self.change_cdkd_metadata(|metadata| metadata.departure.set(Some(departure.into())));
         self.set_arrival(None);
         self.set_deletion_policy(Some(DeletionPolicy::Retain));
         self
@@ -110,12 +114,12 @@ impl ResourceState {
     #[must_use]
     pub fn arrived(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
         // After several renames without a deploy, the deployed template still has the first name.
-        let first = self.arrival().map(|arrival| arrival.from).filter(|first| first != to);
-        self.set_arrival(Some(Arrival { from: first.unwrap_or_else(|| from.clone()), published: false }));
+        let original = self.arrival().map(|arrival| arrival.from).filter(|original| original != to);
+        self.set_arrival(Some(Arrival { from: original.unwrap_or_else(|| from.clone()), published: false }));
         self.restore_policy();
         self.cancel_departure();
         if from.stack != to.stack {
-            self.change_cdkd_metadata(|own| own.former_stack.set(Some(from.stack.clone())));
+            self.change_cdkd_metadata(|metadata| metadata.former_stack.set(Some(from.stack.clone())));
         }
         self
     }
@@ -129,8 +133,9 @@ impl ResourceState {
         }
     }
 
+    /// Removes the note that the resource is moving to another stack.
     pub fn cancel_departure(&mut self) {
-        self.change_cdkd_metadata(|own| own.departure.set(None));
+        self.change_cdkd_metadata(|metadata| metadata.departure.set(None));
     }
 }
 
@@ -182,6 +187,7 @@ impl Record {
         self.change_arrivals(|_| None);
     }
 
+    /// Replaces each arrival with the result of `change`. `None` removes it.
     fn change_arrivals(&mut self, change: fn(Arrival) -> Option<Arrival>) {
         for id in self.arrived_resources().cloned().collect::<Vec<_>>() {
             let Some(mut state) = self.resource(&id) else { continue };

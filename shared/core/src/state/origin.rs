@@ -27,7 +27,7 @@ impl ResourceState {
     }
 
     pub fn set_origin(&mut self, origin: Option<Origin>) {
-        self.change_cdkd_metadata(|own| own.origin.set(origin.map(Into::into)));
+        self.change_cdkd_metadata(|metadata| metadata.origin.set(origin.map(Into::into)));
     }
 
     pub fn is_imported(&self) -> bool {

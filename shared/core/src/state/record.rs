@@ -105,7 +105,7 @@ pub struct Record {
     last_modified: Field<Timestamp>,
 }
 
-/// A resource that a replacement left behind, or that AWS refused to delete.
+/// A [`PendingDelete`] as the record stores it, with the fields of the resource state beside the address.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct StoredDelete {
@@ -453,6 +453,7 @@ impl Record {
         self.len() == 0 && self.pending_resources().next().is_none()
     }
 
+    /// Returns a copy of a resource state. [`Self::view`] avoids the copy.
     pub fn resource(&self, logical_id: &str) -> Option<ResourceState> {
         self.view(logical_id).cloned()
     }
@@ -530,6 +531,7 @@ impl Record {
         self.pending_deletes.set_items(list.iter().map(StoredDelete::from));
     }
 
+    /// Returns a copy of what cdkd remembers between deploys. A record that another tool has written has none.
     pub fn deploy(&self) -> Option<Deploy> {
         self.deploy.cloned()
     }

@@ -364,6 +364,8 @@ impl Record {
     /// Whether the value of an output contains a secret, or the mask `***` instead of one.
     pub fn is_secret_output(&self, name: &str) -> bool {
         let Some(value) = self.outputs.get().and_then(|outputs| outputs.get(name)) else { return false };
+
+        // `lift` takes notes by JSON pointer, and the empty pointer stands for the whole value.
         let notes = self.output_texts.get().and_then(|texts| texts.get(name)).map(|note| json!({ "": note }));
         let text = value.as_str().unwrap_or_default();
 

@@ -3,7 +3,7 @@
 //! A state record never has a secret in plain text. It has the *stored form*, such as `{{resolve:secretsmanager:db}}` or `***`, and
 //! *notes* that mark secrets which cannot be recognized from that text alone. Planning and provisioning use these methods to convert
 //! between the stored form and a [`Node`], in which secrets are values of their own kind.
-//! The notes are in the resource's field `metadata.cdkd`, which `own` reads and `change_cdkd_metadata` writes.
+//! The notes are in the resource's field `metadata.cdkd`, which `cdkd_metadata` reads and `change_cdkd_metadata` writes.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +40,7 @@ impl ResourceState {
     /// Sets the attributes. If they refer to an attribute store, records it as the store of this resource.
     pub(crate) fn set_own_attributes(&mut self, attributes: Map<String, Value>) {
         if let Some(store) = attributes.values().flat_map(json::strings).find_map(attribute_store::named_in) {
-            self.change_cdkd_metadata(|own| own.attribute_store.set(Some(store.to_owned())));
+            self.change_cdkd_metadata(|metadata| metadata.attribute_store.set(Some(store.to_owned())));
         }
         self.set_attributes(attributes);
     }
@@ -53,7 +53,8 @@ impl ResourceState {
         self.lifted().secrets().iter().filter_map(|secret| secret.minted.clone()).collect()
     }
 
-    /// Returns the [responses](Self::response) of custom resource handlers whose secrets the properties use.
+    /// Returns the responses of custom resource handlers whose secrets the properties use. A [response](Self::response) is
+    /// identified by the call that returned it.
     pub fn used_responses(&self) -> BTreeSet<String> {
         let of_handlers = self.generated_secrets().into_iter().filter(|secret| is_custom(&secret.type_name));
         of_handlers.map(|secret| secret.identifier).collect()
@@ -61,6 +62,7 @@ impl ResourceState {
 
     /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response.
     pub fn use_response(&mut self, earlier: &str, present: &str) {
+        // The notes name a response by a JSON string. Replacing it together with its quotes matches only whole strings.
         let [earlier, present] = [earlier, present].map(|call| Value::from(call).to_string());
         let notes =
             self.cdkd_metadata().texts.as_ref().map(|notes| notes.to_string().replace(&earlier, &present));
@@ -89,6 +91,7 @@ impl ResourceState {
     pub fn last_sent(&self) -> Node {
         let mut node = self.lifted();
         if let Node::Map(properties) = &mut node {
+            // Add what a failed update has tried to set. `null` stands for a property that it has tried to remove.
             for (name, value) in self.attempted() {
                 if value.is_null() {
                     properties.shift_remove(name);
@@ -121,9 +124,9 @@ impl ResourceState {
         self.set_marked(&marked, &placeholders);
 
         let all = [self.respelled_by(nonce), pointers.to_vec()].concat();
-        self.change_cdkd_metadata(|own| {
-            own.respelled.set_items(all);
-            own.respelled_by.set(Some(nonce.to_owned()));
+        self.change_cdkd_metadata(|metadata| {
+            metadata.respelled.set_items(all);
+            metadata.respelled_by.set(Some(nonce.to_owned()));
         });
     }
 
@@ -138,9 +141,9 @@ impl ResourceState {
 
         let mut state = self.clone();
         state.respell(&earlier.lifted(), &pointers, nonce);
-        state.change_cdkd_metadata(|own| {
-            own.respelled.clone_from(&earlier.cdkd_metadata().respelled);
-            own.respelled_by.clone_from(&earlier.cdkd_metadata().respelled_by);
+        state.change_cdkd_metadata(|metadata| {
+            metadata.respelled.clone_from(&earlier.cdkd_metadata().respelled);
+            metadata.respelled_by.clone_from(&earlier.cdkd_metadata().respelled_by);
         });
         (state.properties() == earlier.properties()).then_some(state)
     }
@@ -161,9 +164,9 @@ impl ResourceState {
 
         let mut state = self.clone();
         state.respell(&earlier.lifted(), &plain, nonce);
-        state.change_cdkd_metadata(|own| {
-            own.respelled_by.set((!hidden.is_empty()).then(|| nonce.to_owned()));
-            own.respelled.set_items(hidden);
+        state.change_cdkd_metadata(|metadata| {
+            metadata.respelled_by.set((!hidden.is_empty()).then(|| nonce.to_owned()));
+            metadata.respelled.set_items(hidden);
         });
         Some(state)
     }
@@ -178,6 +181,8 @@ impl ResourceState {
 
     /// Sets the notes about the secrets in the properties, or removes them if there are none.
     pub fn set_notes(&mut self, notes: SecretNotes) {
-        self.change_cdkd_metadata(|own| own.texts = (!notes.is_empty()).then_some(Value::Object(notes)));
+        self.change_cdkd_metadata(|metadata| {
+            metadata.texts = (!notes.is_empty()).then_some(Value::Object(notes))
+        });
     }
 }

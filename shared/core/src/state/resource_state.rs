@@ -193,13 +193,13 @@ impl ResourceState {
 
     /// Changes `metadata.cdkd`. An absent field is not added if it would be empty, because the record would then look changed.
     pub(crate) fn change_cdkd_metadata(&mut self, change: impl FnOnce(&mut OwnMetadata)) {
-        if let Some(own) = self.metadata.get_mut().and_then(|metadata| metadata.cdkd.get_mut()) {
-            return change(own);
+        if let Some(cdkd) = self.metadata.get_mut().and_then(|metadata| metadata.cdkd.get_mut()) {
+            return change(cdkd);
         }
-        let mut own = OwnMetadata::default();
-        change(&mut own);
-        if own != *self.cdkd_metadata() {
-            self.metadata.change(|metadata| metadata.cdkd.set(Some(own)));
+        let mut cdkd = OwnMetadata::default();
+        change(&mut cdkd);
+        if cdkd != *self.cdkd_metadata() {
+            self.metadata.change(|metadata| metadata.cdkd.set(Some(cdkd)));
         }
     }
 
@@ -210,11 +210,12 @@ impl ResourceState {
     }
 
     pub fn set_stack(&mut self, stack: &str) {
-        self.change_cdkd_metadata(|own| own.stack.set(Some(stack.to_owned())));
+        self.change_cdkd_metadata(|cdkd| cdkd.stack.set(Some(stack.to_owned())));
     }
 
+    /// Notes that no CloudFormation stack manages the resource any more. See [`Self::stack`].
     pub fn leave_stack(&mut self) {
-        self.change_cdkd_metadata(|own| own.stack.set(None));
+        self.change_cdkd_metadata(|cdkd| cdkd.stack.set(None));
     }
 
     /// Whether the stack policy of an adopted stack protected the resource from being replaced or deleted.
@@ -223,7 +224,7 @@ impl ResourceState {
     }
 
     pub fn set_protected(&mut self, is_protected: bool) {
-        self.change_cdkd_metadata(|own| own.protected.set(is_protected.then_some(true)));
+        self.change_cdkd_metadata(|cdkd| cdkd.protected.set(is_protected.then_some(true)));
     }
 
     /// Returns the value of the resource's tag `cdkd:token`, which proves which create has made it.
@@ -232,7 +233,7 @@ impl ResourceState {
     }
 
     pub fn set_token(&mut self, token: &str) {
-        self.change_cdkd_metadata(|own| own.token.set(Some(token.to_owned())));
+        self.change_cdkd_metadata(|cdkd| cdkd.token.set(Some(token.to_owned())));
     }
 
     /// Returns the names of the properties that somebody has changed in AWS. The next deploy sets them again, whether or not the
@@ -270,7 +271,7 @@ impl ResourceState {
     }
 
     pub fn set_failed_delete(&mut self, nonce: Option<&str>) {
-        self.change_cdkd_metadata(|own| own.failed_delete.set(nonce.map(str::to_owned)));
+        self.change_cdkd_metadata(|cdkd| cdkd.failed_delete.set(nonce.map(str::to_owned)));
     }
 
     /// Returns what AWS had for some properties before a template set them.
@@ -279,7 +280,7 @@ impl ResourceState {
     }
 
     pub fn set_found_values(&mut self, found: Map<String, Value>) {
-        self.change_cdkd_metadata(|own| own.found_values.set_map(found));
+        self.change_cdkd_metadata(|cdkd| cdkd.found_values.set_map(found));
     }
 
     /// Whether the properties in AWS may differ from the recorded ones.
@@ -314,7 +315,9 @@ impl ResourceState {
                 // Earlier versions of cdkd have masked even identifiers, by which AWS would find nothing.
                 let value = match value.as_str().filter(|text| text.contains(MASK)) {
                     None => value.clone(),
+                    // The property of the same name is better than a masked attribute.
                     Some(_) if map.contains_key(name) => continue,
+                    // The attribute is the physical id with a part masked.
                     Some(text) if text != MASK && Pattern::new(text).matches(self.id()) => self.id().into(),
                     Some(text) if text.starts_with("arn:") => value.clone(),
                     Some(_) => continue,
@@ -332,7 +335,7 @@ impl ResourceState {
     }
 
     pub fn set_unfinished(&mut self) {
-        self.change_cdkd_metadata(|own| own.unfinished.set(Some(true)));
+        self.change_cdkd_metadata(|cdkd| cdkd.unfinished.set(Some(true)));
     }
 
     /// Returns the token of the Cloud Control request that is still creating the resource, if the run did not wait for it
@@ -342,17 +345,18 @@ impl ResourceState {
     }
 
     pub fn set_stabilizing(&mut self, request_token: Option<&str>) {
-        self.change_cdkd_metadata(|own| own.settling.set(request_token.map(str::to_owned)));
+        self.change_cdkd_metadata(|cdkd| cdkd.settling.set(request_token.map(str::to_owned)));
     }
 
     /// Adds to the properties that the next deploy sets again: see [`Self::changed_by_hand`].
     pub fn add_changed_by_hand<'n>(&mut self, names: impl IntoIterator<Item = &'n str>) {
         let mut all: BTreeSet<String> = self.changed_by_hand().map(str::to_owned).collect();
         all.extend(names.into_iter().map(str::to_owned));
-        self.change_cdkd_metadata(|own| own.changed_by_hand.set_items(all));
+        self.change_cdkd_metadata(|cdkd| cdkd.changed_by_hand.set_items(all));
     }
 
-    /// Notes that a call has failed to update the resource to `attempted`.
+    /// Notes the properties that a failed update may have changed, so that the next deploy sets them again. `attempted` is the
+    /// state that the update should have produced, and `call` is its client token.
     pub fn note_failed_update(&mut self, attempted: &ResourceState, call: &str) {
         let before = self.properties();
         let desired = attempted.properties();
@@ -366,6 +370,7 @@ impl ResourceState {
             return;
         }
 
+        // Leave out the properties that must not be sent twice, such as the snapshot from which a database is restored.
         all.extend(changed.into_iter().filter(|name| !does_harm_again(&schema, name)).map(|name| {
             let value = desired.get(&name).cloned().unwrap_or_default();
             (name, value)
@@ -373,16 +378,16 @@ impl ResourceState {
         if !all.is_empty() {
             let call = Field::Known(call.to_owned());
             let properties = Field::Known(Object(all));
-            self.change_cdkd_metadata(|own| {
-                own.attempted.set(Some(Attempted { call, properties, ..Attempted::default() }));
+            self.change_cdkd_metadata(|cdkd| {
+                cdkd.attempted.set(Some(Attempted { call, properties, ..Attempted::default() }));
             });
         }
     }
 
     /// Notes that the handler of the last failed update may still be at work.
     pub(crate) fn note_unanswered_update(&mut self) {
-        self.change_cdkd_metadata(|own| {
-            if let Some(attempted) = own.attempted.get_mut() {
+        self.change_cdkd_metadata(|cdkd| {
+            if let Some(attempted) = cdkd.attempted.get_mut() {
                 attempted.unanswered.set(Some(true));
             }
         });
@@ -398,7 +403,7 @@ impl ResourceState {
 
         // Dropping the client token keeps this run from rolling back the update again.
         let kept = Attempted { properties: attempted.properties.clone(), ..Attempted::default() };
-        self.change_cdkd_metadata(|own| own.attempted.set(Some(kept)));
+        self.change_cdkd_metadata(|cdkd| cdkd.attempted.set(Some(kept)));
     }
 
     /// Returns the state without the properties that [`Self::keep_unanswered_update`] has kept, or `None` if there are none.
@@ -408,14 +413,14 @@ impl ResourceState {
         }
 
         let mut state = self.clone();
-        state.change_cdkd_metadata(|own| own.attempted.set(None));
+        state.change_cdkd_metadata(|cdkd| cdkd.attempted.set(None));
         Some(state)
     }
 
     /// Notes that the run with this nonce could not roll back what a failed update may have changed.
     pub fn note_failed_rollback(&mut self, nonce: &str) {
-        self.change_cdkd_metadata(|own| {
-            if let Some(attempted) = own.attempted.get_mut() {
+        self.change_cdkd_metadata(|cdkd| {
+            if let Some(attempted) = cdkd.attempted.get_mut() {
                 attempted.undo.set(Some(nonce.to_owned()));
             }
         });
@@ -423,23 +428,23 @@ impl ResourceState {
 
     /// Notes that the resource matches its recorded properties again.
     pub fn clear_deviations(&mut self) {
-        self.change_cdkd_metadata(|own| {
-            own.changed_by_hand.set(None);
-            own.attempted.set(None);
-            own.incomplete.set(None);
-            own.given_up_at.set(None);
-            own.given_up_request.set(None);
+        self.change_cdkd_metadata(|cdkd| {
+            cdkd.changed_by_hand.set(None);
+            cdkd.attempted.set(None);
+            cdkd.incomplete.set(None);
+            cdkd.given_up_at.set(None);
+            cdkd.given_up_request.set(None);
         });
     }
 
     /// See [`Self::is_incomplete`].
     pub fn set_incomplete(&mut self, is_incomplete: bool) {
-        self.change_cdkd_metadata(|own| own.incomplete.set(is_incomplete.then_some(true)));
+        self.change_cdkd_metadata(|cdkd| cdkd.incomplete.set(is_incomplete.then_some(true)));
     }
 
     /// See [`Self::is_doubtful`].
     pub fn set_doubtful(&mut self, is_doubtful: bool) {
-        self.change_cdkd_metadata(|own| own.doubtful.set(is_doubtful.then_some(true)));
+        self.change_cdkd_metadata(|cdkd| cdkd.doubtful.set(is_doubtful.then_some(true)));
     }
 
     /// If several resource states share a physical resource, the one with the highest rank has written it last.
@@ -448,7 +453,7 @@ impl ResourceState {
     }
 
     pub fn set_rank(&mut self, rank: u64) {
-        self.change_cdkd_metadata(|own| own.rank.set((rank > 0).then_some(rank)));
+        self.change_cdkd_metadata(|cdkd| cdkd.rank.set((rank > 0).then_some(rank)));
     }
 
     /// Returns the name of a resource whose template gives none.
@@ -476,7 +481,7 @@ impl ResourceState {
     }
 
     pub fn set_generation(&mut self, generation: u64) {
-        self.change_cdkd_metadata(|own| own.generation.set(Some(generation)));
+        self.change_cdkd_metadata(|cdkd| cdkd.generation.set(Some(generation)));
     }
 
     /// Returns the resources of Cloud Control behind this resource state, each with type and identifier: the
@@ -498,7 +503,7 @@ impl ResourceState {
         self.cdkd_metadata().parts.get().is_some()
     }
 
-    /// Returns the parts that exist.
+    /// Returns the parts that exist. If the state does not list them, they are derived from the properties.
     fn parts(&self) -> Vec<Part> {
         if self.lists_parts() {
             return self.cdkd_metadata().parts.items().cloned().collect();
@@ -510,7 +515,7 @@ impl ResourceState {
 
     /// Lists the parts that exist. An empty list says that there are none.
     pub(crate) fn set_parts(&mut self, parts: Vec<Part>) {
-        self.change_cdkd_metadata(|own| own.parts.set(Some(parts.into_iter().map(Field::Known).collect())));
+        self.change_cdkd_metadata(|cdkd| cdkd.parts.set(Some(parts.into_iter().map(Field::Known).collect())));
     }
 
     /// Adds a part that exists.
@@ -577,9 +582,12 @@ impl ResourceState {
     }
 }
 
-/// Whether two resource states of a logical id stand for the very same resource, so that neither replaces the
-/// other (requirement P8).
+/// Whether two resource states of a logical id stand for the very same resource in AWS, so that neither replaces the other
+/// (requirement P8).
+///
+/// Unlike [`ResourceState::is_same_resource`], this ignores the generation, and is never true for an expanded type.
 pub fn is_same(one: &ResourceState, other: &ResourceState) -> bool {
+    // Some identifiers lack the parent, such as the group of a schedule. The parent has to be the same too.
     let scope = |state: &ResourceState| facts(state.type_name()).hidden_scope(state.properties());
     !schema::is_expanded(one.type_name()) && one.has_same_id(other) && scope(one) == scope(other)
 }

@@ -5,6 +5,10 @@
 //!
 //! The record of a nested stack is written before its parent's and deleted after it, so no record refers to a missing one. If a
 //! run dies in between, the journal still has the changes, because they stay there until all records are written.
+//!
+//! The caller changes the records, gets the [`StackRecords::writes`], sends them to S3, and reports each with
+//! [`StackRecords::note_written`]. A nested stack is *reachable* as long as it and all its ancestors are resources of their
+//! parents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +45,7 @@ impl StackRecords {
     /// Combines the records that were read from S3.
     pub fn new(root: &RecordKey, stored: BTreeMap<StackPath, Record>) -> Self {
         let mut nested = stored.clone();
-        let record = nested.remove("").unwrap_or_else(|| Record::new(root));
+        let record = nested.remove(&StackPath::ROOT).unwrap_or_else(|| Record::new(root));
         let record = merge(record, &nested);
         let is_intact = !stored.is_empty() && stored.values().all(Record::is_intact);
         Self { root: root.clone(), record, nested, stored, is_intact }
@@ -90,13 +94,13 @@ impl StackRecords {
 
     /// Returns the records by path, that of the root first. The record of the root has the resource states of
     /// the whole tree, and each of the others has those of its own stack.
-    pub fn own(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
+    pub fn all_records(&self) -> impl Iterator<Item = (&StackPath, &Record)> {
         let nested = self.nested.iter();
         std::iter::once((StackPath::root(), &self.record)).chain(nested)
     }
 
-    /// Like [`Self::own`], for changes. Resource states and pending deletes may be changed only in the root's record.
-    pub fn own_mut(&mut self) -> impl Iterator<Item = (&StackPath, &mut Record)> {
+    /// Like [`Self::all_records`], for changes. Resource states and pending deletes may be changed only in the root's record.
+    pub fn all_records_mut(&mut self) -> impl Iterator<Item = (&StackPath, &mut Record)> {
         let nested = self.nested.iter_mut();
         std::iter::once((StackPath::root(), &mut self.record)).chain(nested)
     }
@@ -128,6 +132,8 @@ impl StackRecords {
         }
 
         let reachable: BTreeSet<StackPath> = paths(&self.record).into_iter().collect();
+
+        // Nested stacks are written first, the deepest first, then the root. The deletes come last.
         let mut innermost_first: Vec<StackPath> = self.nested.keys().cloned().collect();
         innermost_first.sort_by_key(|path| std::cmp::Reverse(path.depth()));
 
@@ -145,6 +151,7 @@ impl StackRecords {
 
         let differs = match self.stored(&StackPath::ROOT) {
             Some(stored) => rewrite_all || !stored.says_the_same(&root),
+            // A record that is not stored yet is written only if it has any content.
             None => !root.says_the_same(&Record::new(&self.root)),
         };
         if differs {
@@ -165,22 +172,24 @@ impl StackRecords {
     /// Like [`Self::writes`], for a stack that is destroyed. The record of the root is empty by then, and is deleted last.
     pub fn deletes(&mut self) -> Vec<Write> {
         let has_nested = self.stored.keys().any(|path| !path.is_root());
-        let mut writes = if has_nested { self.writes(false) } else { Vec::new() };
+        let rewrite_all = false;
+        let mut writes = if has_nested { self.writes(rewrite_all) } else { Vec::new() };
         // One of the writes before may create the record of the root.
-        if self.stored.contains_key("") || writes.iter().any(|write| write.path.is_root()) {
+        if self.stored.contains_key(&StackPath::ROOT) || writes.iter().any(|write| write.path.is_root()) {
             writes.push(Write { path: StackPath::ROOT, record: None });
         }
         writes
     }
 
     /// Notes that a write has taken place. `record` is what was written, with the fields that a write adds.
-    pub fn wrote(&mut self, path: &StackPath, record: Option<Record>) {
+    pub fn note_written(&mut self, path: &StackPath, record: Option<Record>) {
         let Some(record) = record else {
             self.stored.remove(path);
             return;
         };
         self.stored.insert(path.to_owned(), record.clone());
         if path.is_root() {
+            // The write has added the region, if it was missing, and its time.
             self.record.locate(&self.root);
             if let Some(at) = record.written_at() {
                 self.record.touch(at);
@@ -250,7 +259,7 @@ mod tests {
     fn carry_out(records: &mut StackRecords, writes: Vec<Write>) -> String {
         let order = told(&writes);
         for write in writes {
-            records.wrote(&write.path, write.record);
+            records.note_written(&write.path, write.record);
         }
         records.prune();
         order
@@ -280,7 +289,7 @@ mod tests {
         records.record.remove_resource(&"N".into());
         let writes = records.writes(false);
         assert_eq!(carry_out(&mut records, writes), "+N + -N~M -N");
-        assert_eq!(records.own().count(), 1);
+        assert_eq!(records.all_records().count(), 1);
 
         records.record.remove_resource(&"R".into());
         assert_eq!(told(&records.deletes()), "-");
@@ -309,7 +318,7 @@ mod tests {
         records.record.remove_resource(&"N".into());
         let writes = records.writes(false);
         assert_eq!(carry_out(&mut records, writes), "+");
-        assert_eq!((records.own().count(), records.record.len()), (1, 0));
+        assert_eq!((records.all_records().count(), records.record.len()), (1, 0));
         assert_eq!(records.all_stored().keys().collect::<Vec<_>>(), [""]);
     }
 }

@@ -89,17 +89,18 @@ pub fn extract(merged: &Record, path: &StackPath, mut record: Record) -> Record 
 /// keep the entries.
 pub fn prune(record: &mut Record) {
     let reachable = paths(record);
-    let is_lost = |address: &ResourceAddress| {
+    let is_unreachable = |address: &ResourceAddress| {
         address.ancestors().any(|ancestor| !reachable.contains(&ancestor.nested_stack()))
     };
 
-    let lost: Vec<ResourceAddress> = record.addresses().filter(|address| is_lost(address)).cloned().collect();
-    for address in lost {
+    let unreachable: Vec<ResourceAddress> =
+        record.addresses().filter(|address| is_unreachable(address)).cloned().collect();
+    for address in unreachable {
         record.remove_resource(&address);
     }
 
     for pending in record.pending_deletes() {
-        if is_lost(pending.address()) {
+        if is_unreachable(pending.address()) {
             record.remove_pending_delete(&pending);
         }
     }

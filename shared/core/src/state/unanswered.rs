@@ -19,11 +19,11 @@ impl Record {
 
     /// Returns a warning for each create that may have made a resource which no record has.
     pub(crate) fn warnings_of_unanswered_creates(&self) -> Vec<String> {
-        let updates = self.unanswered_updates();
+        let unanswered_updates = self.unanswered_updates();
 
         let mut warnings = Vec::new();
         for address in self.deploy().unwrap_or_default().unanswered_calls.keys() {
-            if updates.iter().all(|(updated, _)| updated.as_str() != address) {
+            if unanswered_updates.iter().all(|(updated, _)| updated.as_str() != address) {
                 warnings.push(format!(
                     "the handler of `{address}` had not responded to a Create request when an earlier \
                      deploy stopped waiting for this custom resource. Check whether it created anything \
@@ -36,15 +36,15 @@ impl Record {
 
     /// Returns the resources for which an earlier version of cdkd has noted an unanswered update.
     pub(crate) fn unanswered_updates(&self) -> Vec<(ResourceAddress, &ResourceState)> {
-        let mut updates = Vec::new();
+        let mut unanswered_updates = Vec::new();
         for (address, entry) in self.deploy().unwrap_or_default().unanswered_calls {
             if entry != CREATE
                 && let Some(state) = self.view(&address)
             {
-                updates.push((ResourceAddress::from(address.as_str()), state));
+                unanswered_updates.push((ResourceAddress::from(address.as_str()), state));
             }
         }
-        updates
+        unanswered_updates
     }
 
     /// If an earlier version of cdkd has noted an unanswered update of the resource, returns the change that makes the next deploy

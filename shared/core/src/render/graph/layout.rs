@@ -57,13 +57,15 @@ pub(super) struct Layout {
 
 impl Layout {
     pub fn new(drawing: &Drawing<'_>) -> Self {
+        // Boxes are identified by their index in `drawing.vertices`. A line leads from the stack that reads to its source.
         let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (from, to, ..) in drawing.lines.keys() {
             reads.entry(*from).or_default().push(*to);
         }
-        let column_of = columns(&reads);
+        let column_of = assign_columns(&reads);
         let chains = chains(drawing, &column_of);
 
+        // Order the slots within each column, so that linked slots are close to each other.
         let mut neighbors: BTreeMap<Slot, BTreeSet<Slot>> = BTreeMap::new();
         for chain in &chains {
             for (right, left) in chain.iter().zip(chain.iter().skip(1)) {
@@ -83,11 +85,12 @@ impl Layout {
         let mut columns: Vec<Vec<Slot>> = by_column.into_values().collect();
         reduce_crossings(&mut columns, &neighbors);
 
+        // Turn the order into pixels. A column is as wide as its widest box, and is centered beside the tallest one.
         let tallest = columns.iter().map(|column| height_of(column)).fold(0.0, f64::max);
         let mut spots = BTreeMap::new();
         let mut x = MARGIN;
         for column in &columns {
-            let width = column.iter().map(|slot| width(drawing, *slot)).fold(0.0, f64::max);
+            let width = column.iter().map(|slot| slot_width(drawing, *slot)).fold(0.0, f64::max);
             let mut y = MARGIN + ((tallest - height_of(column)) / 2.0).min(LOWEST_START);
             for slot in column {
                 spots.insert(*slot, Spot { x, y, width });
@@ -129,24 +132,28 @@ fn height_of(column: &[Slot]) -> f64 {
 }
 
 /// Returns a width that is enough for the name, and for the region with a note in smaller letters.
-fn width(drawing: &Drawing<'_>, slot: Slot) -> f64 {
-    const NOTE: usize = 18;
+fn slot_width(drawing: &Drawing<'_>, slot: Slot) -> f64 {
+    const NOTE_LETTERS: usize = 18;
     let Slot::Box(index) = slot else { return 0.0 };
     let text_width = |letters: usize, letter_width: f64| {
         f64::from(u32::try_from(letters.min(60)).unwrap_or(60)) * letter_width
     };
     let Some((vertex, _)) = drawing.vertices.get(index) else { return 0.0 };
+
+    // 7.6 and 6.2 are the pixels per letter of the two lines, and 24 is the padding on both sides.
     let name_width = text_width(vertex.short_name().chars().count(), 7.6);
-    name_width.max(text_width(vertex.region.chars().count() + NOTE, 6.2)) + 24.0
+    name_width.max(text_width(vertex.region.chars().count() + NOTE_LETTERS, 6.2)) + 24.0
 }
 
 /// Returns the column of each box: one more than the highest column of those from which it reads. Only
 /// `Fn::GetStackOutput` can create a cycle. There, the line that closes the cycle is ignored.
-fn columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize> {
+fn assign_columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize> {
     enum Visit {
         Enter(usize),
         Leave(usize),
     }
+
+    // A depth-first search. `done` has the columns so far, and `open` has the boxes on the current path.
     let mut done: BTreeMap<usize, usize> = BTreeMap::new();
     let mut open: BTreeSet<usize> = BTreeSet::new();
     // This does not use recursion, because a chain may be as long as there are stacks.
@@ -236,9 +243,9 @@ mod tests {
     #[test]
     fn chains_and_circles() {
         let chain: BTreeMap<usize, Vec<usize>> = (0..20_000).map(|index| (index, vec![index + 1])).collect();
-        let columns_of_chain = columns(&chain);
+        let columns_of_chain = assign_columns(&chain);
         assert_eq!((columns_of_chain[&0], columns_of_chain[&20_000]), (20_000, 0));
         let cycle = BTreeMap::from([(0, vec![1]), (1, vec![2]), (2, vec![0])]);
-        assert_eq!(columns(&cycle).len(), 3);
+        assert_eq!(assign_columns(&cycle).len(), 3);
     }
 }

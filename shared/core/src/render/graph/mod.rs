@@ -57,6 +57,7 @@ pub struct Picture {
     warnings: Vec<String>,
 }
 
+/// One stack or nested stack, with what it exports and what it reads from others.
 #[derive(Clone, Debug, PartialEq)]
 struct StackNode {
     key: RecordKey,
@@ -117,6 +118,7 @@ struct Read {
     retired: bool,
 }
 
+/// The source of a read.
 #[derive(Clone, Debug, PartialEq)]
 enum VertexId {
     Stack(RecordKey),
@@ -126,14 +128,15 @@ enum VertexId {
     InvalidName(String, String),
 }
 
+/// How a stack reads a value from another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     /// An `Fn::ImportValue`. It protects the producer.
-    Strong,
+    Import,
     /// An `Fn::GetStackOutput`. It does not protect the producer.
-    Weak,
+    OutputRead,
     /// An `Fn::ImportValue` whose value came from CloudFormation.
-    Foreign,
+    CfnImport,
 }
 
 /// Creates a picture from the records of all stacks.
@@ -173,12 +176,12 @@ pub fn from_records<'r>(
             if missing && reads.is_from_cloudformation(read) {
                 continue;
             }
-            stack_reads.push(Read { missing, ..Read::new(Kind::Weak, output_name, source) });
+            stack_reads.push(Read { missing, ..Read::new(Kind::OutputRead, output_name, source) });
         }
 
         for CfnImport { export_name, source_region } in &reads.cfn_imports {
             let source = VertexId::CloudFormation(source_region.clone());
-            stack_reads.push(Read::new(Kind::Foreign, export_name, source));
+            stack_reads.push(Read::new(Kind::CfnImport, export_name, source));
         }
 
         if !record.says_imports {
@@ -232,7 +235,7 @@ impl Picture {
             let value = reader.value_in(outputs);
             let source = VertexId::Stack(reader.source.clone());
             for read in &mut self.stacks[position].reads {
-                if read.kind == Kind::Weak && read.name == reader.output && read.source == source {
+                if read.kind == Kind::OutputRead && read.name == reader.output && read.source == source {
                     read.missing = value.is_none();
                     read.stale = value.is_some() && reader.compare(value) == Match::Other;
                 }
@@ -240,7 +243,8 @@ impl Picture {
         }
     }
 
-    /// Returns the retired exports that stacks of CloudFormation may import, each with its stack and its importers so far.
+    /// Returns the retired exports that CloudFormation stacks may import through a proxy stack, each with its stack and its set
+    /// of importers. The caller adds the importers that CloudFormation knows to that set.
     pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, ExportName, &mut BTreeSet<RecordKey>)> {
         let of_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
             let in_proxy = retired.iter_mut().filter(|retired| retired.is_in_proxy);
@@ -280,9 +284,9 @@ impl StackNode {
         let mut document = json!({
             "stack": self.key.stack.as_str(),
             "region": self.key.region.as_str(),
-            "imports": reads_of_kind(Kind::Strong),
-            "outputReads": reads_of_kind(Kind::Weak),
-            "cfnImports": reads_of_kind(Kind::Foreign),
+            "imports": reads_of_kind(Kind::Import),
+            "outputReads": reads_of_kind(Kind::OutputRead),
+            "cfnImports": reads_of_kind(Kind::CfnImport),
             "exports": self.exports,
             "withdrawing": self.withdrawing,
         });
@@ -310,7 +314,7 @@ impl Read {
         consumer: &RecordReferences,
         producer: Option<&RecordReferences>,
     ) -> Self {
-        let read = Self::new(Kind::Strong, export_name.as_str(), source);
+        let read = Self::new(Kind::Import, export_name.as_str(), source);
         let Some(producer) = producer else { return Self { missing: true, ..read } };
 
         let value = producer.exports.get(export_name.as_str());
@@ -335,7 +339,7 @@ impl Read {
     }
 
     fn to_json(&self) -> Value {
-        let name = if self.kind == Kind::Weak { "output" } else { "export" };
+        let name = if self.kind == Kind::OutputRead { "output" } else { "export" };
         let mut document = match &self.source {
             VertexId::Stack(key) => {
                 json!({ name: self.name, "stack": key.stack.as_str(), "region": key.region.as_str() })
@@ -345,8 +349,8 @@ impl Read {
                 json!({ name: self.name, "stack": stack, "region": region })
             }
         };
-        for (field, holds) in [("stale", self.stale), ("missing", self.missing), ("retired", self.retired)] {
-            if holds {
+        for (field, is_set) in [("stale", self.stale), ("missing", self.missing), ("retired", self.retired)] {
+            if is_set {
                 document[field] = json!(true);
             }
         }
@@ -416,10 +420,11 @@ struct Line<'p> {
     names: Vec<&'p str>,
 }
 
-/// The boxes, and the lines between them. The key of a line begins with the positions of its two boxes: first
-/// the stack that reads, then the one from which it reads.
+/// The boxes, and the lines between them.
 struct Drawing<'p> {
+    /// Each box, with its stack if that has a state record.
     vertices: Vec<(Vertex, Option<&'p StackNode>)>,
+    /// The key is the index of the box that reads, the index of the box that it reads from, the kind, and the problem.
     lines: BTreeMap<(usize, usize, Kind, Option<&'static str>), Line<'p>>,
 }
 

@@ -1,6 +1,8 @@
 //! Writes the graph of the references between stacks as an HTML page: an SVG drawing with a box for each stack, and a table.
 //!
 //! The functions here fill the placeholders of `page.html`. The page loads no other files, and works without its script.
+//!
+//! [`Drawing`] has the boxes and lines, [`Layout`] their positions, and [`routes`] the points through which each line passes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -46,8 +48,8 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
     let mut text = format!(
         "{}, {}, {}.",
         several(picture.stacks.len(), "stack"),
-        several(count_reads(Kind::Strong) + count_reads(Kind::Foreign), "import"),
-        several(count_reads(Kind::Weak), "Fn::GetStackOutput reference")
+        several(count_reads(Kind::Import) + count_reads(Kind::CfnImport), "import"),
+        several(count_reads(Kind::OutputRead), "Fn::GetStackOutput reference")
     );
     for (word, phrase) in [("old value", "still using an old value"), ("missing", "missing")] {
         let count = count_problems(word);
@@ -98,9 +100,9 @@ fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String
             points.reverse();
         }
 
-        let class = class(line);
+        let class = css_class(line);
         let ends = format!("data-from=\"{from}\" data-to=\"{to}\"");
-        let title = escaped(&names(line).join(", "));
+        let title = escaped(&readable_names(line).join(", "));
         let _ = writeln!(
             out,
             "<path class=\"line {class}\" {ends} marker-end=\"url(#tip)\" d=\"{}\"><title>{title}</title></path>",
@@ -170,7 +172,7 @@ fn curve(points: &[Point]) -> String {
 }
 
 /// Returns the exports or outputs that a line stands for. A name that CDK has generated is replaced by a description.
-fn names(line: &Line<'_>) -> Vec<String> {
+fn readable_names(line: &Line<'_>) -> Vec<String> {
     let in_words = |name: &&str| {
         automatic_output::in_words(name, &BTreeMap::new()).unwrap_or_else(|| (*name).to_owned())
     };
@@ -179,7 +181,7 @@ fn names(line: &Line<'_>) -> Vec<String> {
 
 /// Returns a label that fits between two columns. The table has all names.
 fn short_label(line: &Line<'_>) -> String {
-    let text = match (line.problem, names(line).as_slice()) {
+    let text = match (line.problem, readable_names(line).as_slice()) {
         (Some(problem), _) => problem.to_owned(),
         (None, [name]) => name.trim_start_matches("the ").to_owned(),
         (None, names) => several(names.len(), "value"),
@@ -196,11 +198,11 @@ fn shortened(name: &str) -> String {
     format!("{begin}…")
 }
 
-fn class(line: &Line<'_>) -> String {
+fn css_class(line: &Line<'_>) -> String {
     let kind = match line.kind {
-        Kind::Strong => "",
-        Kind::Weak => "weak",
-        Kind::Foreign => "foreign",
+        Kind::Import => "",
+        Kind::OutputRead => "weak",
+        Kind::CfnImport => "foreign",
     };
     format!("{kind}{}", if line.problem.is_some() { " problem" } else { "" })
 }
@@ -216,16 +218,16 @@ fn rows(drawing: &Drawing<'_>) -> String {
     };
     for ((from, to, ..), line) in &drawing.lines {
         let how = match line.kind {
-            Kind::Strong => "import",
-            Kind::Weak => "output",
-            Kind::Foreign => "import by CloudFormation",
+            Kind::Import => "import",
+            Kind::OutputRead => "output",
+            Kind::CfnImport => "import by CloudFormation",
         };
         let problem = line.problem.map(|problem| format!("<span class=\"old\">{problem}</span>"));
         let _ = writeln!(
             out,
             "<tr data-from=\"{from}\" data-to=\"{to}\"><td>{}</td><td>{}</td><td>{}</td><td>{how}</td><td>{}</td></tr>",
             name(*from),
-            names(line)
+            readable_names(line)
                 .iter()
                 .zip(&line.names)
                 .map(|(words, name)| format!("<div title=\"{}\">{}</div>", escaped(name), escaped(words)))

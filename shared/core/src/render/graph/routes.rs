@@ -42,6 +42,7 @@ pub(super) fn routes(layout: &Layout) -> Vec<Vec<Point>> {
         .collect()
 }
 
+/// Returns the points of one line: its end at the right box, both sides of each lane, and its end at the left box.
 fn route(layout: &Layout, chain: &[Slot], right_y: f64, left_y: f64) -> Vec<Point> {
     let [right, lanes @ .., left] = chain else { return Vec::new() };
     let start = Point { x: spot(layout, *right).x, y: right_y };
@@ -79,6 +80,7 @@ fn heights_of_ends(layout: &Layout, ends: &[End]) -> Vec<f64> {
     for (slot_of_box, mut lines) in by_box {
         lines.sort_by(|(_, one), (_, other)| spot(layout, *one).y.total_cmp(&spot(layout, *other).y));
 
+        // A bundle is one line, or all lines that go on through the same lane. The bundles get equal distances.
         let bundles: Vec<_> =
             lines.chunk_by(|(_, one), (_, other)| one == other && matches!(one, Slot::Lane { .. })).collect();
         let distance = HEIGHT / f64::from(u32::try_from(bundles.len() + 1).unwrap_or(u32::MAX));
@@ -107,7 +109,7 @@ mod tests {
             let places = (0..9).map(|number| (Vertex::new(&key(&format!("S{number}"))), None)).collect();
             let mut drawing = Drawing { vertices: places, lines: BTreeMap::new() };
             for (from, to, is_weak) in reads {
-                let kind = if is_weak { Kind::Weak } else { Kind::Strong };
+                let kind = if is_weak { Kind::OutputRead } else { Kind::Import };
                 drawing.lines.insert((from, to, kind, None), Line { kind, problem: None, names: Vec::new() });
             }
             let layout = Layout::new(&drawing);

@@ -26,9 +26,9 @@ pub(super) fn dot(picture: &Picture) -> String {
     }
     for ((from, to, ..), line) in &drawing.lines {
         let style = match line.kind {
-            Kind::Strong => "solid",
-            Kind::Weak => "dashed",
-            Kind::Foreign => "dotted",
+            Kind::Import => "solid",
+            Kind::OutputRead => "dashed",
+            Kind::CfnImport => "dotted",
         };
         let color = if line.problem.is_some() { ", color=orange" } else { "" };
         let _ = writeln!(out, "  n{from} -> n{to} [label={}, style={style}{color}];", quoted(&label(line)));
@@ -66,8 +66,8 @@ pub(super) fn mermaid(picture: &Picture) -> String {
     }
     for ((from, to, ..), line) in &drawing.lines {
         let arrow = match line.kind {
-            Kind::Strong => "-->",
-            Kind::Weak | Kind::Foreign => "-.->",
+            Kind::Import => "-->",
+            Kind::OutputRead | Kind::CfnImport => "-.->",
         };
         let _ = writeln!(out, "  n{from} {arrow}|{}| n{to}", quoted(&label(line)));
     }
@@ -113,7 +113,7 @@ mod tests {
     fn many_names_are_abridged() {
         let names = ["A", "B", "C", "D", "E"];
         let line =
-            |count: usize, problem| Line { kind: Kind::Strong, problem, names: names[..count].to_vec() };
+            |count: usize, problem| Line { kind: Kind::Import, problem, names: names[..count].to_vec() };
         assert_eq!(label(&line(1, None)), "A");
         assert_eq!(label(&line(3, Some("old value"))), "A, B, C (old value)");
         assert_eq!(label(&line(5, None)), "A, B, C and 2 more");

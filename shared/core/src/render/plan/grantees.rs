@@ -55,14 +55,17 @@ pub(super) fn grantees(permissions: &[WidenedPermission], style: Actions) -> Vec
     permissions.sort_by_key(|permission| permission::rank(permission));
     let common_policies = take_common_policies(&mut permissions);
 
+    // First merge the permissions of a grantee that differ only in their actions. They are sorted, so the first one gives the
+    // grantee its rank. Both maps get their keys in the same order.
     let mut ranks = IndexMap::<String, u8>::new();
     let mut grants_by_subject = IndexMap::<String, Vec<Grant>>::new();
     for permission in permissions {
         let Sentence { subject, predicate } = permission::sentence(permission);
         ranks.entry(subject.clone()).or_insert_with(|| permission::rank(permission));
-        Grant::new(permission, predicate).add_to(grants_by_subject.entry(subject).or_default());
+        Grant::new(permission, predicate).merge_into(grants_by_subject.entry(subject).or_default());
     }
 
+    // Then merge those that differ only in their objects.
     let mut grantees = Vec::new();
     for ((subject, grants), rank) in grants_by_subject.into_iter().zip(ranks.into_values()) {
         let mut merged = IndexMap::<Predicate, IndexSet<String>>::new();
@@ -71,7 +74,7 @@ pub(super) fn grantees(permissions: &[WidenedPermission], style: Actions) -> Vec
             merged.entry(predicate).or_default().extend(objects);
         }
 
-        let predicates = merged.iter().map(|(predicate, objects)| predicate.with(objects)).collect();
+        let predicates = merged.iter().map(|(predicate, objects)| predicate.with_objects(objects)).collect();
         grantees.push(Grantee { subject, predicates, rank });
     }
     grantees.extend(common_policies);
@@ -131,7 +134,7 @@ impl Grant {
     }
 
     /// Adds this grant to a list, or merges its actions into a grant that is otherwise equal.
-    fn add_to(self, grants: &mut Vec<Self>) {
+    fn merge_into(self, grants: &mut Vec<Self>) {
         let is_alike = |other: &&mut Self| {
             !self.actions.is_empty() && !other.actions.is_empty() && other.rest == self.rest
         };
@@ -176,6 +179,7 @@ fn by_service(actions: &IndexSet<String>) -> Vec<String> {
     joined
 }
 
+/// A predicate without its objects. Grants with an equal `Predicate` are merged.
 #[derive(PartialEq, Eq, Hash)]
 enum Predicate {
     /// The words before a list of resources, sources or policies. The lists after equal words can be joined.
@@ -185,6 +189,7 @@ enum Predicate {
 }
 
 impl Predicate {
+    /// Cuts the `objects` off the end of a predicate, and returns both. If it does not end with them, it stays whole.
     fn split(words: String, objects: Vec<String>) -> (Self, Vec<String>) {
         match words.strip_suffix(&format!(" {}", objects.join(", "))) {
             Some(start) if !objects.is_empty() => (Self::BeforeList(start.to_owned()), objects),
@@ -192,7 +197,7 @@ impl Predicate {
         }
     }
 
-    fn with(&self, objects: &IndexSet<String>) -> String {
+    fn with_objects(&self, objects: &IndexSet<String>) -> String {
         match self {
             Self::Whole(words) => words.clone(),
             Self::BeforeList(start) => format!("{start} {}", joined(objects)),

@@ -13,11 +13,11 @@ use crate::text::clipped;
 
 const DELETED: &str = "it was deleted outside of cdkd";
 /// The most characters of a value. The JSON has all of it.
-const LONGEST: usize = 300;
+const LONGEST_VALUE: usize = 300;
 
 /// Returns the warnings that stand below the line of a changing property.
 pub(super) fn below_property(resource: &ResourceView, path: &str) -> Vec<String> {
-    resource.overwrites.iter().filter(|overwrite| overwrite.path == path).map(predicate).collect()
+    resource.overwrites.iter().filter(|overwrite| overwrite.path == path).map(warning_without_path).collect()
 }
 
 /// Returns the warnings that belong to no line of a property.
@@ -27,7 +27,7 @@ pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
 
     for overwrite in &resource.overwrites {
         if properties.iter().all(|property| property.path != overwrite.path) {
-            warnings.push(sentence(overwrite));
+            warnings.push(warning_with_path(overwrite));
         }
     }
     for path in &resource.not_compared {
@@ -41,7 +41,7 @@ pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
 /// Returns all warnings about a resource, each with the path of its property.
 pub(super) fn sentences(resource: &ResourceView) -> Vec<String> {
     let deleted = resource.is_deleted_in_aws.then(|| DELETED.to_owned());
-    deleted.into_iter().chain(resource.overwrites.iter().map(sentence)).collect()
+    deleted.into_iter().chain(resource.overwrites.iter().map(warning_with_path)).collect()
 }
 
 /// Returns the hint on how to recreate the resources that were deleted by hand, if the stack has any.
@@ -53,17 +53,17 @@ pub(super) fn hint_for_deleted(plan: &StackView) -> Option<String> {
     Some(format!("to create deleted resources again, run {} first", NextCommand::revert_drift([&key])))
 }
 
-fn sentence(overwrite: &Overwrite) -> String {
-    format!("{} {}", overwrite.path, predicate(overwrite))
+fn warning_with_path(overwrite: &Overwrite) -> String {
+    format!("{} {}", overwrite.path, warning_without_path(overwrite))
 }
 
 /// Returns the warning without the path of the property.
-fn predicate(overwrite: &Overwrite) -> String {
+fn warning_without_path(overwrite: &Overwrite) -> String {
     let Some(live) = &overwrite.live else {
         return "has lost a value in AWS; this deploy sets it again".to_owned();
     };
     let verb = if overwrite.removes { "removes" } else { "overwrites" };
-    format!("is {} in AWS; this deploy {verb} that", clipped(&written(live), LONGEST))
+    format!("is {} in AWS; this deploy {verb} that", clipped(&written(live), LONGEST_VALUE))
 }
 
 #[cfg(test)]

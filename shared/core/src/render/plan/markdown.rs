@@ -17,7 +17,7 @@ use crate::text::{WIDTH, clipped, one_line, several};
 
 /// The most bytes of a comment. GitHub accepts 65,536 characters, and the rest is for the last sentence and for what a
 /// pipeline adds.
-const LIMIT: usize = 64_000;
+const MAX_COMMENT_BYTES: usize = 64_000;
 /// The most characters of a line in the summary.
 const LONGEST_LINE: usize = 2000;
 
@@ -26,7 +26,9 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let plans = &readable(plans, remarks.verbose);
     let mut parts = vec![format!("### {}\n\n", headline(plans).trim_end_matches('.'))];
     parts.extend(
-        remarks.reasons(plans).map(|reason| format!("- **A deploy would be refused:** {}\n", code(reason))),
+        remarks
+            .reasons(plans)
+            .map(|reason| format!("- **A deploy would be refused:** {}\n", code_span(reason))),
     );
 
     let rows = summary(plans);
@@ -35,25 +37,25 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let (warnings, facts): (Vec<_>, Vec<_>) =
         rows.iter().partition(|row| row.is_warning || row.lines.len() > 1);
     for row in facts {
-        parts.extend(row.lines.iter().map(|line| format!("- **{}:** {}\n", row.label, code(line))));
+        parts.extend(row.lines.iter().map(|line| format!("- **{}:** {}\n", row.label, code_span(line))));
     }
-    parts.extend(plan_id.map(|id| format!("- **plan:** {}\n", code(id))));
+    parts.extend(plan_id.map(|id| format!("- **plan:** {}\n", code_span(id))));
     for row in warnings {
         parts.push(format!("- {}**{}:**\n", if row.is_warning { "⚠️ " } else { "" }, row.label));
-        parts.extend(row.lines.iter().map(|line| format!("  - {}\n", code(line))));
+        parts.extend(row.lines.iter().map(|line| format!("  - {}\n", code_span(line))));
     }
 
     // If the summary cannot show all permissions, they get a section of their own.
     let sentences = permissions_in_words(plans);
     let is_cut = |sentence: &String| one_line(sentence).chars().count() > LONGEST_LINE;
     if sentences.len() > GRANTEES || sentences.iter().any(is_cut) {
-        parts.push(folded("All wider permissions", &permissions(plans, Some(WIDTH))));
+        parts.push(folded_section("All wider permissions", &permissions(plans, Some(WIDTH))));
     }
 
     for plan in plans {
         let details = details(plan, remarks.verbose);
         if !details.is_empty() {
-            parts.push(folded(
+            parts.push(folded_section(
                 &format!("{}: {}", title(plan, plans), totals(std::slice::from_ref(plan))),
                 &details,
             ));
@@ -64,16 +66,16 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let warnings = remarks.run_warnings(plans).filter(|warning| !warning.starts_with(REFUSED));
     let notes: Vec<_> = remarks.notices.iter().chain(warnings).map(|remark| one_line(remark)).collect();
     if !notes.is_empty() {
-        parts.push(folded(&several(notes.len(), "note"), &notes.join("\n")));
+        parts.push(folded_section(&several(notes.len(), "note"), &notes.join("\n")));
     }
     within_limit(&parts)
 }
 
 /// Returns the comment for a plan that could not be made.
 pub fn failure_as_markdown(error: &str) -> String {
-    let error: String = error.chars().take(LIMIT / 32).collect();
+    let error: String = error.chars().take(MAX_COMMENT_BYTES / 32).collect();
     let lines: Vec<_> = error.lines().map(one_line).collect();
-    format!("### The plan has failed\n\n{}", fenced(&lines.join("\n")))
+    format!("### The plan has failed\n\n{}", code_block(&lines.join("\n")))
 }
 
 /// Joins the parts that fit, and says how many do not.
@@ -81,7 +83,7 @@ fn within_limit(parts: &[String]) -> String {
     let mut out = String::new();
     let mut omitted = 0;
     for part in parts {
-        if out.len() + part.len() <= LIMIT {
+        if out.len() + part.len() <= MAX_COMMENT_BYTES {
             out.push_str(part);
         } else {
             omitted += 1;
@@ -98,16 +100,21 @@ fn within_limit(parts: &[String]) -> String {
     out
 }
 
-fn folded(heading: &str, text: &str) -> String {
-    format!("\n<details><summary>{}</summary>\n\n{}\n</details>\n", escaped(&one_line(heading)), fenced(text))
+/// Returns a section that shows only its heading until the reader opens it.
+fn folded_section(heading: &str, text: &str) -> String {
+    format!(
+        "\n<details><summary>{}</summary>\n\n{}\n</details>\n",
+        escaped(&one_line(heading)),
+        code_block(text)
+    )
 }
 
-fn fenced(text: &str) -> String {
+fn code_block(text: &str) -> String {
     let fence = backticks(text, 3);
     format!("{fence}\n{}\n{fence}\n", text.trim_end())
 }
 
-fn code(text: &str) -> String {
+fn code_span(text: &str) -> String {
     let line = clipped(&one_line(text), LONGEST_LINE);
     let quote = backticks(&line, 1);
     let space = if line.contains('`') { " " } else { "" };

@@ -25,6 +25,7 @@ pub(super) fn is_new(plan: &StackView) -> bool {
         && plan.exports.iter().all(is_new_export)
 }
 
+/// Writes one line each for the settings, the outputs and the exports.
 pub(super) fn add_values(out: &mut Lines, plan: &StackView) {
     let settings = plan.settings.iter().map(|setting| with_value(&setting.path, setting.after.as_ref()));
     add_list(out, "settings", &settings.collect::<Vec<_>>());
@@ -64,6 +65,8 @@ fn add_list(out: &mut Lines, kind: &str, entries: &[String]) {
     }
 
     let mut entries: Vec<&str> = entries.iter().map(String::as_str).collect();
+
+    // Move the entries with this beginning to the end, and keep the beginning only in the first of them.
     entries.sort_by_key(|entry| entry.starts_with(FOR_OTHERS));
     for entry in entries.iter_mut().filter(|entry| entry.starts_with(FOR_OTHERS)).skip(1) {
         *entry = entry.trim_start_matches(FOR_OTHERS);

@@ -24,16 +24,17 @@ use crate::stack_plan::view::stack_view::{OutputView, ResourceView, StackView};
 use crate::stack_plan::view::values::{shortened, written};
 
 /// The number of properties of a new resource that are shown at once. The others unfold.
-const SHOWN: usize = 3;
+const UNFOLDED_PROPERTIES: usize = 3;
 /// The length above which two values are shown without what they have in common.
-const LONG: usize = 160;
+const LONG_VALUE: usize = 160;
 
 /// Returns the page for the plans of a run, in their order.
 pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let plans = &readable(plans, remarks.verbose);
     let (changing, unchanged): (Vec<&StackView>, Vec<&StackView>) =
         plans.iter().partition(|plan| plan.changes || !warnings(plan).is_empty());
-    let mut stacks: String = changing.into_iter().map(|plan| stack(plan, plans, remarks.verbose)).collect();
+    let mut stacks: String =
+        changing.into_iter().map(|plan| stack_section(plan, plans, remarks.verbose)).collect();
     if !unchanged.is_empty() {
         let titles: Vec<String> = unchanged.into_iter().map(|plan| title(plan, plans)).collect();
         let _ = writeln!(stacks, "<h2>Nothing to change</h2>\n<p>{}</p>", escaped(&titles.join(", ")));
@@ -45,7 +46,7 @@ pub fn page(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let parts = [
         ("{headline}", escaped(headline(plans).trim_end_matches('.'))),
         ("{summary}", summary_rows(plans, remarks)),
-        ("{rights}", permissions(plans)),
+        ("{rights}", permissions_section(plans)),
         ("{stacks}", stacks),
     ];
     fill(include_str!("page.html"), &parts)
@@ -84,7 +85,7 @@ fn summary_row(label: &str, lines: &[String], class: &str) -> String {
     format!("<div class=\"{class}\"><dt>{label}</dt><dd>{lines}</dd></div>\n")
 }
 
-fn permissions(plans: &[StackView]) -> String {
+fn permissions_section(plans: &[StackView]) -> String {
     let mut out = String::new();
     for plan in plans.iter().filter(|plan| !plan.permissions.is_empty()) {
         let _ = writeln!(out, "<h3>{}</h3>\n<ul>", escaped(&title(plan, plans)));
@@ -101,7 +102,7 @@ fn permissions(plans: &[StackView]) -> String {
 }
 
 /// Returns the section of one stack. `all` are the plans of the run.
-fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
+fn stack_section(plan: &StackView, all: &[StackView], verbose: bool) -> String {
     let totals = totals(std::slice::from_ref(plan));
     let mut out = format!("<h2>{}</h2>\n<p>{totals}</p>\n", escaped(&title(plan, all)));
     for warning in warnings(plan) {
@@ -113,6 +114,7 @@ fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
         let _ = writeln!(out, "<tr><td class=\"{kind}\">{kind}</td><td>{name}</td><td>{details}</td></tr>");
     };
 
+    // Resources that all have the same change share one row. The others get one each.
     let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
     for group in groups {
         let Some(first) = group.first() else { continue };
@@ -128,11 +130,15 @@ fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
 
     for resource in single {
         let name = format!("{}<small>{}</small>", escaped(resource.name()), escaped(&resource.type_name));
-        add_row(&escaped(resource.operation_name()), &name, &details(resource, verbose));
+        add_row(&escaped(resource.operation_name()), &name, &resource_details(resource, verbose));
     }
 
     for setting in &plan.settings {
-        add_row("setting", &escaped(&setting.path), &change(setting.before.as_ref(), setting.after.as_ref()));
+        add_row(
+            "setting",
+            &escaped(&setting.path),
+            &before_and_after(setting.before.as_ref(), setting.after.as_ref()),
+        );
     }
 
     // An output that CDK has generated is described in words, because its name tells nothing.
@@ -140,7 +146,11 @@ fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
         |kind: &str, output: &OutputView, words: Option<String>| match (&output.holds, words) {
             (Some(holds), Some(words)) => add_row(kind, &escaped(holds), &escaped(&words)),
             _ => {
-                add_row(kind, &escaped(&output.name), &change(output.before.as_ref(), output.after.as_ref()));
+                add_row(
+                    kind,
+                    &escaped(&output.name),
+                    &before_and_after(output.before.as_ref(), output.after.as_ref()),
+                );
             }
         };
     for output in plan.outputs.iter().filter(|output| !repeats_export(output)) {
@@ -158,7 +168,7 @@ fn stack(plan: &StackView, all: &[StackView], verbose: bool) -> String {
 }
 
 /// Returns the table cell with the warnings and the changes of a resource.
-fn details(resource: &ResourceView, verbose: bool) -> String {
+fn resource_details(resource: &ResourceView, verbose: bool) -> String {
     let mut out = String::new();
     if let Some(uncertainty) = uncertainty_in_words(resource) {
         let _ = write!(out, "<div>{}</div>", escaped(&uncertainty));
@@ -174,7 +184,7 @@ fn details(resource: &ResourceView, verbose: bool) -> String {
         let _ = write!(out, "<div>{}</div>", escaped(&line));
     }
     let changed: Vec<&Difference> = resource.policies.iter().chain(other_properties(resource)).collect();
-    let most = if resource.is(Operation::Create) { SHOWN } else { usize::MAX };
+    let most = if resource.is(Operation::Create) { UNFOLDED_PROPERTIES } else { usize::MAX };
     out + &properties(&changed, most, verbose)
 }
 
@@ -182,9 +192,9 @@ fn property(name: &str, difference: &Difference, verbose: bool) -> String {
     if !verbose && is_new_code(difference) {
         return "<div>new code</div>".to_owned();
     }
-    let change = change(difference.before.as_ref(), difference.after.as_ref());
+    let values = before_and_after(difference.before.as_ref(), difference.after.as_ref());
     let sign = if difference.before.is_none() { "+ " } else { "" };
-    format!("<div>{sign}{}: {change}</div>", escaped(name))
+    format!("<div>{sign}{}: {values}</div>", escaped(name))
 }
 
 /// Writes the changes of properties. All but the first `most` are folded.
@@ -200,10 +210,10 @@ fn properties(all: &[&Difference], most: usize, verbose: bool) -> String {
 }
 
 /// Writes a value before and after the deploy.
-fn change(before: Option<&Value>, after: Option<&Value>) -> String {
+fn before_and_after(before: Option<&Value>, after: Option<&Value>) -> String {
     let code = |text: &str| format!("<code>{}</code>", escaped(text));
     match (before.map(written), after.map(written)) {
-        (Some(before), Some(after)) if before.len().max(after.len()) > LONG => {
+        (Some(before), Some(after)) if before.len().max(after.len()) > LONG_VALUE => {
             shortened(&before, &after).map(|text| code(&text)).join(" → ")
         }
         (Some(before), Some(after)) => format!("{} → {}", code(&before), code(&after)),

@@ -2,6 +2,9 @@
 //!
 //! Examples are `+ Api/Role may s3:GetObject on Files.Arn` and `+ Db/Group lets in tcp 5432 from Api/Group`. [`rank`] orders the
 //! permissions by risk, so that a summary can show the broadest first.
+//!
+//! The `content` of a permission is its [`WidenedPermission::new_part`]: the JSON of a policy statement, a security group rule,
+//! or the ARN of a policy or role, depending on the kind of change.
 
 use serde_json::Value;
 
@@ -35,30 +38,30 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
         let who = if given.is_empty() { principals(&content["Principal"]) } else { given };
         if who.is_empty() { name.to_owned() } else { who.join(", ") }
     };
-    let what = || format!("{}{}", statement(content), policy_location_in_words(permission));
+    let what = || format!("{}{}", actions_in_words(content), policy_location_in_words(permission));
 
     let subject = match permission.change {
         PermissionChange::Allow => format!("+ {}", who()),
         PermissionChange::NoLongerDeny => format!("- {}", who()),
         PermissionChange::Attach | PermissionChange::UseRole | PermissionChange::Grant => format!("+ {name}"),
         PermissionChange::Detach | PermissionChange::Unbind => format!("- {name}"),
-        PermissionChange::LetIn | PermissionChange::LetOut => format!("+ {}", group(permission)),
+        PermissionChange::LetIn | PermissionChange::LetOut => format!("+ {}", security_group(permission)),
     };
 
     let predicate = match permission.change {
-        PermissionChange::Allow if content.is_string() => format!("gets the statement {}", text(content)),
+        PermissionChange::Allow if content.is_string() => format!("gets the statement {}", as_text(content)),
         PermissionChange::Allow => format!("may {}", what()),
         PermissionChange::NoLongerDeny => format!("is no longer denied {}", what()),
-        PermissionChange::Attach => format!("gets the policy {}", text(content)),
-        PermissionChange::Detach => format!("loses the restrictions of {}", text(content)),
-        PermissionChange::Unbind => format!("loses the permissions boundary {}", text(content)),
-        PermissionChange::UseRole => format!("uses the role {}", text(content)),
+        PermissionChange::Attach => format!("gets the policy {}", as_text(content)),
+        PermissionChange::Detach => format!("loses the restrictions of {}", as_text(content)),
+        PermissionChange::Unbind => format!("loses the permissions boundary {}", as_text(content)),
+        PermissionChange::UseRole => format!("uses the role {}", as_text(content)),
         PermissionChange::LetIn => format!("lets in {} from {}", traffic(content), peer_of_rule(content)),
         PermissionChange::LetOut => format!("lets out {} to {}", traffic(content), peer_of_rule(content)),
         PermissionChange::Grant => {
             let fields = content.as_object().into_iter().flatten();
             let fields: Vec<String> =
-                fields.map(|(name, value)| format!("{name} {}", texts(value).join(", "))).collect();
+                fields.map(|(name, value)| format!("{name} {}", as_texts(value).join(", "))).collect();
             format!("grants access: {}", fields.join("; "))
         }
     };
@@ -70,12 +73,12 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
 pub(super) fn objects(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
     match permission.change {
-        PermissionChange::Attach => vec![text(content)],
+        PermissionChange::Attach => vec![as_text(content)],
         PermissionChange::LetIn | PermissionChange::LetOut => vec![peer_of_rule(content)],
         PermissionChange::Allow if content.is_object() && content.get("NotResource").is_none() => {
             let lists = [
-                texts(&content["SourceArn"]),
-                texts(&content["Resource"]),
+                as_texts(&content["SourceArn"]),
+                as_texts(&content["Resource"]),
                 resources_with_policy(permission),
             ];
             lists.into_iter().find(|list| !list.is_empty()).unwrap_or_default()
@@ -87,7 +90,7 @@ pub(super) fn objects(permission: &WidenedPermission) -> Vec<String> {
 /// Returns the actions that a permission allows, if it lists them.
 pub(super) fn allowed_actions(permission: &WidenedPermission) -> Vec<String> {
     if permission.change == PermissionChange::Allow {
-        texts(&permission.new_part()["Action"])
+        as_texts(&permission.new_part()["Action"])
     } else {
         Vec::new()
     }
@@ -96,13 +99,13 @@ pub(super) fn allowed_actions(permission: &WidenedPermission) -> Vec<String> {
 /// Names the holders of a policy by their construct paths, if any of these is known.
 fn holder_names(names: &[Value], paths: &[Value]) -> Vec<String> {
     let holders = if paths.is_empty() { names } else { paths };
-    holders.iter().map(text).collect()
+    holders.iter().map(as_text).collect()
 }
 
 /// Names the resources that have a resource policy.
 fn resources_with_policy(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
-    let resources = texts(&content["Resource"]).join(" ");
+    let resources = as_texts(&content["Resource"]).join(" ");
     let mut holders = holder_names(&permission.on, &permission.on_paths);
     if holders.is_empty() && content.get("Principal").is_some() && ["", "*"].contains(&resources.as_str()) {
         holders.push(permission.name().to_owned());
@@ -113,7 +116,7 @@ fn resources_with_policy(permission: &WidenedPermission) -> Vec<String> {
 /// Returns the end of a sentence that says which resources have the policy. It is empty if the statement already names them.
 fn policy_location_in_words(permission: &WidenedPermission) -> String {
     let content = permission.new_part();
-    let resources = texts(&content["Resource"]).join(" ");
+    let resources = as_texts(&content["Resource"]).join(" ");
     let holders = resources_with_policy(permission);
     let is_named = |holder: &String| resources.contains(holder.as_str());
     match resources.as_str() {
@@ -127,7 +130,7 @@ fn policy_location_in_words(permission: &WidenedPermission) -> String {
 /// grant. 2 is for ordinary permissions, and [`ROUTINE`] for those that almost every app has.
 pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
     let content = permission.new_part();
-    let actions = texts(&content["Action"]);
+    let actions = as_texts(&content["Action"]);
     let is_public = principals(&content["Principal"]).iter().any(|principal| principal == EVERYBODY)
         && content.get("Condition").is_none();
     match permission.change {
@@ -139,7 +142,7 @@ pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
             0
         }
         PermissionChange::Attach
-            if ["Admin", "PowerUser", "FullAccess"].iter().any(|word| text(content).contains(word)) =>
+            if ["Admin", "PowerUser", "FullAccess"].iter().any(|word| as_text(content).contains(word)) =>
         {
             0
         }
@@ -151,7 +154,7 @@ pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
         | PermissionChange::Unbind
         | PermissionChange::Grant => 1,
         PermissionChange::Allow if content["Principal"].get("Service").is_some() => ROUTINE,
-        PermissionChange::Attach if text(content).contains("/service-role/") => ROUTINE,
+        PermissionChange::Attach if as_text(content).contains("/service-role/") => ROUTINE,
         PermissionChange::LetOut => ROUTINE,
         _ => 2,
     }
@@ -164,6 +167,8 @@ pub(crate) fn statements_in_words(changes: &[StatementChange]) -> Vec<String> {
     let mut lines = Vec::new();
     while !rest.is_empty() {
         let change = rest.remove(0);
+
+        // Look for a later change that forms one edit with this one.
         let edit = rest
             .iter()
             .enumerate()
@@ -194,8 +199,8 @@ pub(super) fn only_allows_more(changes: &[StatementChange]) -> bool {
 /// Whether a statement has got more actions, or more resources, and is otherwise the same.
 fn has_longer_list(before: &Value, after: &Value) -> bool {
     ["Action", "Resource"].into_iter().any(|field| {
-        let old = texts(&before[field]);
-        let new = texts(&after[field]);
+        let old = as_texts(&before[field]);
+        let new = as_texts(&after[field]);
         differ_only_in(field, before, after)
             && old.len() < new.len()
             && old.iter().all(|item| new.contains(item))
@@ -212,15 +217,15 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
     let before = removed.before.as_ref()?;
     let after = added.after.as_ref()?;
     // A resource and its replacement have one construct path, so the two statements would read the same.
-    if removed.property == added.property && before != after && text(before) == text(after) {
+    if removed.property == added.property && before != after && as_text(before) == as_text(after) {
         return Some(format!("~ {}: gets the new id or ARN", whole_statement(after)));
     }
     if removed.property != added.property {
         return None;
     }
     let field = ["Action", "Resource"].into_iter().find(|field| differ_only_in(field, before, after))?;
-    let old = texts(&before[field]);
-    let new = texts(&after[field]);
+    let old = as_texts(&before[field]);
+    let new = as_texts(&after[field]);
     // Statements that have nothing in common there are easier to read in full.
     if !old.iter().any(|item| new.contains(item)) {
         return None;
@@ -252,29 +257,30 @@ fn statement_in_words(change: &StatementChange) -> String {
     format!("{sign} {}", whole_statement(content))
 }
 
+/// Describes a policy statement with its effect, its principals and its `Sid`.
 fn whole_statement(content: &Value) -> String {
-    let mut words = vec![text(&content["Effect"])];
+    let mut words = vec![as_text(&content["Effect"])];
     for (field, joint) in [("Principal", ""), ("NotPrincipal", "all but ")] {
         words.extend(content.get(field).map(|who| format!("{joint}{}:", principals(who).join(", "))));
     }
-    words.push(statement(content));
+    words.push(actions_in_words(content));
     words.extend(content["Sid"].as_str().map(|sid| format!("({sid})")));
     words.join(" ")
 }
 
 /// Describes the actions, resources and conditions of a statement.
-fn statement(content: &Value) -> String {
-    let except = texts(&content["NotAction"]).join(", ");
-    let actions = texts(&content["Action"]).join(", ");
+fn actions_in_words(content: &Value) -> String {
+    let except = as_texts(&content["NotAction"]).join(", ");
+    let actions = as_texts(&content["Action"]).join(", ");
     let mut words = vec![if except.is_empty() { actions } else { format!("do everything but {except}") }];
     for (field, joint) in [("Resource", "on"), ("NotResource", "on everything but"), ("SourceArn", "for")] {
-        let named = texts(&content[field]).join(", ");
+        let named = as_texts(&content[field]).join(", ");
         if !named.is_empty() {
             words.push(format!("{joint} {named}"));
         }
     }
     if !content["Condition"].is_null() {
-        words.push(format!("if {}", text(&content["Condition"])));
+        words.push(format!("if {}", as_text(&content["Condition"])));
     }
     words.join(" ")
 }
@@ -282,19 +288,20 @@ fn statement(content: &Value) -> String {
 /// Returns the names of principals, such as `lambda.amazonaws.com`.
 fn principals(principal: &Value) -> Vec<String> {
     let names = match principal {
-        Value::Object(kinds) => kinds.values().flat_map(texts).collect(),
-        other => texts(other),
+        Value::Object(kinds) => kinds.values().flat_map(as_texts).collect(),
+        other => as_texts(other),
     };
     names.into_iter().map(|name| if name == "*" { EVERYBODY.to_owned() } else { name }).collect()
 }
 
+/// Describes the protocol and the ports of a security group rule, as in `tcp 5432`.
 fn traffic(rule: &Value) -> String {
-    let protocol = match text(&rule["IpProtocol"]).as_str() {
+    let protocol = match as_text(&rule["IpProtocol"]).as_str() {
         "-1" => return "all traffic".to_owned(),
         protocol => protocol.to_owned(),
     };
-    let from = text(&rule["FromPort"]);
-    let to = text(&rule["ToPort"]);
+    let from = as_text(&rule["FromPort"]);
+    let to = as_text(&rule["ToPort"]);
     if from == to { format!("{protocol} {from}") } else { format!("{protocol} {from}-{to}") }
 }
 
@@ -311,15 +318,18 @@ fn peer_of_rule(rule: &Value) -> String {
     ];
     PEERS
         .iter()
-        .map(|field| text(&rule[*field]))
+        .map(|field| as_text(&rule[*field]))
         .find(|peer| !peer.is_empty())
         .map(as_group)
         .unwrap_or_default()
 }
 
 /// Names the group that a rule opens. CDK puts a rule below the construct that asks for the connection, which may be the other side.
-fn group(permission: &WidenedPermission) -> String {
-    permission.new_part().get("GroupId").map_or_else(|| permission.name().to_owned(), |id| as_group(text(id)))
+fn security_group(permission: &WidenedPermission) -> String {
+    permission
+        .new_part()
+        .get("GroupId")
+        .map_or_else(|| permission.name().to_owned(), |id| as_group(as_text(id)))
 }
 
 /// Calls a group that does not exist yet by its construct, and not by the attribute with its id.
@@ -328,16 +338,16 @@ fn as_group(name: String) -> String {
 }
 
 /// Returns a text, or the texts of a list.
-fn texts(value: &Value) -> Vec<String> {
+fn as_texts(value: &Value) -> Vec<String> {
     match value {
         Value::Null => Vec::new(),
-        Value::Array(items) => items.iter().map(text).collect(),
-        one => vec![text(one)],
+        Value::Array(items) => items.iter().map(as_text).collect(),
+        one => vec![as_text(one)],
     }
 }
 
 /// Returns a string without quotes, and any other value as JSON. An unknown value is written as its source, such as `Queue.Arn`.
-fn text(value: &Value) -> String {
+fn as_text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => without_marks(text),
@@ -345,6 +355,7 @@ fn text(value: &Value) -> String {
     }
 }
 
+/// Replaces each marker of a value that is known only after the deploy with the name of its source.
 fn without_marks(text: &str) -> String {
     Preview::parse(text).replace(Reason::pending_value)
 }

@@ -31,11 +31,11 @@ pub(super) fn readable(plans: &[StackView], verbose: bool) -> Vec<StackView> {
         show_constructs(plan);
         show_causes(plan);
         for permission in &mut plan.permissions {
-            show_source(permission.gained.as_mut().unwrap_or(&mut permission.what));
+            shorten_source_condition(permission.gained.as_mut().unwrap_or(&mut permission.what));
         }
         for resource in plan.resources.iter_mut().filter(|resource| !resource.is(Operation::Create)) {
-            let leaves = resource.properties.iter().flat_map(within_documents);
-            resource.properties = leaves.flat_map(|difference| by_items(&difference)).collect();
+            let leaves = resource.properties.iter().flat_map(split_json_text);
+            resource.properties = leaves.flat_map(|difference| split_by_key(&difference)).collect();
         }
     }
     plans
@@ -92,7 +92,7 @@ fn show_causes(plan: &mut StackView) {
 
 /// Shortens a statement for a service whose only condition is `aws:SourceArn`. The condition becomes the field `SourceArn`, as in
 /// an `AWS::Lambda::Permission`, which reads as "for …".
-fn show_source(statement: &mut Value) {
+fn shorten_source_condition(statement: &mut Value) {
     fn only_entry(object: &Value) -> Option<(&String, &Value)> {
         object.as_object().filter(|entries| entries.len() == 1)?.iter().next()
     }
@@ -114,7 +114,7 @@ fn show_source(statement: &mut Value) {
 }
 
 /// Compares two texts that are objects in JSON, such as definitions of a state machine, leaf by leaf.
-fn within_documents(difference: &Difference) -> Vec<Difference> {
+fn split_json_text(difference: &Difference) -> Vec<Difference> {
     let parse = |side: &Option<Value>| {
         let parsed: Value = side.as_ref()?.as_str()?.parse().ok()?;
         parsed.is_object().then(|| json!({ &difference.path: parsed }))
@@ -130,7 +130,7 @@ fn within_documents(difference: &Difference) -> Vec<Difference> {
 
 /// Names an added or removed tag or variable by its key. So a new tag reads the same whether or not its
 /// resource had tags before.
-fn by_items(difference: &Difference) -> Vec<Difference> {
+fn split_by_key(difference: &Difference) -> Vec<Difference> {
     let ((Some(value), None) | (None, Some(value))) = (&difference.before, &difference.after) else {
         return vec![difference.clone()];
     };
@@ -157,7 +157,7 @@ fn by_items(difference: &Difference) -> Vec<Difference> {
     }
 }
 
-/// Takes an item apart that has nothing but a key and a value.
+/// Returns the key and the value of a list item such as `{"Key": "team", "Value": "a"}`, if it has no other fields.
 fn key_and_value(item: &Value) -> Option<(&str, &Value)> {
     let fields = item.as_object().filter(|fields| fields.len() == 2)?;
     let key = fields.get("Key").or_else(|| fields.get("Name"))?;
@@ -217,7 +217,7 @@ mod tests {
         let service = json!({ "Service": "sns.amazonaws.com" });
         let mut statement =
             json!({ "Principal": service, "Condition": { "ArnEquals": { "aws:SourceArn": "T" } } });
-        show_source(&mut statement);
+        shorten_source_condition(&mut statement);
         assert_eq!(statement, json!({ "Principal": service, "SourceArn": "T" }));
 
         for (principal, condition) in [
@@ -228,7 +228,7 @@ mod tests {
         ] {
             let given = json!({ "Principal": principal, "Condition": condition });
             let mut shown = given.clone();
-            show_source(&mut shown);
+            shorten_source_condition(&mut shown);
             assert_eq!(shown, given);
         }
     }
@@ -240,7 +240,7 @@ mod tests {
             [json!({ "path": "Tags.3", "before": tag }), json!({ "path": "Tags", "before": [tag] })]
         {
             assert_eq!(
-                json!(by_items(&from_json(&difference))),
+                json!(split_by_key(&from_json(&difference))),
                 json!([{ "path": "Tags[team]", "before": "a" }])
             );
         }

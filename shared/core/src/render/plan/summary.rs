@@ -66,7 +66,8 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
         return Vec::new();
     }
 
-    let checked = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
+    // These stacks have no change of their own, but have resources that may change during the deploy.
+    let only_checked = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
     let accounts: IndexSet<&str> = plans.iter().filter_map(|plan| plan.account.as_deref()).collect();
     let created_empty = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_none()));
     let returning = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_some()));
@@ -74,7 +75,7 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     let mut rows = vec![
         Row::fact(ACCOUNT, in_one_line(accounts)),
         Row::fact(STACKS, in_one_line(stacks)),
-        Row::fact("may change", in_one_line(checked.map(|plan| plan.stack.as_str()).collect())),
+        Row::fact("may change", in_one_line(only_checked.map(|plan| plan.stack.as_str()).collect())),
         Row::warning("data loss", plans.iter().flat_map(losses).collect()),
         Row::warning("empty", created_empty.collect()),
         Row::fact("returns", returning.collect()),
@@ -142,13 +143,14 @@ fn moves(plans: &[StackView]) -> IndexSet<String> {
     all.map(|moved| format!("{} → {}", moved.from.name(), moved.to.name())).collect()
 }
 
+/// Returns a line for each resource whose data the deploy loses.
 fn losses(plan: &StackView) -> impl Iterator<Item = String> {
     let lost = plan.resources.iter().filter(|resource| resource.loses_data);
     lost.map(|resource| {
         // An earlier resource of the same construct may wait for its delete.
-        let has_twin = plan.resources.iter().filter(|other| other.id == resource.id).count() > 1;
+        let shares_id = plan.resources.iter().filter(|other| other.id == resource.id).count() > 1;
         let which = match &resource.identifier {
-            Some(identifier) if has_twin => format!(" `{identifier}`"),
+            Some(identifier) if shares_id => format!(" `{identifier}`"),
             _ => String::new(),
         };
         format!(
@@ -197,13 +199,13 @@ fn full_name(plan: &StackView, resource: &ResourceView) -> String {
 fn lost_protections(plan: &StackView) -> impl Iterator<Item = String> {
     let stack = plan.ends_protection().then(|| format!("{} loses its termination protection", plan.stack));
     let retains = |policy: Option<&Value>| text_of(policy).starts_with("Retain");
-    let is_exposed = move |resource: &&ResourceView| {
+    let stops_retaining = move |resource: &&ResourceView| {
         resource
             .policies
             .iter()
             .any(|policy| retains(policy.before.as_ref()) && !retains(policy.after.as_ref()))
     };
-    let resources = plan.resources.iter().filter(is_exposed).map(|resource| {
+    let resources = plan.resources.iter().filter(stops_retaining).map(|resource| {
         format!("{} is no longer retained if it is removed or replaced", full_name(plan, resource))
     });
     stack.into_iter().chain(resources)

@@ -2,6 +2,8 @@
 //!
 //! Each stack gets a line for each resource, such as `~ Api/Handler  AWS::Lambda::Function`, with the changed properties below
 //! it. The summary comes last, so that it is right above the question whether to deploy.
+//!
+//! The input is one [`StackView`] for each stack. The output is collected in [`Lines`], whose methods take the indent first.
 
 use serde_json::Value;
 
@@ -112,9 +114,10 @@ pub fn security(plans: &[StackView]) -> String {
     security_in(plans, Some(WIDTH))
 }
 
-/// Does the same in lines of at most `width` columns, or of any length.
+/// Like [`security`], in lines of at most `width` columns. With `None`, no line is wrapped.
 pub fn security_in(plans: &[StackView], width: Option<usize>) -> String {
-    permissions(&readable(plans, false), width)
+    let verbose = false;
+    permissions(&readable(plans, verbose), width)
 }
 
 /// Writes the wider permissions of plans that are [`readable`] already.
@@ -145,7 +148,7 @@ pub fn report(plans: &[StackView], remarks: Remarks<'_>) -> String {
     report_in(plans, remarks, Some(WIDTH))
 }
 
-/// Does the same in lines of at most `width` columns. Without one no line is broken, so that a log can be searched.
+/// Like [`report`], in lines of at most `width` columns. With `None`, no line is wrapped, so that a log can be searched.
 pub fn report_in(plans: &[StackView], remarks: Remarks<'_>, width: Option<usize>) -> String {
     let plans = &readable(plans, remarks.verbose);
     let mut out = Lines::new(width);
@@ -194,6 +197,7 @@ fn add_summary(out: &mut Lines, rows: &[Row]) {
 
     out.text.push_str("Summary\n");
     for row in rows {
+        // Only the first line of a row has the label: `take` leaves an empty one for the others.
         let mut label = row.label;
         for line in &row.lines {
             let start =
@@ -223,6 +227,7 @@ pub(super) fn details(plan: &StackView, verbose: bool) -> String {
 }
 
 fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
+    // The nested stack whose resources are being listed. It is empty for the stack itself. Each change of it gets a heading.
     let mut nested = "";
     let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
     for group in &groups {
@@ -260,16 +265,16 @@ fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
 
 /// Writes the settings, outputs and exports that change.
 fn add_values(out: &mut Lines, plan: &StackView, verbose: bool) {
-    section(out, "settings", plan.settings.iter(), |out, setting| {
-        value(out, 4, ValueLine::from_difference(setting));
+    add_section(out, "settings", plan.settings.iter(), |out, setting| {
+        add_value_line(out, 4, ValueLine::from_difference(setting));
     });
     let outputs = plan.outputs.iter().filter(|output| verbose || !repeats_export(output));
-    section(out, "outputs", outputs, |out, output| match automatic_output_in_words(output) {
+    add_section(out, "outputs", outputs, |out, output| match automatic_output_in_words(output) {
         Some(words) if !verbose => out.add(4, &words),
-        _ if verbose => value(out, 4, ValueLine::from_output(output)),
+        _ if verbose => add_value_line(out, 4, ValueLine::from_output(output)),
         _ => add_output(out, output),
     });
-    section(out, "exports", plan.exports.iter(), |out, entry| match automatic_export_in_words(entry) {
+    add_section(out, "exports", plan.exports.iter(), |out, entry| match automatic_export_in_words(entry) {
         Some(words) if !verbose => out.add(4, &words),
         _ => add_export(out, entry, plan),
     });
@@ -281,7 +286,7 @@ fn add_output(out: &mut Lines, output: &OutputView) {
         (None, Some(after)) if has_unknown(after) => {
             out.add_clipped(4, &format!("+ {}: {}", output.name, written(after)));
         }
-        _ => value(out, 4, ValueLine::from_output(output)),
+        _ => add_value_line(out, 4, ValueLine::from_output(output)),
     }
 }
 
@@ -293,7 +298,7 @@ fn add_group(out: &mut Lines, group: &[&ResourceView]) {
         if is_new_code(property) {
             out.add(6, "~ new code");
         } else {
-            value(
+            add_value_line(
                 out,
                 6,
                 ValueLine { name: without_position(property), ..ValueLine::from_difference(property) },
@@ -327,7 +332,7 @@ fn add_export(out: &mut Lines, export: &ExportView, plan: &StackView) {
         ExportChange::Change => '~',
         ExportChange::Withdraw => '-',
     };
-    value(out, 4, ValueLine { sign, ..ValueLine::from_output(&export.output) });
+    add_value_line(out, 4, ValueLine { sign, ..ValueLine::from_output(&export.output) });
     if let Some(id) = &export.because {
         out.add(8, &format!("its value refers to {}, which is deleted or replaced", name_of(plan, id)));
     }
@@ -360,6 +365,7 @@ pub(super) fn add_resource(
         head.push("only its assets moved".to_owned());
     }
 
+    // A new resource gets no properties, unless the output is verbose.
     let is_brief = resource.is(Operation::Create) && !verbose;
     match head.as_slice() {
         [name, type_name] if is_brief => out.add_named(indent, name, &format!("  {type_name}")),
@@ -377,6 +383,7 @@ pub(super) fn add_resource(
         return;
     }
 
+    // If the statements only allow more, the list of wider permissions at the end already shows them.
     let widens = plan.permissions.iter().any(|permission| permission.id == resource.id)
         && !resource.statements.is_empty();
     if widens && !verbose && permission::only_allows_more(&resource.statements) {
@@ -391,7 +398,7 @@ pub(super) fn add_resource(
         if !verbose && is_new_code(property) {
             out.add(indent, "~ new code");
         } else {
-            value(out, indent, ValueLine::from_difference(property));
+            add_value_line(out, indent, ValueLine::from_difference(property));
         }
         for warning in hotfixes::below_property(resource, &property.path) {
             out.add(indent, &format!("! {warning}"));
@@ -403,9 +410,10 @@ pub(super) fn add_resource(
 }
 
 /// Writes `sign name: before → after`, on one line if it fits.
-fn value(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
+fn add_value_line(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
     let ValueLine { sign, name, before, after } = line;
     let values: Vec<String> = match (before.map(written), after.map(written)) {
+        // Two different secrets can be written alike.
         (Some(before), Some(after)) if before == after => vec![format!("{after} (another secret)")],
         (Some(before), Some(after)) if indent + 4 + columns(&before).max(columns(&after)) > WIDTH => {
             shortened(&before, &after).into()
@@ -423,7 +431,12 @@ fn value(out: &mut Lines, indent: usize, line: ValueLine<'_>) {
 }
 
 /// Writes a title and its entries, or nothing if there are no entries.
-fn section<T>(out: &mut Lines, title: &str, entries: impl Iterator<Item = T>, show: impl Fn(&mut Lines, T)) {
+fn add_section<T>(
+    out: &mut Lines,
+    title: &str,
+    entries: impl Iterator<Item = T>,
+    show: impl Fn(&mut Lines, T),
+) {
     for (number, entry) in entries.enumerate() {
         if number == 0 {
             out.add(2, title);

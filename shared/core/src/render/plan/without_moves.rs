@@ -10,31 +10,32 @@ use crate::stack_plan::view::stack_view::{ResourceView, StackView};
 
 /// Writes what the plans without the moves (`recreating`) remove, overwrite or allow beyond those with them (`moving`).
 pub fn without_moves(moving: &[StackView], recreating: &[StackView], width: Option<usize>) -> String {
-    let moving = readable(moving, false);
+    let verbose = false;
+    let moving = readable(moving, verbose);
     let mut out = Lines::new(width);
     out.add(0, "Without the moves, the resources would be created anew, with these further changes:");
 
     let empty_plan = StackView::default();
-    for plan in readable(recreating, false) {
+    for plan in readable(recreating, verbose) {
         let is_same_stack = |other: &&StackView| {
             other.stack == plan.stack && other.region == plan.region && other.account == plan.account
         };
-        let shown = moving.iter().find(is_same_stack).unwrap_or(&empty_plan);
+        let plan_with_moves = moving.iter().find(is_same_stack).unwrap_or(&empty_plan);
 
         for resource in &plan.resources {
             let is_at_risk = resource.removes() || resource.loses_data || resource.has_hotfixes();
-            if is_at_risk && !shown.resources.iter().any(|other| has_same_fate(resource, other)) {
-                add_resource(&mut out, resource, &plan, 2, false);
+            if is_at_risk && !plan_with_moves.resources.iter().any(|other| has_same_fate(resource, other)) {
+                add_resource(&mut out, resource, &plan, 2, verbose);
             }
         }
 
-        let shown_warnings = warnings(shown);
+        let shown_warnings = warnings(plan_with_moves);
         for warning in warnings(&plan).iter().filter(|warning| !shown_warnings.contains(warning)) {
             out.add(2, &format!("! {warning}"));
         }
 
         let mut permissions = plan.permissions;
-        permissions.retain(|permission| !shown.permissions.contains(permission));
+        permissions.retain(|permission| !plan_with_moves.permissions.contains(permission));
         add_grantees(&mut out, &permissions);
     }
     out.text

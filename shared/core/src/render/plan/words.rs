@@ -23,6 +23,7 @@ const LISTED_DEPARTURES: usize = 3;
 pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
 
+    // The first arm that matches wins, so the special cases come first.
     Some(match (resource.may_replace, resource.policy) {
         _ if resource.gives_up_store => {
             "starts empty, in place of a resource in another stack; `--moves auto` keeps the data"
@@ -74,7 +75,7 @@ fn leaves_data_behind(resource: &ResourceView) -> bool {
         && resource.policy.is_some_and(DeletionPolicy::retains)
 }
 
-/// Returns the properties of a resource, without those that its statements show better.
+/// Returns the changed properties of a resource, without the policy documents whose changed statements are listed separately.
 pub(super) fn other_properties(resource: &ResourceView) -> Vec<&Difference> {
     let is_policy = |difference: &Difference| {
         let mut path = difference.path.split(['.', '[']);
@@ -179,16 +180,20 @@ pub(super) fn title(plan: &StackView, all: &[StackView]) -> String {
 /// Says who uses an export that CDK has made, and what becomes of it. Returns `None` for other exports.
 pub(super) fn automatic_export_in_words(export: &ExportView) -> Option<String> {
     let users = export.importers.iter().chain(&export.consumers);
+
+    // Keep only the name of each stack, which is the first word.
     let users: IndexSet<&str> = users.filter_map(|user| user.split(' ').next()).collect();
     automatic_value_in_words(&export.output, &Vec::from_iter(users), export.because.is_some())
 }
 
 /// Says what becomes of an output that CDK has made. Returns `None` for other outputs.
 pub(super) fn automatic_output_in_words(output: &OutputView) -> Option<String> {
-    automatic_value_in_words(output, &[], false)
+    let is_replaced = false;
+    automatic_value_in_words(output, &[], is_replaced)
 }
 
 fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bool) -> Option<String> {
+    // Only an automatic output has `holds`, which says in words what its value is.
     let holds = output.holds.as_ref()?;
     let used = match users.len() {
         0 => format!("other stacks can use {holds}"),

@@ -26,7 +26,7 @@ struct Timeline<'r> {
     /// The positions of the bars on the critical path, from the first to the last.
     critical_path: Vec<usize>,
     /// The pairs of stacks of which one may have waited for the other.
-    related: Pairs,
+    related_stacks: Pairs,
 }
 
 /// A step as the page shows it.
@@ -52,8 +52,8 @@ impl<'r> Timeline<'r> {
             bars.extend(done.chain(failed).map(|(step, failed)| Bar { step, failed, stack }));
         }
         bars.sort_by_key(|bar| (bar.step.started, bar.end()));
-        let related = related(result, levels);
-        Self { critical_path: critical_path(&bars, &related), bars, related }
+        let related_stacks = related_stacks(result, levels);
+        Self { critical_path: critical_path(&bars, &related_stacks), bars, related_stacks }
     }
 
     fn start(&self) -> i64 {
@@ -69,7 +69,7 @@ impl<'r> Timeline<'r> {
 type Pairs = BTreeSet<(usize, usize)>;
 
 /// Returns each pair of stacks in which one depends on the other, directly or indirectly. Both orders of a pair are included.
-fn related(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
+fn related_stacks(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
     let ids: Vec<String> = result.stacks.iter().map(|stack| id_in_run(&stack.summary.key())).collect();
     let positions_of_needs = |stack: &StackResult| {
         let is_this_stack = |level: &&StackOfLevel| {
@@ -94,16 +94,16 @@ fn related(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
 
 /// Returns the critical path in the order of time. It is found backwards: the step that ended last, the step that it waited for,
 /// and so on.
-fn critical_path(bars: &[Bar<'_>], related: &Pairs) -> Vec<usize> {
+fn critical_path(bars: &[Bar<'_>], related_stacks: &Pairs) -> Vec<usize> {
     let last = (0..bars.len()).max_by_key(|position| bars.get(*position).map(Bar::end));
     let mut path: Vec<usize> =
-        std::iter::successors(last, |position| blocking_step(bars, related, *position)).collect();
+        std::iter::successors(last, |position| blocking_step(bars, related_stacks, *position)).collect();
     path.reverse();
     path
 }
 
 /// Returns the position of the step that kept the step at `position` from starting earlier.
-fn blocking_step(bars: &[Bar<'_>], related: &Pairs, position: usize) -> Option<usize> {
+fn blocking_step(bars: &[Bar<'_>], related_stacks: &Pairs, position: usize) -> Option<usize> {
     let (earlier, later) = bars.split_at_checked(position)?;
     let bar = later.first()?;
 
@@ -118,7 +118,7 @@ fn blocking_step(bars: &[Bar<'_>], related: &Pairs, position: usize) -> Option<u
         let is_candidate = if other.stack == bar.stack {
             dependency.is_none()
         } else {
-            related.contains(&(other.stack, bar.stack))
+            related_stacks.contains(&(other.stack, bar.stack))
         };
         is_candidate && other.end() <= bar.step.started
     };

@@ -1,6 +1,8 @@
 //! Writes the HTML of a run's timeline: a table with a row for each step, whose bar shows when the step ran.
 //!
 //! The functions here fill the placeholders of `page.html`. The page loads no other files, and needs no script.
+//!
+//! The [`Timeline`] has a [`Bar`] for each step, and the *critical path*: the chain of steps that decided how long the run took.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -16,14 +18,14 @@ use crate::timestamp::Timestamp;
 const PAGE: &str = include_str!("page.html");
 
 /// The height of a row in pixels, as the page sets it.
-const ROW: usize = 24;
+const ROW_HEIGHT: usize = 24;
 
 /// A step is said to have waited for its turn if it started this much later than it could, in milliseconds.
-const WAITED: i64 = 200;
+const NOTABLE_WAIT: i64 = 200;
 
 pub(super) fn html(result: &RunResult, timeline: &Timeline<'_>) -> String {
     let scale = Scale { start: timeline.start(), length: (timeline.end() - timeline.start()).max(1) };
-    let grid = scale.grid();
+    let grid = scale.grid_interval();
     let stacks = result.stacks.iter().enumerate();
     fill(
         PAGE,
@@ -40,7 +42,9 @@ pub(super) fn html(result: &RunResult, timeline: &Timeline<'_>) -> String {
 
 /// Converts times to places on the page.
 struct Scale {
+    /// When the first step began, in milliseconds since 1970.
     start: i64,
+    /// The milliseconds from then until the last step ended.
     length: i64,
 }
 
@@ -56,16 +60,17 @@ impl Scale {
     }
 
     /// Returns the time between two lines of the axis, so that there are at most eight.
-    fn grid(&self) -> i64 {
+    fn grid_interval(&self) -> i64 {
         const SECOND: i64 = 1000;
         const MINUTE: i64 = 60 * SECOND;
         const HOUR: i64 = 60 * MINUTE;
         let seconds = [1, 2, 5, 10, 15, 30].map(|count| count * SECOND);
         let minutes = [1, 2, 5, 10, 15, 30].map(|count| count * MINUTE);
         let hours = [1, 2, 6, 12].map(|count| count * HOUR);
-        let mut round = [10, 20, 50, 100, 200, 500].into_iter().chain(seconds).chain(minutes).chain(hours);
+        let mut round_intervals =
+            [10, 20, 50, 100, 200, 500].into_iter().chain(seconds).chain(minutes).chain(hours);
         let fits = |step: &i64| self.length / step < 8;
-        round.find(fits).unwrap_or(24 * HOUR * (self.length / (8 * 24 * HOUR) + 1))
+        round_intervals.find(fits).unwrap_or(24 * HOUR * (self.length / (8 * 24 * HOUR) + 1))
     }
 }
 
@@ -87,7 +92,7 @@ fn duration(milliseconds: i64) -> String {
 }
 
 /// Writes a time on the axis, as short as possible.
-fn clock(milliseconds: i64, grid: i64) -> String {
+fn axis_label(milliseconds: i64, grid: i64) -> String {
     let seconds = milliseconds / 1000;
     match seconds {
         _ if grid < 1000 => duration(milliseconds),
@@ -100,7 +105,7 @@ fn clock(milliseconds: i64, grid: i64) -> String {
 fn axis(scale: &Scale, grid: i64) -> String {
     let times = (0..=scale.length / grid).map(|number| number * grid);
     let line = |time: i64| {
-        format!("<span style=\"left:{}%\">{}</span>", percent(scale.share(time)), clock(time, grid))
+        format!("<span style=\"left:{}%\">{}</span>", percent(scale.share(time)), axis_label(time, grid))
     };
     times.map(line).collect()
 }
@@ -117,7 +122,7 @@ fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String
         "<p><b>{}</b> ({}) worked on {} in {} for <b>{}</b>. It began at {}.</p>\n",
         escaped(&result.run.name),
         result.outcome.in_words_of_run(only_retain(timeline.bars.iter())),
-        resources(timeline.bars.iter()),
+        count_resources(timeline.bars.iter()),
         several(stacks.len(), "stack"),
         duration(scale.length),
         format_time(Timestamp::from_millis(scale.start)),
@@ -126,7 +131,7 @@ fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String
         let _ = writeln!(
             out,
             "<p>The critical path decided how long it took. It has {}, of which <b>{}</b> took longest: {}.</p>",
-            resources(path.iter().copied()),
+            count_resources(path.iter().copied()),
             escaped(&longest.step.logical_id),
             duration(longest.step.milliseconds),
         );
@@ -135,7 +140,7 @@ fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String
 }
 
 /// Says how many resources these steps are about.
-fn resources<'b>(bars: impl Iterator<Item = &'b Bar<'b>>) -> String {
+fn count_resources<'b>(bars: impl Iterator<Item = &'b Bar<'b>>) -> String {
     let names: BTreeSet<_> = bars.map(|bar| (bar.stack, &bar.step.logical_id)).collect();
     several(names.len(), "resource")
 }
@@ -177,13 +182,16 @@ fn rows(stack_position: usize, stack: &StackResult, timeline: &Timeline<'_>, sca
         escaped(stack.summary.stack.as_str()),
         escaped(stack.summary.region.as_str()),
         stack.summary.outcome.in_words_of_run(only_retain(bars())),
-        resources(bars()),
-        span(scale, start, end),
+        count_resources(bars()),
+        bar_html(scale, start, end),
     );
 
     for (row, position) in positions.iter().enumerate() {
         let Some(bar) = timeline.bars.get(*position) else { continue };
-        let blocker = blocking_step(&timeline.bars, &timeline.related, *position);
+
+        // The blocker is the step that kept this one from starting earlier. On the critical path, a line links the two if they
+        // are in the same stack.
+        let blocker = blocking_step(&timeline.bars, &timeline.related_stacks, *position);
         let is_critical = timeline.critical_path.binary_search(position).is_ok();
         let row_of_blocker = if is_critical {
             blocker.and_then(|blocker| positions.binary_search(&blocker).ok())
@@ -206,7 +214,7 @@ fn rows(stack_position: usize, stack: &StackResult, timeline: &Timeline<'_>, sca
              <div class=\"tip\" style=\"left:min({position}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
             bar_class(bar),
             if is_critical { " path" } else { "" },
-            span(scale, bar.step.started, bar.end()),
+            bar_html(scale, bar.step.started, bar.end()),
             explanation(bar, blocker, scale, is_critical),
         );
     }
@@ -215,7 +223,7 @@ fn rows(stack_position: usize, stack: &StackResult, timeline: &Timeline<'_>, sca
 }
 
 /// Returns a bar and its duration.
-fn span(scale: &Scale, start: i64, end: i64) -> String {
+fn bar_html(scale: &Scale, start: i64, end: i64) -> String {
     format!(
         "<b style=\"left:{}%;width:{}%\"></b><span style=\"left:{}%\">{}</span>",
         percent(scale.position(start)),
@@ -232,7 +240,7 @@ fn link(scale: &Scale, bar: &Bar<'_>, blocker: &Bar<'_>, rows: usize) -> String 
         "<i class=\"link\" style=\"left:{}%;width:{}%;height:{}px\"></i>",
         percent(scale.position(from)),
         percent(scale.share(bar.step.started - from)),
-        rows * ROW - 6,
+        rows * ROW_HEIGHT - 6,
     )
 }
 
@@ -261,7 +269,7 @@ fn explanation(bar: &Bar<'_>, blocker: Option<&Bar<'_>>, scale: &Scale, is_criti
         let _ = write!(out, "<br>It waited for {}", escaped(needed));
         let blocker = blocker.filter(|blocker| blocker.step.logical_id == *needed);
         let turn = blocker.map_or(0, |blocker| bar.step.started - blocker.end());
-        if turn >= WAITED {
+        if turn >= NOTABLE_WAIT {
             let _ = write!(out, ", and then {} for its turn", duration(turn));
         }
         out.push('.');
@@ -308,7 +316,10 @@ mod tests {
         for bar_class in BAR_CLASSES {
             assert!(head.contains(&format!(".{bar_class} {{ --bar:")), "{bar_class} has no colour");
         }
-        assert!(head.contains(&format!("{{ height: {ROW}px;")), "links between rows go by their height");
+        assert!(
+            head.contains(&format!("{{ height: {ROW_HEIGHT}px;")),
+            "links between rows go by their height"
+        );
     }
 
     #[test]
@@ -340,7 +351,7 @@ mod tests {
         ];
         for (length, first, last) in table {
             let scale = Scale { start: 5, length };
-            let axis = axis(&scale, scale.grid());
+            let axis = axis(&scale, scale.grid_interval());
             let times: Vec<&str> = axis.split(['<', '>']).skip(2).step_by(4).collect();
             assert!(times.len() <= 8, "{times:?}");
             assert_eq!((times.first(), times.last()), (Some(&first), Some(&last)), "{length}");
