@@ -189,7 +189,7 @@ pub fn clean(
         let mut value = value.clone();
         walker.within(name, |walker| {
             conceal_all(&mut value, &mut |type_name, id| {
-                walker.cleaner.report_removed(&credential_in(type_name, id))
+                walker.cleaner.report_removed(&credential_in(type_name, id));
             });
         });
         if !STRUCTURE.contains(&name.as_str()) && name != "outputTexts" {

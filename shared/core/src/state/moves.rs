@@ -90,7 +90,7 @@ impl ResourceState {
             all.entry(id).or_default().extend(digests);
         }
         self.change_cdkd_metadata(|metadata| {
-            metadata.former_outputs.set((!all.is_empty()).then(|| all.into()))
+            metadata.former_outputs.set((!all.is_empty()).then(|| all.into()));
         });
     }
 

@@ -182,7 +182,7 @@ impl ResourceState {
     /// Sets the notes about the secrets in the properties, or removes them if there are none.
     pub fn set_notes(&mut self, notes: SecretNotes) {
         self.change_cdkd_metadata(|metadata| {
-            metadata.texts = (!notes.is_empty()).then_some(Value::Object(notes))
+            metadata.texts = (!notes.is_empty()).then_some(Value::Object(notes));
         });
     }
 }

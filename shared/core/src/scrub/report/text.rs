@@ -138,7 +138,7 @@ impl Report {
         for examined in not_examined {
             wrap(out, 2, &explained(examined));
         }
-        let order = self.order();
+        let order = self.retry_order();
         if order.len() > 1 {
             wrap(out, 2, &format!("Scrub them in this order: {}", order.join(", ")));
         }
