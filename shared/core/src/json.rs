@@ -61,6 +61,8 @@ pub fn to_utf8(file: Vec<u8>) -> Vec<u8> {
 pub(crate) fn without_trailing_commas(mut document: Vec<u8>) -> Vec<u8> {
     let mut in_string = false;
     let mut escaped = false;
+
+    // `follows_value` says whether a value has just ended. `last_comma` is a comma after a value with only white space behind it so far.
     let mut follows_value = false;
     let mut last_comma: Option<&mut u8> = None;
 

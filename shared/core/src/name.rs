@@ -1,4 +1,7 @@
 //! Names are parsed once, where they enter cdkd. Whoever holds a value of one of these types can rely on it.
+//!
+//! The macro `name!` declares the types whose form is checked, such as [`Region`]. The macro `identifier!` declares those that take any
+//! text, such as [`PhysicalId`]. [`RecordKey`] identifies a deployed stack, and builds the keys of its objects in the state bucket.
 
 use std::borrow::Cow;
 use std::fmt;

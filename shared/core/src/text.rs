@@ -61,6 +61,7 @@ fn words_and_commands(line: &str) -> Box<dyn Iterator<Item = textwrap::core::Wor
     Box::new(words.into_iter())
 }
 
+/// Whether a text has opened a command of `cdkdctl` or `aws` with a backtick, and has not closed it.
 fn ends_within_command(text: &str) -> bool {
     let Some((_, code)) = text.split_once('`') else { return false };
     let Some((program, _)) = code.split_once(' ') else { return false };

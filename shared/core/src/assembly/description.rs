@@ -163,6 +163,7 @@ impl StackDescription {
 
     /// Adds the templates of the stack and its nested stacks to `files`. Returns the name of the file for the stack itself.
     fn write_templates(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> String {
+        // An adoption may have edited the template. Its edits and its pinned parameters are reverted.
         let mut template = unpinned(&original(&self.template));
         for (logical_id, nested) in &self.nested {
             let file = nested.write_templates(&format!("{name}.{logical_id}"), files);
@@ -178,6 +179,7 @@ impl StackDescription {
 fn uses_stack_id(template: &Value) -> bool {
     let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
     let mut managed = resources.filter(|resource| {
+        // Types that a plan may skip do not count.
         facts(resource["Type"].as_str().unwrap_or_default()).plan.is_passed_over.is_none()
     });
     managed.any(|resource| resource["Properties"].to_string().contains("AWS::StackId"))
@@ -206,6 +208,7 @@ pub fn note_name_sources(
         all.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
     };
 
+    // Outputs that stay in CloudFormation have readers whose templates cannot be searched.
     let mut foreign_reads = Vec::new();
     for (key, stack) in adopted.iter() {
         for name in &stack.kept_outputs {
@@ -284,13 +287,15 @@ pub struct AdoptedStack {
     /// The ids of the resources that a stack policy keeps from being replaced or deleted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub protected: BTreeSet<ResourceAddress>,
-    /// Whether the stack of CloudFormation stays as a proxy stack, because resources were built on its `AWS::StackId`.
+    /// Whether the stack of CloudFormation stays, because resources were built on its `AWS::StackId`. It becomes a *proxy stack*, which
+    /// mirrors the exports and imports of the stack of cdkd.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_id: bool,
     /// The ids of the handles of wait conditions. They remain too, because CloudFormation cannot give a condition another handle.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub handles: BTreeSet<ResourceAddress>,
-    /// The ids of the custom resources whose values [name other resources](drawn_names). They remain until they change.
+    /// The ids of the custom resources whose values [name other resources](drawn_names). They stay in the stack of CloudFormation until
+    /// they change.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub name_sources: BTreeSet<ResourceAddress>,
     /// See [`StackDescription::fetched`].

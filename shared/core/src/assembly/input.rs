@@ -2,6 +2,9 @@
 //!
 //! A value of the wrong form is refused with `InvalidInput`. The error names the field and the form that it should have, but
 //! never the value.
+//!
+//! Each state machine has a checked type here with a function `parse`, such as [`DeployInput::parse`]. It first calls `read`, which
+//! deserializes the input and warns of unknown fields. A `Form` lists the fields of one input, and creates the errors about them.
 
 use std::fmt;
 
@@ -28,6 +31,7 @@ use crate::text::one_line;
 /// this type.
 #[derive(Clone, derive_more::Deref)]
 pub struct DeployInput {
+    /// The input as it was written.
     #[deref]
     given: StartDeploy,
     pub source: AssemblySource,
@@ -217,7 +221,7 @@ impl DeployInput {
         let input = Self {
             source,
             stacks: checked_patterns(form, given.stacks.clone())?,
-            region: region(form, given.region.as_deref())?,
+            region: parse_region(form, given.region.as_deref())?,
             parameters: StackValues::read("parameters", &given.parameters)?,
             existing: match &given.adopt {
                 Some(Adoption::Resources(ids)) => StackValues::read("adopt", ids)?,
@@ -245,6 +249,7 @@ impl DeployInput {
                 .hint("add `\"redeploy\": true`, and leave out `assembly`"));
         }
 
+        // The remaining checks concern deploys without an upload.
         if let AssemblySource::Upload(_) = self.source {
             return Ok(());
         }
@@ -386,14 +391,17 @@ impl StackValues {
     pub fn for_stack(&self, names: [&str; 3]) -> IndexMap<String, String> {
         let for_this_stack =
             self.0.iter().filter(|(key, _)| names.contains(&key.as_str())).map(|(_, values)| values);
+
+        // The values for this stack come last, so they replace those for all stacks.
         let given = self.0.get(ALL_STACKS).into_iter().chain(for_this_stack).flatten();
         given.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
-    /// Refuses values for a stack that the run does not deploy. `label` is what the message calls them.
+    /// Refuses values for a stack that the run does not deploy. `label` is what the message calls the values, and `code` is the code of the
+    /// error.
     ///
     /// # Errors
-    /// Returns an error with the code.
+    /// Returns an error for the first such stack.
     pub fn check(&self, selection: &Selection, code: Code, label: &str) -> Result<()> {
         let unknown = self
             .0
@@ -439,7 +447,7 @@ impl DestroyInput {
         check_wait(form, "lockWaitSeconds", given.lock_wait_seconds)?;
         Ok(Self {
             stacks,
-            region: region(form, given.region.as_deref())?,
+            region: parse_region(form, given.region.as_deref())?,
             retain: logical_ids(form, "retain", &given.retain)?,
             retain_all: given.retain_all,
             hand_over: given.hand_over,
@@ -488,14 +496,16 @@ fn read_selection(
     region_name: Option<&str>,
 ) -> Result<selection::Selection> {
     let stacks = stack_names(form, stacks, "a list of stack names")?;
-    Ok(selection::Selection { region: region(form, region_name)?, stacks })
+    Ok(selection::Selection { region: parse_region(form, region_name)?, stacks })
 }
 
+/// Parses the field `stacks` where it allows no globs. `expected` describes the field in the error.
 fn stack_names(form: &Form, stacks: Vec<String>, expected: &str) -> Result<Vec<StackName>> {
     let names = checked_patterns(form, stacks)?;
     names.iter().map(|name| name.parse().map_err(|_| form.wrong_field("stacks", expected))).collect()
 }
 
+/// Returns the names or globs of stacks unchanged, after refusing an empty one.
 fn checked_patterns(form: &Form, stacks: Vec<String>) -> Result<Vec<String>> {
     if stacks.iter().any(String::is_empty) {
         return Err(form.wrong_field("stacks", "a list of strings that are not empty"));
@@ -507,7 +517,7 @@ fn logical_ids(form: &Form, field: &str, ids: &[String]) -> Result<Vec<LogicalId
     ids.iter().map(|id| id.parse().map_err(|_| form.wrong_field(field, "a list of logical ids"))).collect()
 }
 
-fn region(form: &Form, region: Option<&str>) -> Result<Option<Region>> {
+fn parse_region(form: &Form, region: Option<&str>) -> Result<Option<Region>> {
     let wrong = |_| form.wrong_field("region", "a region such as `eu-west-1`");
     region.map(|text| text.parse().map_err(wrong)).transpose()
 }

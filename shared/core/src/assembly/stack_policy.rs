@@ -32,8 +32,9 @@ pub(crate) const LONGEST_POLICY: usize = 16_384;
 
 const MODIFY: &str = "Update:Modify";
 
-/// Returns the policy for the update that rolls back an adoption, and deletes the secret of the probes. A policy may name no logical id that
-/// its template lacks, so it has the type of that.
+/// Returns the policy for the update that rolls back an adoption. `adopting` is the template that the adoption has deployed. The update may
+/// delete the temporary secret through which the adoption has read attributes ([`probes`]). The policy names the type of that secret,
+/// because a policy may name no logical id that its template lacks.
 pub fn for_rollback(adopting: &Value) -> String {
     let Some(type_name) = adopting["Resources"][probes::SECRET].get("Type") else {
         return ONLY_MODIFY.to_owned();
@@ -76,6 +77,7 @@ pub(crate) fn protecting(protected: &[&str], others: &[&str]) -> Option<String> 
     let needed_lengths: Vec<usize> = protected.iter().map(needed_length).collect();
     let longest = protected.iter().map(|id| id.len()).max().unwrap_or(0);
 
+    // The prefixes get shorter until the policy fits, but none gets shorter than its needed length.
     for length in (0..=longest).rev() {
         let mut patterns = IndexSet::new();
         for (id, needed) in protected.iter().zip(&needed_lengths) {
@@ -128,7 +130,7 @@ fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceTy
         let mut conditions = statement["Condition"].as_object().into_iter().flatten();
         covers(statement, "Action", action)
             && covers(statement, "Resource", logical_id)
-            && conditions.all(|(_, condition)| matches(&condition["ResourceType"], type_name))
+            && conditions.all(|(_, condition)| matches_any(&condition["ResourceType"], type_name))
     };
     let applying: Vec<&Value> = listed(&policy["Statement"]).iter().filter(applies).collect();
     !applying.is_empty() && applying.iter().all(|statement| statement["Effect"] == "Allow")
@@ -137,12 +139,12 @@ fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceTy
 /// Whether a statement covers a name in its `field`, such as `Action`, or by not listing it in the opposite field, such as `NotAction`.
 fn covers(statement: &Value, field: &str, name: &str) -> bool {
     match statement.get(format!("Not{field}")) {
-        Some(others) => !matches(others, name),
-        None => matches(&statement[field], name),
+        Some(others) => !matches_any(others, name),
+        None => matches_any(&statement[field], name),
     }
 }
 
-fn matches(patterns: &Value, name: &str) -> bool {
+fn matches_any(patterns: &Value, name: &str) -> bool {
     let mut patterns = listed(patterns).iter().filter_map(Value::as_str);
     patterns.any(|pattern| glob_matches(pattern.trim_start_matches("LogicalResourceId/"), name))
 }

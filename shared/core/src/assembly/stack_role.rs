@@ -1,4 +1,7 @@
 //! Decides with which role the resources of a stack are changed (requirement U9).
+//!
+//! CDK names an execution role for CloudFormation in each stack. cdkd uses that role only if it matches one of the patterns in the
+//! parameter `StackRoles` of the installation (`allowed`). Otherwise it uses its own role.
 
 use super::stacks::glob::glob_matches;
 use super::stacks::selection::SelectedStack;

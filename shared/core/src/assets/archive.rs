@@ -89,6 +89,7 @@ pub struct Writer {
     offset: u64,
     /// The records of the central directory for the files so far.
     directory: Vec<u8>,
+    /// The number of files so far.
     entries: usize,
 }
 
@@ -124,6 +125,8 @@ impl Writer {
         for size in sizes {
             put_u32(&mut record, as_u32_field(size));
         }
+
+        // The second length is that of the extra field. The zip64 field has a header of 4 bytes and two sizes of 8.
         put_u16s(&mut record, &[name_len, if content.needs_zip64() { 20 } else { 0 }]);
         record.extend_from_slice(name.as_bytes());
         if content.needs_zip64() {
@@ -177,9 +180,13 @@ impl Writer {
         put_u32(directory, as_u32_field(compressed));
         put_u32(directory, as_u32_field(size));
         let extra_len = if zip64_numbers.is_empty() { 0 } else { 4 + 8 * zip64_numbers.len() };
-        // `header` has checked that the length of the name fits into 16 bits.
+
+        // `header` has checked that the length of the name fits into 16 bits. The zeros are the length of the comment, the number of the
+        // disk, and the internal attributes.
         put_u16s(directory, &[as_u16_field(entry.name.len()), as_u16_field(extra_len), 0, 0, 0]);
         let permissions = entry.mode & 0o7777;
+
+        // The high bits say that this is a regular file. The mode goes into the upper half of the external attributes.
         let mode = 0o100_000 | if permissions == 0 { DEFAULT_MODE } else { permissions };
         put_u32(directory, mode << 16);
         put_u32(directory, as_u32_field(entry.offset));
@@ -197,6 +204,8 @@ impl Writer {
         let len = end.len() as u64;
         let entries = self.entries;
         if offset >= IN_ZIP64_32 || len >= IN_ZIP64_32 || entries >= IN_ZIP64_16 {
+            // The zip64 end record: its remaining length (44), two versions, two disk numbers, the entries on this disk and in all, and the
+            // length and the offset of the directory.
             put_u16s(&mut end, &[PK, ZIP64_END_RECORD]);
             end.extend_from_slice(&44_u64.to_le_bytes());
             put_u16s(&mut end, &[3 << 8 | needed_version(true), needed_version(true)]);
@@ -206,11 +215,14 @@ impl Writer {
                 end.extend_from_slice(&number.to_le_bytes());
             }
 
+            // Its locator: the number of the disk, the offset of that record, and the number of disks.
             put_u16s(&mut end, &[PK, ZIP64_END_LOCATOR]);
             put_u32(&mut end, 0);
             end.extend_from_slice(&(offset + len).to_le_bytes());
             put_u32(&mut end, 1);
         }
+
+        // The ordinary end record: two disk numbers, both counts of entries, the directory, and the length of an empty comment.
         let count = as_u16_field(entries.min(IN_ZIP64_16));
         put_u16s(&mut end, &[PK, END_RECORD, 0, 0, count, count]);
         put_u32(&mut end, as_u32_field(len));
@@ -229,6 +241,7 @@ pub fn size<S>(items: &[Item<S>]) -> Result<Option<u64>> {
 
 /// Returns the largest size that the archive can have, in bytes.
 pub fn most<S>(items: &[Item<S>]) -> Result<u64> {
+    // The records are written and thrown away, so that the writer counts their bytes.
     let mut writer = Writer::default();
     for item in items {
         let (_, entry) = writer.header(&item.name, item.mode, item.content)?;

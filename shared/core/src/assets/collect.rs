@@ -131,7 +131,7 @@ pub(super) fn account_of_role(role: &str) -> Option<&str> {
     account.parse::<Account>().is_ok().then_some(account)
 }
 
-/// The place of an asset in asset storage, for errors.
+/// The bucket or repository to which an asset is published, with what else an error about it has to say.
 #[derive(Clone, Copy, Debug)]
 pub struct Destination<'a> {
     /// The name of the asset for messages.

@@ -8,6 +8,10 @@
 //! A layer that is not compressed is compressed before it is published, as `docker push` does. This changes its digest, so
 //! the manifest is written anew. All other manifests stay byte for byte as they are, because their digest may be known.
 //!
+//! A caller runs a [`Scan`] over the archive and asks it for the [`image`](Scan::image). It then publishes the parts of that [`Manifest`],
+//! and at last the result of [`Manifest::to_bytes`]. A *descriptor* is the JSON object with which a manifest refers to a part: its media
+//! type, digest and size.
+//!
 //! Sources: OCI Image Format Specification ("Image Layout", "Image Manifest", "Image Index"), Docker Image Specification v1.2.
 
 use std::collections::BTreeMap;
@@ -45,7 +49,7 @@ const OCI_LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 pub struct Scan {
     files: BTreeMap<String, Entry>,
     /// The size of all JSON documents, in bytes.
-    documents: usize,
+    document_bytes: usize,
     next: Next,
     /// Name, target of a link, and size, if an extension header gives them to the next file.
     extended: Extended,
@@ -106,7 +110,12 @@ impl Compression {
 
 impl Default for Scan {
     fn default() -> Self {
-        Self { files: BTreeMap::new(), documents: 0, next: Next::Header(0), extended: Extended::default() }
+        Self {
+            files: BTreeMap::new(),
+            document_bytes: 0,
+            next: Next::Header(0),
+            extended: Extended::default(),
+        }
     }
 }
 
@@ -144,6 +153,8 @@ impl Scan {
             }
             Next::Beginning(name, content) => {
                 let size = content.end - content.start;
+
+                // A small file that begins like JSON is kept in memory. Of any other file, only the range and the compression are noted.
                 if matches!(bytes.first(), Some(b'{' | b'[')) && size <= MAX_DOCUMENT_BYTES {
                     Next::Document(name, content, bytes.to_vec())
                 } else {
@@ -155,8 +166,8 @@ impl Scan {
             }
             Next::Document(name, content, mut document) => {
                 document.extend_from_slice(bytes);
-                self.documents += document.len();
-                if self.documents > MAX_TOTAL_DOCUMENT_BYTES {
+                self.document_bytes += document.len();
+                if self.document_bytes > MAX_TOTAL_DOCUMENT_BYTES {
                     return Err(too_large(&format!(
                         "more than {MAX_TOTAL_DOCUMENT_BYTES} bytes of manifests and other metadata"
                     )));
@@ -179,6 +190,7 @@ impl Scan {
         Ok(())
     }
 
+    /// Reads the tar header at the offset `at`, and returns what has to be read after it.
     fn read_header(&mut self, at: u64, block: &[u8]) -> Result<Next> {
         if block.iter().all(|byte| *byte == 0) {
             return Ok(Next::Nothing);
@@ -226,6 +238,7 @@ impl Scan {
         Ok(Next::Header(next_header_offset(&content)))
     }
 
+    /// Reads the content of an extension header, which gives the next entry a long name, a long link target or a size.
     fn read_extension(&mut self, kind: EntryType, content: &[u8]) -> Result<()> {
         let text =
             |bytes: &[u8]| String::from_utf8_lossy(bytes.strip_suffix(b"\0").unwrap_or(bytes)).into_owned();
@@ -388,6 +401,8 @@ impl Scan {
                 compressed_type: (layer.compression == Compression::None).then_some(DOCKER_LAYER),
             });
         }
+
+        // The digests and sizes of the layers are known only once they are published. `Manifest::to_bytes` adds them.
         document["layers"] = layers.iter().map(|_| json!({"mediaType": DOCKER_LAYER})).collect();
         let parts = Parts::Blobs(blobs);
         Ok(Manifest { media_type: DOCKER_MANIFEST.to_owned(), document, original: None, parts })
@@ -436,6 +451,8 @@ impl Manifest {
     pub fn to_bytes(&self, published: &[Published]) -> Vec<u8> {
         let mut document = self.document.clone();
         let mut is_changed = self.original.is_none();
+
+        // Makes a descriptor refer to the part as it was published.
         let mut update = |descriptor: &mut Value, part: &Published, media_type: Option<&str>| {
             if descriptor["digest"] != part.digest.as_str() {
                 is_changed = true;
@@ -449,6 +466,7 @@ impl Manifest {
         match &self.parts {
             Parts::Blobs(blobs) => {
                 for (n, (blob, part)) in blobs.iter().zip(published).enumerate() {
+                    // The first blob is the configuration, and the others are the layers.
                     let descriptor = match n.checked_sub(1) {
                         None => Some(&mut document["config"]),
                         Some(layer) => document["layers"].get_mut(layer),

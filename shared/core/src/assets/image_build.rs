@@ -33,7 +33,7 @@ pub struct BuildInput {
     pub is_arm: bool,
 }
 
-/// Returns the input of a build.
+/// Returns what the image builder needs to build and push an image.
 ///
 /// `reference` is the full name of the image with its registry. `cache` is that of a repository for layers, which is used
 /// unless the app says otherwise.
@@ -60,7 +60,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
 
     let mut arguments: Vec<String> =
         ["--push", "--provenance=false", "--progress=plain", "--tag", reference].map(str::to_owned).into();
-    let mut option = |name: &str, value: &str| arguments.extend([name.to_owned(), value.to_owned()]);
+    let mut add_option = |name: &str, value: &str| arguments.extend([name.to_owned(), value.to_owned()]);
     for (name, value) in [
         ("--file", &build.file),
         ("--target", &build.target),
@@ -68,15 +68,15 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
         ("--network", &build.network),
     ] {
         if let Some(value) = value {
-            option(name, value);
+            add_option(name, value);
         }
     }
     for (name, value) in &build.args {
-        option("--build-arg", &format!("{name}={value}"));
+        add_option("--build-arg", &format!("{name}={value}"));
     }
     for (name, place) in &build.contexts {
         if place.contains("://") {
-            option("--build-context", &format!("{name}={place}"));
+            add_option("--build-context", &format!("{name}={place}"));
         } else {
             refuse(
                 format!(
@@ -101,7 +101,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
         match secret(value) {
             Some(reference) => {
                 let variable = format!("CDKD_SECRET_{}", secrets.len());
-                option("--secret", &format!("id={id},env={variable}"));
+                add_option("--secret", &format!("id={id},env={variable}"));
                 secrets.push((variable, reference));
             }
             None => refuse(

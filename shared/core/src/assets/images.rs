@@ -1,4 +1,7 @@
 //! This module lists the container images that a stack needs published, and where.
+//!
+//! An asset manifest names the repository of each image. If the region has asset storage of cdkd's own, `AssetRedirections` replaces the
+//! repository of `cdk bootstrap` by that of cdkd. Its method `fill` replaces placeholders such as `${AWS::Region}`.
 
 use std::collections::BTreeSet;
 

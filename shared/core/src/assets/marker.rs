@@ -40,6 +40,7 @@ pub struct Marker {
     pub storage: Storage,
     /// The time at which the storage was created, in the format of ISO 8601.
     pub created_at: String,
+    /// The whole document as it was read, so that unknown fields are written again.
     fields: Map<String, Value>,
 }
 

@@ -66,7 +66,8 @@ pub(super) fn decide<'t>(
 ) -> Option<Action<'t>> {
     let text_before = text.get(..at.start)?;
     let text_after = text.get(at.end..)?;
-    // Nearly always there is nothing beside the text.
+
+    // The known text of the neighbours is added on both sides. Nearly always there is none, and nothing is copied.
     let text_before: Cow<'_, str> = if before.text.is_empty() {
         text_before.into()
     } else {
@@ -91,9 +92,12 @@ pub(super) fn decide<'t>(
 fn is_not_an_asset(known_assets: &KnownAssets<'_>, redirection: &Redirection, key: &str) -> bool {
     match known_assets.keys {
         Some(keys) => {
+            // A folder that contains assets counts as an asset.
             let is_folder = key.ends_with('/') && keys.iter().any(|other| other.starts_with(key));
             !keys.contains(key) && !is_folder
         }
+
+        // Without the keys, only the references that an earlier rewrite has kept are known to be no assets.
         None => known_assets.kept.contains(&format!("{}/{key}", redirection.from)),
     }
 }

@@ -76,6 +76,7 @@ pub fn adoption_notice<'t>(key: &RecordKey, templates: impl Iterator<Item = &'t 
 
 /// Counts the texts that name storage of `cdk bootstrap`. A `TemplateURL` is skipped, because cdkd does not use it.
 fn count_references(value: &Value) -> usize {
+    // `rest` is what follows `cdk-`. The names are `cdk-<qualifier>-assets-…` and `cdk-<qualifier>-container-assets-…`.
     let begins_storage = |rest: &str| {
         let qualifier = rest.split_once("-assets-").map(|(start, _)| start.trim_end_matches("-container"));
         qualifier.is_some_and(is_qualifier)

@@ -86,6 +86,8 @@ fn has_hash(text: &str) -> bool {
 fn storage_in_address<'t>(address: &'t str, account: &str) -> Option<(StorageKind, &'t str)> {
     let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
     let (host, path) = rest.split_once('/').filter(|(_, path)| has_hash(path))?;
+
+    // The forms are `s3://BUCKET/KEY`, `https://s3.…/BUCKET/KEY`, `https://BUCKET.s3.…/KEY` and `ACCOUNT.dkr.ecr.…/REPOSITORY:TAG`.
     match scheme {
         "s3" => Some((StorageKind::Bucket, host)),
         "https" if host.starts_with("s3.") => Some((StorageKind::Bucket, path.split_once('/')?.0)),

@@ -75,8 +75,8 @@ impl PublishedAssets {
 
     /// Whether the object or image with this `ETag` or digest is the one that cdkd has published for the asset. `name` is the
     /// key of the object, or the tag of the image.
-    pub fn has(&self, name: &str, tag: &str, asset: &AssetToPublish) -> bool {
-        self.assets.get(&hash(&[name])) == Some(&content_hash(tag, asset))
+    pub fn has(&self, name: &str, etag_or_digest: &str, asset: &AssetToPublish) -> bool {
+        self.assets.get(&hash(&[name])) == Some(&content_hash(etag_or_digest, asset))
     }
 
     /// Whether cdkd has published an asset with this name.
@@ -85,8 +85,8 @@ impl PublishedAssets {
     }
 
     /// Remembers an asset with the `ETag` or digest that it got.
-    pub fn insert(&mut self, name: &str, tag: &str, asset: &AssetToPublish) {
-        self.assets.insert(hash(&[name]), content_hash(tag, asset));
+    pub fn insert(&mut self, name: &str, etag_or_digest: &str, asset: &AssetToPublish) {
+        self.assets.insert(hash(&[name]), content_hash(etag_or_digest, asset));
     }
 
     /// Adds the assets that were published later.
@@ -102,11 +102,11 @@ impl PublishedAssets {
     }
 }
 
-fn content_hash(tag: &str, asset: &AssetToPublish) -> Hash {
+fn content_hash(etag_or_digest: &str, asset: &AssetToPublish) -> Hash {
     let number = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
     let size = number(asset.size);
     let crc32 = number(asset.crc32.map(u64::from));
-    hash(&[tag.trim_matches('"'), &size, &crc32, asset.source.as_deref().unwrap_or_default()])
+    hash(&[etag_or_digest.trim_matches('"'), &size, &crc32, asset.source.as_deref().unwrap_or_default()])
 }
 
 /// Hashes a list of texts. Each is preceded by its length, so that different lists have different hashes.
@@ -205,8 +205,8 @@ mod tests {
         ];
         let read = PublishedAssets::parse(&published.to_bytes());
         assert_eq!(read, published);
-        for (name, tag, asset, expected) in table {
-            assert_eq!(read.has(name, tag, &asset), expected, "{name} {tag} {asset:?}");
+        for (name, etag_or_digest, asset, expected) in table {
+            assert_eq!(read.has(name, etag_or_digest, &asset), expected, "{name} {etag_or_digest} {asset:?}");
         }
     }
 

@@ -34,6 +34,8 @@ pub fn spans(ranges: &[(u64, u64)]) -> Vec<Span> {
             let start = last.offset.min(offset);
             let end = (last.offset + last.len).max(offset.saturating_add(len));
             let needed_if_joined = needed.saturating_add(len);
+
+            // The range joins the last span if that still fits into a window, and if at most half of it or only short gaps are wasted.
             let allowed_gaps = (index + 1 - last.items.start) as u64 * MAX_GAP;
             if end - start <= WINDOW
                 && end - start <= (2 * needed_if_joined).max(needed_if_joined + allowed_gaps)

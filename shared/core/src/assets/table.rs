@@ -9,6 +9,9 @@
 //! they are in the assembly.
 //!
 //! `docs/contributing/decisions/assets.md#assets-have-their-own-storage` says why.
+//!
+//! The `Neighbour`s of a text are what stands directly before and after it once its expression is evaluated. They decide whether a name at
+//! the edge of the text is complete (see `matching`).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -213,6 +216,7 @@ impl AssetRedirections {
         self.redirect_name(StorageKind::Repository, repository, region)
     }
 
+    /// Returns the name that this run uses for a bucket or repository of a manifest. One in another region is not redirected.
     fn redirect_name(&self, kind: StorageKind, name: &str, region: Option<&str>) -> String {
         let name = self.fill(name);
         let is_here =
@@ -274,6 +278,8 @@ impl AssetRedirections {
         mut visit: impl FnMut(Range<usize>, Action<'t>),
     ) {
         let Some(common_ending) = self.common_ending() else { return };
+
+        // The text is searched for the ending that all names share. At each hit, the names that end there are tried.
         let mut end = 0;
         while let Some(at) = text.as_bytes().get(end..).and_then(|rest| common_ending.find(rest)) {
             end += at + common_ending.needle().len();
@@ -324,6 +330,7 @@ impl AssetRedirections {
     }
 }
 
+/// Walks through a value and collects the texts that still name the old storage. `path` leads to the current part.
 struct Audit<'v> {
     table: &'v AssetRedirections,
     path: Vec<Segment<'v>>,
@@ -429,6 +436,8 @@ impl MovedAssets for AssetRedirections {
         if self.is_empty() {
             return Ok(());
         }
+
+        // An unknown part becomes `_`, which may be a part of a name. So a name next to it does not count as complete.
         let found = self.audit(&value.with_underscores_for_unknowns());
         Error::all(found.iter().map(|finding| finding.error(location())).collect())
     }

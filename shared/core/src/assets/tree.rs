@@ -4,6 +4,9 @@
 //! it leads, or by all files of the folder to which it leads. A link that leads nowhere is left out, and a cycle
 //! is followed as far as Linux follows it. A link may lead to any place in the assembly, but not out of it. The
 //! context of an image build keeps its links and empty folders, as Docker does.
+//!
+//! The caller adds all entries of the assembly to a [`FileTree`], and then looks up the folder of an asset and lists its files. `T` is
+//! whatever the caller needs to read a file, such as its entry in a zip.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,7 @@ const MAX_LINKS: usize = 40;
 /// `cdk-assets` lists files with a pattern that does not match these characters.
 const LINE_ENDS: [char; 4] = ['\n', '\r', '\u{2028}', '\u{2029}'];
 
-/// The object at a path.
+/// A file or a link.
 #[derive(Clone, Debug)]
 enum Node<T> {
     File(T),
@@ -80,8 +83,8 @@ impl<T> FileTree<T> {
         self.follow(path, &mut 0)
     }
 
-    /// Does the same as [`Self::find`], and adds the links that it follows to `links`.
-    fn follow(&self, path: &str, links: &mut usize) -> Result<FileTreeEntry<'_, T>> {
+    /// Does the same as [`Self::find`], and counts the links that it follows in `links_followed`.
+    fn follow(&self, path: &str, links_followed: &mut usize) -> Result<FileTreeEntry<'_, T>> {
         // The part of the path that has been resolved, and the part that has not.
         let mut resolved = String::new();
         let mut remaining = path.to_owned();
@@ -100,10 +103,12 @@ impl<T> FileTree<T> {
                 Some(Node::File(file)) if rest.is_empty() => return Ok(FileTreeEntry::File(file)),
                 Some(Node::File(_)) => return Ok(FileTreeEntry::Nothing),
                 Some(Node::Link(content)) => {
-                    *links += 1;
-                    if *links > MAX_LINKS {
+                    *links_followed += 1;
+                    if *links_followed > MAX_LINKS {
                         return Ok(FileTreeEntry::Nothing);
                     }
+
+                    // The target is relative to the root, so the walk starts again there, with the rest of the path behind the target.
                     let target = link_target(&here, content)?;
                     remaining = [target.as_str(), rest]
                         .into_iter()
@@ -127,7 +132,7 @@ impl<T> FileTree<T> {
         let mut visited = 0;
         // Each folder has its name in the archive, and the number of links that lead to it.
         let mut folders = vec![(folder.to_owned(), String::new(), 0)];
-        while let Some((folder, name, links)) = folders.pop() {
+        while let Some((folder, name, links_followed)) = folders.pop() {
             let below = if folder.is_empty() { folder } else { format!("{folder}/") };
             for (path, node) in self.nodes.range(below.clone()..) {
                 let Some(inside) = path.strip_prefix(&below) else { break };
@@ -139,14 +144,14 @@ impl<T> FileTree<T> {
                     continue;
                 }
                 let name = format!("{name}/{inside}");
-                let mut links = links;
+                let mut links_followed = links_followed;
                 let entry = match node {
                     Node::File(file) => FileTreeEntry::File(file),
-                    Node::Link(_) => self.follow(path, &mut links)?,
+                    Node::Link(_) => self.follow(path, &mut links_followed)?,
                 };
                 match entry {
                     FileTreeEntry::File(file) => found.extend([(name_in_archive(&name), file)]),
-                    FileTreeEntry::Folder(target) => folders.push((target, name, links)),
+                    FileTreeEntry::Folder(target) => folders.push((target, name, links_followed)),
                     FileTreeEntry::Nothing => {}
                 }
             }

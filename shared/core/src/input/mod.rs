@@ -50,13 +50,15 @@ pub struct Form {
 pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
     let paths = &[form.fields(), vec![STARTED_BY.to_owned()]].concat();
     let mut check = Check { input, form, paths, ignored: Vec::new(), refused: Vec::new() };
+
+    // The path of the top level is empty.
     check.check_known_object("", input);
     check.refused.truncate(MAX_NAMED_FIELDS);
     Error::all(check.refused)?;
 
     let named = check.ignored.iter().take(MAX_NAMED_FIELDS);
     let mut warnings: Vec<String> =
-        named.map(|path| format!("{}, which is ignored", form.unknown(path))).collect();
+        named.map(|path| format!("{}, which is ignored", form.unknown_field_message(path))).collect();
     if check.ignored.len() > MAX_NAMED_FIELDS {
         warnings.push(format!(
             "{} has {} unknown fields in all, which are ignored",
@@ -92,7 +94,8 @@ impl Form {
             .detail("expected", expected)
     }
 
-    fn unknown(&self, path: &str) -> String {
+    /// Returns the beginning of a message about an unknown field.
+    fn unknown_field_message(&self, path: &str) -> String {
         let shown: String =
             path.chars().filter(|letter| !letter.is_control()).take(MAX_SHOWN_CHARACTERS).collect();
         format!("{} has the unknown field `{shown}`", self.name)
@@ -103,7 +106,9 @@ impl Form {
 struct Check<'a> {
     input: &'a Value,
     form: &'a Form,
+    /// The paths of the known fields, such as `options.dryRun`.
     paths: &'a [String],
+    /// The paths of the unknown fields.
     ignored: Vec<String>,
     refused: Vec<Error>,
 }
@@ -139,7 +144,9 @@ impl<'a> Check<'a> {
     /// Applies the three rules to an unknown field. `meant` is the known field that it resembles, if any.
     fn check_unknown_field(&mut self, path: &str, name: &str, value: &Value, meant: Option<&str>) {
         let wants_dry_run = typos(name, "dryRun").is_some() && *value != false;
-        let refusal = |why: &str| Error::new(Code::InvalidInput, format!("{}{why}", self.form.unknown(path)));
+        let refusal = |why: &str| {
+            Error::new(Code::InvalidInput, format!("{}{why}", self.form.unknown_field_message(path)))
+        };
         if let Some(meant) = meant {
             let is_nested = path.contains('.') && !meant.contains('.');
             let level = if is_nested { " It belongs at the top of the input" } else { "" };

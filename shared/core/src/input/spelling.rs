@@ -9,6 +9,8 @@ pub(crate) fn typos(written: &str, known: &str) -> Option<usize> {
     if known == "dryrun" && (written == "dry" || written.contains(&known)) {
         return Some(0);
     }
+
+    // A name that is two or more letters longer is another word.
     if written.chars().count() > known.len() + 1 {
         return None;
     }

@@ -42,7 +42,7 @@ pub struct Known {
     pub storage: Option<Storage>,
 }
 
-/// What references evaluate to.
+/// What `Ref`, `Fn::GetAtt` and reads from other stacks evaluate to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum References {
     /// A reference becomes a marker of its resource. This finds, for example, the layer that a function imports from another stack.
@@ -118,11 +118,14 @@ impl<'a> App<'a> {
         self.templates[position].region.as_deref().or(self.known.region.as_deref())
     }
 
+    /// Returns the account and the region of a template, with made-up ones where they are not known.
     fn environment(&self, position: usize) -> Option<(Account, Region)> {
         let account = self.account(position).unwrap_or(SOME_ACCOUNT).parse().ok()?;
         Some((account, self.region(position).unwrap_or(SOME_REGION).parse().ok()?))
     }
 
+    /// Returns the parsed template at a position, and parses it on first use. Returns `None` if it cannot be parsed, or if it is needed for
+    /// its own parameters.
     fn opened(&self, position: usize) -> Option<&Opened> {
         let cell = &self.opened[position];
         if cell.get().is_none() {
@@ -151,11 +154,11 @@ impl<'a> App<'a> {
         let mut pseudo = selection::pseudo(&key, &account, &[]);
         pseudo.stack_name = flatten(&pseudo.stack_name);
         let template = Template::parse(declared.document.to_string().as_bytes(), key.stack.as_str()).ok()?;
-        let with_placeholders = known_parameters(&template, &self.sources(position));
+        let declared_parameters = known_parameters(&template, &self.sources(position));
 
         // Pseudo parameters without a known value are made unknown, by shadowing each with a parameter of the same
         // name.
-        let mut parameters = with_placeholders.clone();
+        let mut parameters = declared_parameters.clone();
         let mut unknown_pseudo_parameters = vec!["AWS::StackId", "AWS::NotificationARNs"];
         if self.account(position).is_none() {
             unknown_pseudo_parameters.push("AWS::AccountId");
@@ -181,8 +184,10 @@ impl<'a> App<'a> {
         let expanded = template.expand(&parameters, &pseudo).ok().map(std::borrow::Cow::into_owned);
         let template = expanded.unwrap_or(template);
         let conditions = known_conditions(&template, &parameters, &pseudo);
+
+        // Addresses of assets have to be complete texts here. So the pseudo parameters keep their values, even made-up ones.
         if self.references == References::Symbolic {
-            parameters = with_placeholders;
+            parameters = declared_parameters;
         }
         Some(Opened { template, pseudo, parameters, conditions })
     }
@@ -234,6 +239,7 @@ impl<'a> App<'a> {
         })
     }
 
+    /// Evaluates an output. Returns `None` if the template lacks it, or if it depends on itself.
     fn output(&self, position: usize, name: &str) -> Option<Node> {
         let value = self.templates[position].document["Outputs"][name].get("Value")?;
         self.unless_circular(position, name, || self.evaluate(position, value))
@@ -276,6 +282,7 @@ impl View<'_, '_> {
 
     /// Follows an `Fn::GetStackOutput` into the stack of the app that has the output.
     fn read(&self, read: &OutputRead) -> Option<Node> {
+        // If the region of this stack is not known, the region of the read may be made up, and all regions are searched.
         let region = self.app.region(self.position).and(Some(read.source.region.as_str()));
         let is_meant = |position: &usize| {
             let template = &self.app.templates[*position];
@@ -296,6 +303,7 @@ impl Resources for View<'_, '_> {
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
+        // An attribute `Outputs.X` of a nested stack is evaluated from the template of that stack.
         let nested = self.app.find_in_same_stack(self.position, &self.template().path.join(address));
         if let Some((nested, output)) = nested.zip(name.strip_prefix("Outputs.")) {
             return Ok(self.app.output(nested, output).unwrap_or_else(unknown));

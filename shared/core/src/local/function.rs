@@ -2,6 +2,9 @@
 //! machine: its runtime, code, layers or image, and its environment variables. Code is found by matching the function's
 //! `S3Key` with the assets of the cloud assembly.
 //!
+//! [`Values`] has the evaluated properties twice. `properties` has real values, and `NoValue` for each that is not known. `symbolic` has
+//! markers in the place of references, which lead to the assets of the code and the layers.
+//!
 //! Source: AWS Lambda Developer Guide, "Defined runtime environment variables".
 
 use super::app::App;
@@ -53,6 +56,7 @@ pub enum SourceOfCode {
 }
 
 impl Function {
+    /// Returns the `FunctionName`, if it is set and known.
     pub fn declared_name(properties: &Node) -> Option<String> {
         plain(field(properties, "FunctionName"))
     }
@@ -81,6 +85,7 @@ impl Function {
         let properties = &values.properties;
         refuse(properties, &["FileSystemConfigs"])?;
         let seconds = match field(properties, "Timeout") {
+            // Lambda's default.
             Node::Null => 3,
             given => {
                 plain(given).and_then(|text| text.parse().ok()).ok_or_else(|| unresolved("Timeout", given))?
@@ -125,6 +130,8 @@ impl Function {
             )
             .hint("give the function its code with `Code.fromAsset`, or as inline text without tokens")
         })?;
+
+        // A layer whose code is not in the assembly is only listed, by its ARN or in words that can follow "the layer".
         let mut layers = Vec::new();
         let mut missing_layers = Vec::new();
         let symbolic_layers = field(&values.symbolic, "Layers");
@@ -145,6 +152,7 @@ impl Function {
     }
 }
 
+/// Returns the environment variables that Lambda sets for a function. One whose value is `None` is not set.
 fn variables_of_lambda(properties: &Node, name: &str) -> Vec<(&'static str, Option<String>)> {
     let logging = |name: &str| plain(field(field(properties, "LoggingConfig"), name));
     let fixed = |value: &str| Some(value.to_owned());

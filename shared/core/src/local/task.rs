@@ -1,6 +1,9 @@
 //! Derives from an `AWS::ECS::TaskDefinition` what `cdkdctl local` needs to run its containers on the user's machine:
 //! their images, commands, environments and start order. Settings that work only in ECS are refused.
 //!
+//! [`Values`] has the evaluated properties of the task definition. `NoValue` stands there for a value that is not known. Its `symbolic`
+//! form is evaluated from the templates alone, and finds the current asset of an image.
+//!
 //! Source: Amazon ECS Developer Guide, "Task definition parameters".
 
 use super::{Image, Values, Variable, field, items, plain, refuse, unsupported, words};
@@ -154,6 +157,7 @@ fn is_true(value: &Node) -> bool {
     plain(value).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
+/// Reads one item of `ContainerDefinitions`.
 fn container(values: &Values<'_>, node: &Node) -> Result<Container> {
     refuse(node, UNSUPPORTED_SETTINGS)?;
     let mut all_symbolic = items(field(&values.symbolic, "ContainerDefinitions")).iter();
@@ -185,6 +189,7 @@ fn container(values: &Values<'_>, node: &Node) -> Result<Container> {
     })
 }
 
+/// Reads the `HealthCheck` of a container, with the defaults of ECS. Returns `None` if it has no command.
 fn health_check(node: &Node) -> Result<Option<HealthCheck>> {
     let number = |name: &str, default: u64| {
         plain(field(node, name)).and_then(|text| text.parse().ok()).unwrap_or(default)

@@ -32,9 +32,13 @@ pub struct Values<'v> {
 impl<'v> Values<'v> {
     pub fn new(resource: &'v DeclaredResource, known: &'v Known) -> Self {
         let position = resource.position;
+
+        // First the template is evaluated with the ids and attributes that the record has.
         let recorded = App::new(&resource.templates, known, References::Recorded);
         let mut evaluated = recorded.evaluate(position, resource.properties());
         forget_old_storage(&mut evaluated, &recorded.assets(position));
+
+        // What is still unknown is taken from the properties with which the resource itself was last deployed.
         let (path, logical_id) = resource.id.parts();
         let state = known.records.get(&path).and_then(|record| record.view(&logical_id));
         let deployed = state.map(crate::state::ResourceState::lifted);
@@ -80,6 +84,7 @@ impl<'v> Values<'v> {
 
         // An expression that cannot be evaluated is compared as it is written.
         for (name, source) in variables(&written).into_iter().chain(variables(&described)) {
+            // This skips the values whose evaluation has failed, which have the reason of `unknown()`.
             if source.unknown() != unknown().unknown() {
                 sources.insert(name, source.clone());
             }

@@ -1,6 +1,10 @@
 //! This module decides which steps of a plan may start. A step starts as soon as the steps that it needs are
 //! done, or their resources can be used, and those on the critical path start first. [`CallRate`] says when
 //! they may make their calls.
+//!
+//! A step is identified by the address of its resource. The caller calls [`Schedule::start`] to get each step that is ready, and
+//! [`Schedule::finish`] when it has ended. A *moment* is a counter and not a time: it records in which order steps became done or usable,
+//! so that [`Schedule::waited_for`] can say what has held a step up.
 
 mod rate;
 
@@ -48,6 +52,7 @@ impl From<Vec<ResourceAddress>> for Needs {
 struct Step {
     id: ResourceAddress,
     needs: Needs,
+    /// Of the steps that are ready, the one with the largest weight starts first.
     weight: u64,
 }
 
@@ -71,7 +76,9 @@ impl Schedule {
     fn needs<'s>(&'s self, step: &'s Step) -> impl Iterator<Item = (&'s ResourceAddress, Option<usize>)> {
         let done = step.needs.done.iter().map(|need| (need, self.done.get(need).copied()));
         let usable = step.needs.usable.iter().map(|need| {
-            let moments = [&self.usable, &self.done].into_iter().filter_map(|of| of.get(need).copied());
+            let moments = [&self.usable, &self.done]
+                .into_iter()
+                .filter_map(|moments_by_step| moments_by_step.get(need).copied());
             (need, moments.min())
         });
         done.chain(usable)
@@ -131,12 +138,12 @@ impl Schedule {
         let last_need = |address: &ResourceAddress| {
             let step = self.steps.iter().find(|step| step.id == address)?;
             let needs = self.needs(step).filter(|(need, _)| self.steps.iter().any(|step| step.id == **need));
-            let there = needs.filter_map(|(need, moment)| Some((moment?, need)));
-            there.max_by_key(|(moment, _)| *moment).map(|(_, need)| need)
+            let fulfilled = needs.filter_map(|(need, moment)| Some((moment?, need)));
+            fulfilled.max_by_key(|(moment, _)| *moment).map(|(_, need)| need)
         };
-        let first = last_need(address)?;
-        let mut reasons = iter::successors(Some(first), |address| last_need(address));
-        reasons.find(|address| !self.idle.contains(*address)).or(Some(first))
+        let direct_reason = last_need(address)?;
+        let mut reasons = iter::successors(Some(direct_reason), |address| last_need(address));
+        reasons.find(|address| !self.idle.contains(*address)).or(Some(direct_reason))
     }
 
     /// Returns the steps that have not started, each with those that it still needs.

@@ -57,7 +57,9 @@ impl CallRate {
         while self.accepted.front().is_some_and(|at| *at <= now - Duration::from_secs(1)) {
             self.accepted.pop_front();
         }
-        // Calls that were under way when the rate fell say nothing about the new one.
+
+        // Only the throttling of a call that was sent after the rate last fell lowers it again. Earlier calls say nothing about the new
+        // rate.
         if !throttled {
             self.accepted.push_back(now);
         } else if self.throttled.is_none_or(|(at, _)| sent >= at) {
@@ -68,10 +70,12 @@ impl CallRate {
 
     /// Returns how many calls a second the service gets now, if there is a limit.
     fn limit(&self, now: Timestamp) -> Option<f64> {
-        let Some((at, before)) = self.throttled else { return self.most };
+        let Some((at, throttled_rate)) = self.throttled else { return self.most };
         let seconds = now.since(at).as_secs_f64();
-        let seconds_to_return = (before * DECREASE / GROWTH).cbrt();
-        let rate = (before + GROWTH * (seconds - seconds_to_return).powi(3)).max(LOWEST);
+
+        // The cubic curve starts at `DECREASE` below the throttled rate, is flat when it is back at that rate, and then rises above it.
+        let seconds_to_return = (throttled_rate * DECREASE / GROWTH).cbrt();
+        let rate = (throttled_rate + GROWTH * (seconds - seconds_to_return).powi(3)).max(LOWEST);
         Some(self.most.map_or(rate, |most| rate.min(most)))
     }
 }

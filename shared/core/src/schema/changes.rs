@@ -8,14 +8,14 @@ use crate::resource_types::facts;
 /// Returns the top-level properties that differ: first those in `desired`, in their order, then those that
 /// are removed. The type of a scalar counts unless CloudFormation converts it for this type of resource.
 pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> {
-    let properties = ValueType::for_resource(type_name);
+    let value_type = ValueType::for_resource(type_name);
     let nothing = Map::new();
     let before = before.as_object().unwrap_or(&nothing);
     let desired = desired.as_object().unwrap_or(&nothing);
 
     let mut names = Vec::new();
     for (name, value) in desired {
-        let is_unchanged = before.get(name).is_some_and(|old| properties.member(name).is_same(old, value));
+        let is_unchanged = before.get(name).is_some_and(|old| value_type.member(name).is_same(old, value));
         if !is_unchanged {
             names.push(name.clone());
         }
@@ -33,6 +33,8 @@ pub fn changed(type_name: &str, before: &Value, desired: &Value) -> Vec<String> 
 pub(crate) fn does_harm_again(schema: &TypeSchema, name: &str) -> bool {
     let path = PropertyPath::new([name]);
     let facts = facts(&schema.type_name);
+
+    // A write-only property is sent again blindly. If a change of it may replace the resource, so may the repetition.
     let may_replace = !facts.request.needs_write_only_again
         && schema.conditional_create_only.iter().any(|fixed| fixed.covers(&path));
     facts.request.carried_out_again.contains(&name) || may_replace && schema.is_write_only(&path)

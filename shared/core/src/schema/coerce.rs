@@ -1,4 +1,8 @@
 //! This module converts scalars to the types that a schema wants.
+//!
+//! The types come from `Shapes`, a compact text with one entry for each kind of object in the schema. The functions here get these entries
+//! as `objects`, and the `position` of the current one. Position 0 describes the properties of the resource, and the member `*` stands for
+//! all names that are not listed.
 
 use serde_json::{Map, Number, Value};
 
@@ -16,6 +20,7 @@ use crate::resource_types::facts;
 /// dynamic reference that has not been resolved, scalars in the place of a list or an object, JSON in a
 /// string, places where the schema allows several types, and properties that the schema does not know.
 pub fn coerce(schema: &TypeSchema, properties: &mut Value) {
+    // For a few types, names in the properties have to be corrected first.
     if let Some(correct) = facts(&schema.type_name).request.correct_names {
         correct(properties);
     }
@@ -71,8 +76,8 @@ fn number(text: &str) -> Option<Number> {
     exact.or_else(|| text.parse::<i64>().ok().map(Number::from))
 }
 
-/// Returns the path of a value that does not have the type of its place. Whoever reads it as that type would take it for false,
-/// or for absent.
+/// Returns the path of the first value that does not have the type that the schema names, such as a list in the place of a boolean. Code
+/// that reads it as that type would take it for false, or for absent.
 pub(crate) fn find_misfit(schema: &TypeSchema, properties: &Value) -> Option<String> {
     if schema.shapes.is_empty() {
         return None;

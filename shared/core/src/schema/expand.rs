@@ -51,6 +51,8 @@ pub fn is_expanded(type_name: &str) -> bool {
 pub fn expand(type_name: &str, properties: &Value) -> Option<Vec<ExpandedPart>> {
     let expansion = expansion(type_name)?;
     let mut parts: Vec<ExpandedPart> = Vec::new();
+
+    // Each entry has the list property of the resource (`Roles`), the type of its parts, and their property for the target (`RoleName`).
     for &(list, type_name, property) in expansion.targets {
         // CloudFormation accepts a single value instead of a list with one item.
         for (position, target) in listed(&properties[list]).iter().enumerate() {

@@ -159,7 +159,7 @@ pub fn mask_secrets(name: &str, value: &mut Value) {
     mask(name, false, value);
 }
 
-/// `is_inside` says whether an enclosing value has a name that suggests a secret.
+/// Does the work of [`mask_secrets`]. `is_inside` says whether an enclosing value has a name that suggests a secret.
 fn mask(name: &str, is_inside: bool, value: &mut Value) {
     let lower = name.to_lowercase();
     // A field such as `SecretArn` only refers to a secret.
@@ -193,11 +193,13 @@ impl TypeSchema {
         identifier.splitn(self.primary_identifier.len(), '|')
     }
 
+    /// Corrects and completes the schema with what cdkd knows about the type from `resource_types`.
     fn apply_facts(&mut self) {
         name::apply_naming_facts(self);
         let facts = facts(&self.type_name);
         self.reference = facts.attributes.reference.map(str::to_owned).or(self.reference.take());
         if facts.cloudformation.needs_template {
+            // Such a type is deployed through CloudFormation. Without handlers, it does not count as provisionable.
             self.handlers.clear();
         }
         let also = facts.update.also_create_only.iter();
@@ -283,9 +285,9 @@ impl TypeSchema {
     /// nothing is known about the type, every attribute is possible.
     pub fn may_have_attribute(&self, name: &str, properties: &Value) -> bool {
         let top = name.split('.').next().unwrap_or(name);
-        let own = self.attribute_names();
-        own.is_empty()
-            || own.iter().any(|known| *known == top || *known == "*")
+        let known_names = self.attribute_names();
+        known_names.is_empty()
+            || known_names.iter().any(|known| *known == top || *known == "*")
             || properties.get(top).is_some()
             || reference::has_alias(&self.type_name, name)
     }
@@ -453,6 +455,7 @@ fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
     items
 }
 
+/// Whether a node of a JSON schema allows a type such as `array`.
 fn is_type(node: &Value, name: &str) -> bool {
     match node.get("type") {
         Some(Value::String(one)) => one == name,

@@ -1,4 +1,7 @@
 //! This module creates the physical names of resources: see `docs/contributing/decisions/resources.md#generated-names-are-never-reused`.
+//!
+//! A [`NameRule`] says which property has the name of a type, and which names are allowed. `NameRule::from_schema` derives it from the
+//! pattern in the schema, and `apply_naming_facts` corrects it. [`physical_name`] then makes a name from the rule and a [`NameSeed`].
 
 use std::fmt;
 
@@ -72,6 +75,7 @@ impl NameRule {
         Self { property, max_length, lower_case, separator, suffix: None, reserved: &[], unless: &[] }
     }
 
+    /// Builds the name. Returns `None` if the hash and the suffix alone use up the allowed length.
     fn compose(&self, seed: &NameSeed<'_>, properties: &Value) -> Option<String> {
         let suffix = self
             .suffix
@@ -108,6 +112,7 @@ impl NameRule {
         if self.lower_case { allowed.to_ascii_lowercase() } else { allowed }
     }
 
+    /// Cuts a text to `length` bytes, and removes separators that are left at its end.
     fn shorten<'t>(&self, text: &'t str, length: usize) -> &'t str {
         let shortened = text.get(..length).unwrap_or(text);
         self.separator.map_or(shortened, |separator| shortened.trim_end_matches(separator))
@@ -164,6 +169,7 @@ impl NameRule {
         candidates.sort();
         let (_, property) = candidates.first()?;
 
+        // The best candidate has to be a free string with a pattern that cdkd understands, and with room for a long enough name.
         let node = resolve(schema, schema.get("properties")?.get(property)?)?;
         if node.get("type")?.as_str()? != "string" || node.get("enum").is_some() {
             return None;
@@ -283,12 +289,12 @@ fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
     let mut chars = text.strip_prefix('[')?.chars().peekable();
     let mut set = 0_u128;
     // The previous character, if it can begin a range such as `a-z`.
-    let mut last = None::<char>;
-    let mut first = true;
+    let mut range_start = None::<char>;
+    let mut is_first = true;
     loop {
         let c = chars.next()?;
         match c {
-            '^' if first => return None,
+            '^' if is_first => return None,
             ']' => break,
             '\\' => match chars.next()? {
                 'w' => set |= CharacterSet::from_text(&[LOWER, UPPER, DIGITS, "_"].concat()).0,
@@ -297,19 +303,23 @@ fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
                 escaped if escaped.is_ascii_alphanumeric() => return None,
                 escaped => set |= CharacterSet::from_text(&escaped.to_string()).0,
             },
-            '-' if last.is_some() && chars.peek().is_some_and(|next| *next != ']' && *next != '\\') => {
-                let from = last?;
+            '-' if range_start.is_some()
+                && chars.peek().is_some_and(|next| *next != ']' && *next != '\\') =>
+            {
+                let from = range_start?;
                 let to = chars.next()?;
                 set |= (from..=to).fold(0, |set, c| set | CharacterSet::from_text(&c.to_string()).0);
-                last = None;
-                first = false;
+                range_start = None;
+                is_first = false;
                 continue;
             }
             c => set |= CharacterSet::from_text(&c.to_string()).0,
         }
-        last = (c != '\\').then_some(c);
-        first = false;
+        range_start = (c != '\\').then_some(c);
+        is_first = false;
     }
+
+    // The characters that have not been consumed are the rest of the pattern.
     Some((CharacterSet(set), text.get(text.len() - chars.collect::<String>().len()..)?))
 }
 

@@ -1,4 +1,7 @@
 //! This module has the paths with which resource schemas name properties.
+//!
+//! A *model* is the JSON object with the properties of one resource. The recursive functions at the end of the file do the work of the
+//! methods with the same names, and get the segments of the path that are still to be followed.
 
 use std::fmt;
 

@@ -34,6 +34,7 @@ pub(crate) enum Mistake {
 struct Member {
     name: &'static str,
     is_required: bool,
+    /// The position of the object that describes the value, if the schema names its members.
     object: Option<usize>,
 }
 
@@ -50,6 +51,8 @@ pub(crate) fn mistakes(type_name: &str, properties: &Value) -> Vec<Mistake> {
 /// the schema does not name. `*` stands for the items of a list.
 pub(crate) fn document_on_path<'p>(type_name: &str, path: &'p [String]) -> Option<&'p [String]> {
     let objects = objects_of_type(type_name);
+
+    // The object that describes the value reached so far. `None` means that the schema names no members of it.
     let mut position = Some(0);
 
     for (end, name) in path.iter().enumerate() {
@@ -64,6 +67,7 @@ pub(crate) fn document_on_path<'p>(type_name: &str, path: &'p [String]) -> Optio
     None
 }
 
+/// Returns the objects in the line of a type, or none if the table lacks the type.
 fn objects_of_type(type_name: &str) -> Vec<&'static str> {
     let head = format!("\n{type_name} ");
     let line = memchr::memmem::find(TABLE.as_bytes(), head.as_bytes())

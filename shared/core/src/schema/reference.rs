@@ -1,5 +1,9 @@
 //! This module knows how CloudFormation refers to a resource: by its identifier, by what `Ref` and
 //! `Fn::GetAtt` return, and what it does by default with a resource that is removed.
+//!
+//! Three terms are kept apart here. The *identifier* is what Cloud Control calls a resource. The *physical id* (`reference`) is what
+//! CloudFormation returns for `Ref`, and may differ. The *model* is the JSON object with the properties and attributes of a resource.
+//! `facts` has the exceptions of single types, which are in no schema.
 
 use serde_json::Value;
 
@@ -90,16 +94,18 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
         return Some(identifier);
     }
 
-    let part = facts(type_name).identifier.missing_identifier_part.and_then(|find| find(reference, model));
+    // For some types, a part that the model lacks can be computed from the physical id.
+    let computed_part =
+        facts(type_name).identifier.missing_identifier_part.and_then(|find| find(reference, model));
     let mut model = model.clone();
-    if let (Some((name, value)), Some(model)) = (part, model.as_object_mut()) {
+    if let (Some((name, value)), Some(model)) = (computed_part, model.as_object_mut()) {
         model.entry(name).or_insert(value.into());
     }
     // The physical id may have another form than the properties, such as a domain name without its last dot.
-    if let Some(whole) =
-        identifier(schema, &model).filter(|whole| self::reference(type_name, whole, &model) == reference)
+    if let Some(from_model) = identifier(schema, &model)
+        .filter(|from_model| self::reference(type_name, from_model, &model) == reference)
     {
-        return Some(whole);
+        return Some(from_model);
     }
 
     // A template has all parts but the one that AWS generates, so the physical id is that part.
@@ -112,8 +118,8 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
     }
 
     // The model of a plan does not have all values yet.
-    let is_whole = || schema.primary_identifier.len() == schema.split_identifier(reference).count();
-    identifier(schema, &model).or_else(|| is_whole().then(|| reference.to_owned()))
+    let has_all_parts = || schema.primary_identifier.len() == schema.split_identifier(reference).count();
+    identifier(schema, &model).or_else(|| has_all_parts().then(|| reference.to_owned()))
 }
 
 /// Whether a physical id is a compound identifier, whose parts are those of the model as far as it has them.
@@ -131,11 +137,13 @@ pub(crate) fn refers_by_property(type_name: &str) -> bool {
     referred_property(type_name).is_some() || facts(type_name).attributes.reference_without.is_some()
 }
 
+/// Returns the property that `Ref` returns for a type, if that is not the identifier.
 fn referred_property(type_name: &str) -> Option<&'static str> {
     Entry::find(type_name)?.schema()?.reference.as_deref()
 }
 
-/// Returns the identifier that a resource has now, if it was created with this one and has these properties.
+/// Returns the identifier that a resource has after an update to these `properties`. It differs from the old `identifier` only for the few
+/// types in which an update may change a part of it.
 pub(crate) fn identifier_after_update(type_name: &str, identifier: String, properties: &Value) -> String {
     let changing = facts(type_name).identifier.changing_identifier;
     if changing.is_empty() {

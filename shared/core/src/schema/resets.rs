@@ -34,6 +34,8 @@ pub fn reset(type_name: &str, property: &str, desired: &Value) -> Option<Reset> 
     if others.split(' ').any(|other| desired.get(other).is_some()) {
         return None;
     }
+
+    // A line without a JSON value means that the property is never reset.
     Some(serde_json::from_str(value).map_or(Reset::Never, Reset::To))
 }
 

@@ -115,6 +115,8 @@ impl Shapes {
                 Shape::List(item) if segment == "*" => Shape::parse(item),
                 Shape::Object(position) => {
                     let mut members: Vec<_> = members(objects.get(position)?).collect();
+
+                    // `*` goes last, so that a member with the exact name wins.
                     members.sort_by_key(|(name, _)| *name == "*");
                     let known = members.into_iter().find(|(name, _)| name == segment || *name == "*")?;
                     Shape::parse(known.1)
@@ -162,6 +164,7 @@ struct SchemaReader<'s> {
 }
 
 impl<'s> SchemaReader<'s> {
+    /// Returns the form of a node of the schema. `depth` is the number of levels that may still be read below it.
     fn read(&mut self, node: &'s Value, depth: usize) -> Form<'s> {
         if depth == 0 || self.remaining_nodes == 0 {
             return Form::Any;
@@ -216,6 +219,7 @@ impl<'s> SchemaReader<'s> {
         forms.into_iter().reduce(|a, b| self.union(a, b, depth)).unwrap_or(Form::Any)
     }
 
+    /// Reads the members of an object. One without any known members allows every value.
     fn read_object(&mut self, node: &'s Value, depth: usize) -> Form<'s> {
         let named = node.get("properties").and_then(Value::as_object).into_iter().flatten();
         let mut members: Members<_> =
@@ -231,6 +235,7 @@ impl<'s> SchemaReader<'s> {
         if members.is_empty() { Form::Any } else { Form::Object(members) }
     }
 
+    /// Reads the definition to which a `$ref` points.
     fn definition(&mut self, pointer: &str, depth: usize) -> Form<'s> {
         let schema = self.schema;
         match pointer.strip_prefix('#').and_then(|pointer| schema.pointer(pointer)) {
@@ -323,6 +328,7 @@ enum NumberedForm {
 /// Gives every object a position and writes the text of [`Shapes`].
 struct Layout<'s> {
     reader: SchemaReader<'s>,
+    /// The positions in `objects` of the definitions that have been added, by their `$ref` pointers.
     positions: HashMap<&'s str, usize>,
     objects: Vec<Members<NumberedForm>>,
 }
@@ -372,7 +378,9 @@ impl<'s> Layout<'s> {
     fn write(mut self) -> String {
         self.remove_members_without_scalars();
         let classes = self.equivalence_classes();
-        // The objects are numbered in the order in which the text refers to them.
+
+        // The objects are numbered anew, in the order in which the text refers to them. `order` has their old positions, and grows while it
+        // is worked off. `positions` has the new position of each class of equal objects.
         let mut order: Vec<usize> = vec![0];
         let mut positions: HashMap<usize, usize> = HashMap::new();
         positions.extend(classes.first().map(|class| (*class, 0)));
@@ -394,6 +402,8 @@ impl<'s> Layout<'s> {
         text
     }
 
+    /// Drops the members below which nothing has to be converted. Beside a member `*` they stay as `Open`, so that `*` does not apply to
+    /// them.
     fn remove_members_without_scalars(&mut self) {
         let mut has_scalars = vec![false; self.objects.len()];
         // The loop ends when no further object is found to contain scalars. Objects that only lead to each
@@ -463,6 +473,7 @@ fn contains_scalars(numbered: &NumberedForm, has_scalars: &[bool]) -> bool {
     }
 }
 
+/// Writes the members of an object, `*` last. `position` returns the number to write for an object to which a member refers.
 fn write_object(object: &Members<NumberedForm>, position: &mut impl FnMut(usize) -> usize) -> String {
     let (other, named): (Vec<_>, Vec<_>) = object.iter().partition(|(name, _)| *name == "*");
     let members: Vec<String> = named

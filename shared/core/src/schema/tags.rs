@@ -30,7 +30,7 @@ pub struct Tagging {
     pub on_create: bool,
     /// Whether an update may change the tags without replacing the resource.
     pub updatable: bool,
-    /// Whether the patterns of keys and values allow the tags with which cdkd marks a resource.
+    /// Whether the patterns of keys and values allow the tags with which cdkd marks a resource as its own.
     pub accepts_marks: bool,
     /// How many tags a resource may have.
     pub most: usize,

@@ -5,6 +5,9 @@
 //! there, such as `UpdatePolicy`, are copied into its properties. So their references become dependencies, and a changed attribute is
 //! planned like a changed property. For example, an Auto Scaling group with a rolling update gets the property `UpdatePolicy`.
 //!
+//! `Template::parse` calls `note_macros`, and then either `copy_attributes_into_properties` or `remove_attributes`. The other functions
+//! answer questions about the result.
+//!
 //! Source: AWS CloudFormation Template Reference, "`UpdatePolicy` attribute", "`CreationPolicy` attribute", "cfn-signal",
 //! "`AWS::Serverless` transform", "`AWS::SecretsManager` transform".
 
@@ -39,6 +42,7 @@ pub(crate) const STACK_PREFIX: &str = "cdkd-resource-";
 
 /// Whether resources of this type can have any of the [`ATTRIBUTES`] among their properties.
 pub(crate) fn may_have_attributes(type_name: &ResourceType) -> bool {
+    // `facts` has what cdkd knows about a type beyond its schema.
     let facts = facts(type_name);
     facts.cloudformation.acts_on_any_policy
         || facts.cloudformation.may_wait_for_signals
@@ -109,7 +113,7 @@ pub(super) fn is_supported(resource: &Resource, attribute: &str, part: &str) -> 
     resource.properties[attribute].get(part).is_some()
 }
 
-/// Removes the attributes from resources that CloudFormation has created.
+/// Removes `CreationPolicy` and `UpdatePolicy` from all resources of a template that CloudFormation has deployed.
 pub(super) fn remove_attributes(resources: &mut IndexMap<LogicalId, Resource>) {
     for resource in resources.values_mut() {
         resource.creation_policy = Value::Null;

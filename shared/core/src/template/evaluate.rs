@@ -35,9 +35,11 @@ pub fn properties(logical_id: &LogicalId, resource: &Resource, scope: &Scope<'_>
     }
 }
 
+/// Does the work of [`evaluate()`]. The intrinsic functions call it for their arguments. `at` is the path of the expression, for errors.
 pub(super) fn eval(expression: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> {
     match expression {
         Value::Null | Value::Bool(_) | Value::Number(_) => Ok(Node::literal(expression)),
+        // `pieces` splits the string into plain text and dynamic references.
         Value::String(text) => Ok(Node::Text(replace_ssm_references(dynamic_reference::pieces(text), scope))),
         Value::Array(items) => Ok(Node::List(eval_list(items, scope, at)?)),
         Value::Object(map) => match intrinsic::call(map) {
@@ -129,6 +131,8 @@ pub(super) fn append_text(
         builder.push_template_text(text);
         return Ok(true);
     }
+
+    // A nested `Fn::Join` or `Fn::Sub` writes into the same builder, so that a dynamic reference may begin outside of it and end inside.
     if let Some(Call { name, argument }) = expression.as_object().and_then(intrinsic::call)
         && let Some(Evaluate::Text(function)) = intrinsic::find(name).map(|function| &function.evaluate)
     {

@@ -8,6 +8,10 @@
 //! | both policies of a resource become `Retain` | `cdkd:adopted` of the resource |
 //! | an output gets a literal value | `cdkd:expressions` |
 //! | the stack policy and the termination protection change | `cdkd:protection` |
+//!
+//! An *adoption* moves a stack from CloudFormation to cdkd. The submodules have its other edits: `probes` adds a temporary secret through
+//! which attributes are read, `pins` freezes parameters that come from Parameter Store, `macros` restores resources that a macro has
+//! expanded, and `texts` restores letters outside ASCII.
 
 pub mod macros;
 pub mod pins;
@@ -22,10 +26,10 @@ use serde_json::{Map, Value, json};
 /// A longer template has to be an object in S3 (AWS CloudFormation User Guide, "Quotas").
 pub const LONGEST_BODY: usize = 51_200;
 
-/// The metadata that has the original policies of a resource while CloudFormation retains it. Besides, CloudFormation may ignore
-/// an update that changes only policies.
+/// The `Metadata` entry of a resource that saves its original policies. The entry also makes the update a real change, because
+/// CloudFormation may ignore one that changes only policies.
 const ORIGINAL_POLICIES: &str = "cdkd:adopted";
-/// The metadata that has the expressions of outputs, as texts, while these have literal values.
+/// The `Metadata` entry that saves the original expressions of outputs, as JSON texts, while the outputs have literal values.
 const EXPRESSIONS: &str = "cdkd:expressions";
 /// The metadata that has the [`StackProtection`] from before an adoption.
 const PROTECTION: &str = "cdkd:protection";
@@ -85,6 +89,7 @@ impl StackProtection {
         Self::deserialize(&template["Metadata"][PROTECTION]).unwrap_or_default()
     }
 
+    /// Saves the protection in the `Metadata` of a template, unless the stack has none.
     pub fn add_to(&self, template: &mut Value) {
         if *self != Self::default() {
             template["Metadata"][PROTECTION] = json!(self);

@@ -44,7 +44,9 @@ pub enum LookupResult {
 /// The results that are known, and the lookups that are still open.
 #[derive(Clone, Debug, Default)]
 pub struct Lookups {
+    /// The results so far. The fields are cells, because an evaluation has only a shared reference and still notes what it lacks.
     answers: RefCell<BTreeMap<Lookup, LookupResult>>,
+    /// The open lookups, which an evaluation has asked for and which have no result yet.
     asked: RefCell<BTreeSet<Lookup>>,
     /// The SSM parameters that do not exist yet. It is `None` if all of them have to exist.
     missing: Option<RefCell<BTreeSet<Lookup>>>,
@@ -60,11 +62,11 @@ impl Lookups {
 
     /// Returns the result if it is known, and otherwise remembers the lookup.
     pub fn get(&self, lookup: Lookup) -> Option<LookupResult> {
-        let answers = self.answers.borrow().get(&lookup).cloned();
-        if answers.is_none() && !self.is_missing(&lookup) {
+        let answer = self.answers.borrow().get(&lookup).cloned();
+        if answer.is_none() && !self.is_missing(&lookup) {
             self.asked.borrow_mut().insert(lookup);
         }
-        answers
+        answer
     }
 
     /// Whether a lookup has a result, or is known to have none.

@@ -28,6 +28,8 @@ pub struct Parent<'a> {
 }
 
 impl<'a> Parent<'a> {
+    /// Expands the loops of a template and decides its conditions.
+    ///
     /// # Errors
     /// Returns the errors of the template's loops and conditions.
     pub fn new(
@@ -65,6 +67,8 @@ impl<'a> Parent<'a> {
     /// Returns the errors of [`reads()`].
     pub(crate) fn reads_of_url(&self, logical_id: &LogicalId) -> Result<Reads> {
         let Some(resource) = self.template.resources.get(logical_id) else { return Ok(Reads::default()) };
+
+        // `reads` searches a whole template, so it gets one that has nothing but the URL.
         let only_url =
             Resource { properties: json!({ URL: resource.properties[URL] }), ..Resource::default() };
         let template = Template {
@@ -83,6 +87,7 @@ impl<'a> Parent<'a> {
         Ok(self.property(logical_id, URL, imports)?.as_plain().map(str::to_owned))
     }
 
+    /// Evaluates a property of the resource of a nested stack. All resources count as unknown.
     fn property(&self, logical_id: &LogicalId, name: &str, imports: &dyn Imports) -> Result<Node> {
         let Self { template, parameters, pseudo, conditions, lookups } = self;
         let Some(resource) = template.resources.get(logical_id) else { return Ok(Node::NoValue) };

@@ -7,6 +7,10 @@
 //! If a parent refers to an output of a nested stack, that output is evaluated here. So its value is known as
 //! soon as the resources that it depends on exist, even if the nested stack is not completely deployed.
 //!
+//! A caller builds the tree with [`StackTree::whole`], checks it with [`StackTree::check`], and then asks for dependencies, properties and
+//! outputs. The tree keeps no evaluated values. Each call gets [`ValueSources`] with what is known of resources and other stacks at that
+//! time.
+//!
 //! Source: AWS CloudFormation User Guide, "Embed stacks within other stacks".
 
 mod exports;
@@ -116,7 +120,7 @@ pub struct StackTree<'t> {
     /// open.
     exports: IndexMap<ExportName, Export>,
     /// How deeply imports within the tree are nested at the moment: the value of an export may itself import another export.
-    depth: Cell<usize>,
+    import_depth: Cell<usize>,
 }
 
 /// One stack of a tree.
@@ -139,7 +143,7 @@ impl<'t> StackTree<'t> {
             conditions: root.conditions.clone(),
         };
         let stacks = IndexMap::from([(StackPath::ROOT, stack)]);
-        Self { root, stacks, exports: IndexMap::new(), depth: Cell::default() }
+        Self { root, stacks, exports: IndexMap::new(), import_depth: Cell::default() }
     }
 
     /// Creates a tree with all nested stacks. `stack_id` returns the `AWS::StackId` of the nested stack at a
@@ -157,6 +161,8 @@ impl<'t> StackTree<'t> {
         while let Some(path) = next.pop() {
             next.extend(tree.open(&path, imports, &stack_id)?);
         }
+
+        // The stacks of the tree may import from each other. That can be resolved only now that all of them are open.
         tree.exports = tree.find_exports();
         tree.link_late_names();
         Ok(tree)
@@ -213,7 +219,7 @@ impl<'t> StackTree<'t> {
                 ..self.root.pseudo.clone()
             };
             let evaluated =
-                self.bind(&path, &nested.template, ValueSources::before(imports)).and_then(|bound| {
+                self.bind_nested(&path, &nested.template, ValueSources::before(imports)).and_then(|bound| {
                     let template = nested.template.expand(&bound, &pseudo)?;
                     let conditions = conditions(&template, &bound, &pseudo)?;
                     Ok((template, conditions))
@@ -271,7 +277,7 @@ impl<'t> StackTree<'t> {
         if path.is_root() {
             return Ok(self.root.parameters.clone());
         }
-        self.bind(path, &self.stack(path)?.template, sources)
+        self.bind_nested(path, &self.stack(path)?.template, sources)
     }
 
     /// Returns the names of the SSM parameters that conditions depend on, and that an earlier stack of the run has yet to write.
@@ -294,14 +300,14 @@ impl<'t> StackTree<'t> {
     }
 
     /// Gives the parameters of the nested stack at `path` the values that its parent passes.
-    fn bind(
+    fn bind_nested(
         &self,
         path: &StackPath,
         template: &Template,
         sources: ValueSources<'_>,
     ) -> Result<BoundParameters> {
         let Node::Map(passed) =
-            self.property(path, "Parameters", sources)?.unwrap_or(Node::Map(IndexMap::new()))
+            self.stack_property(path, "Parameters", sources)?.unwrap_or(Node::Map(IndexMap::new()))
         else {
             let (parent, logical_id) = path.address().parts();
             let message = format!("the `Parameters` of nested stack `{logical_id}` must be an object");
@@ -315,7 +321,12 @@ impl<'t> StackTree<'t> {
 
     /// Evaluates a property of the `AWS::CloudFormation::Stack` resource that stands for the nested stack at
     /// a path.
-    fn property(&self, path: &StackPath, name: &str, sources: ValueSources<'_>) -> Result<Option<Node>> {
+    fn stack_property(
+        &self,
+        path: &StackPath,
+        name: &str,
+        sources: ValueSources<'_>,
+    ) -> Result<Option<Node>> {
         let (parent, logical_id) = path.address().parts();
         let stack = self.stack(&parent)?;
         let Some(expression) =
@@ -327,7 +338,7 @@ impl<'t> StackTree<'t> {
         self.scope(&parent, sources, |scope| evaluate(expression, scope, &location)).map(Some)
     }
 
-    /// Calls `work` with the scope of the stack at a path.
+    /// Calls `work` with the scope of the stack at a path, which is everything that its expressions can refer to.
     pub fn scope<T>(
         &self,
         path: &StackPath,
@@ -403,7 +414,7 @@ impl<'t> StackTree<'t> {
             return Ok(self.root.tags.clone());
         }
         let mut tags = self.tags(&path.address().stack(), sources)?;
-        let declared_tags = self.property(path, "Tags", sources)?.map(|tags| tags.preview());
+        let declared_tags = self.stack_property(path, "Tags", sources)?.map(|tags| tags.preview());
         for tag in declared_tags.iter().filter_map(Value::as_array).flatten() {
             if let Some(name) = tag["Key"].as_str() {
                 tags.insert(name.to_owned(), tag["Value"].clone());
@@ -445,7 +456,9 @@ impl<'t> StackTree<'t> {
         let stack = self.stack(path)?;
         let bound = self.parameters(path, ValueSources::before(sources.imports))?;
         let mut reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;
-        reads.exports.retain(|name, _| self.export(path, name).is_none());
+
+        // An import that another stack of the tree satisfies is no read from outside.
+        reads.exports.retain(|name, _| self.export_of_other_stack(path, name).is_none());
         Ok(reads)
     }
 
@@ -472,6 +485,7 @@ impl<'t> StackTree<'t> {
     fn nested_output(&self, path: &StackPath, attribute: &str, sources: ValueSources<'_>) -> Result<Node> {
         let logical_id = path.address().logical_id();
         let Some(stack) = self.stacks.get(path) else {
+            // The stack has not been opened, so its output is unknown.
             return Ok(pending(&path.address(), Some(attribute)));
         };
         let name = attribute.strip_prefix(OUTPUTS_PREFIX).unwrap_or_default();
@@ -485,7 +499,7 @@ impl<'t> StackTree<'t> {
                 stack.template.outputs.keys().map(|name| format!("{OUTPUTS_PREFIX}{name}")).collect();
             return Err(error.suggest(attribute, names.iter().map(String::as_str)));
         };
-        self.output(path, name, &output.value, sources)
+        self.evaluate_output(path, name, &output.value, sources)
     }
 
     /// Evaluates one output of the stack at a path.
@@ -494,7 +508,13 @@ impl<'t> StackTree<'t> {
     }
 
     /// Evaluates the value of an output, which is always text.
-    fn output(&self, path: &StackPath, name: &str, value: &Value, sources: ValueSources<'_>) -> Result<Node> {
+    fn evaluate_output(
+        &self,
+        path: &StackPath,
+        name: &str,
+        value: &Value,
+        sources: ValueSources<'_>,
+    ) -> Result<Node> {
         let stack = self.stack(path)?.key.stack.as_str();
         let location = TemplateLocation::stack(stack).down("Outputs").down(name).down("Value");
         let node = self.scope(path, sources, |scope| evaluate(value, scope, &location))?;

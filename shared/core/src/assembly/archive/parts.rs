@@ -43,6 +43,7 @@ impl Parts {
     /// Returns `InvalidAssembly` if it is malformed, or has a later version.
     pub fn parse(list: &[u8]) -> Result<Self> {
         format::read(list).map_err(|unreadable| {
+            // `into_error` has codes for the documents of the state bucket. Its words are kept, with the code for an assembly.
             let error =
                 unreadable.into_error(&format!("`{LIST}` in the assembly"), "upload the assembly again");
             Error::new(Code::InvalidAssembly, error.message()).hint(error.hint_text().unwrap_or_default())

@@ -12,6 +12,8 @@ use crate::error::{Code, Error, Result};
 pub fn canonical(raw: &[u8]) -> Result<String> {
     let text =
         std::str::from_utf8(raw).map_err(|_| unsafe_path(&String::from_utf8_lossy(raw), "is not UTF-8"))?;
+
+    // The strict rules of `resolve` apply only up to the folder of an asset. `""` is the root of the assembly.
     let (up_to_asset, inside_asset) = split_at_asset(text);
     if inside_asset.contains('\0') {
         return Err(unsafe_path(text, "has a control character"));

@@ -231,6 +231,8 @@ pub fn inflate(entry: &ZipEntry, bytes: &[u8]) -> Result<Vec<u8>> {
         Method::Deflated => {
             flate2::bufread::DeflateDecoder::new(compressed).take(limit).read_to_end(&mut content)
         }
+
+        // `raw` has refused this already, and `check_method` returns the same error.
         Method::Other(_) => return check_method(entry).map(|()| content),
     }
     .map_err(|_| damaged(entry, "cannot be decompressed"))?;
@@ -290,7 +292,7 @@ pub fn damaged(entry: &ZipEntry, why: &str) -> Error {
         .detail("path", entry.path.as_str())
 }
 
-/// Returns the compressed content, which follows the local header.
+/// Returns the compressed content, which follows the local header, or `None` if `bytes` lacks a part of it.
 fn compressed<'a>(entry: &ZipEntry, bytes: &'a [u8]) -> Option<&'a [u8]> {
     let start = content_offset(bytes)?;
     let end = start.checked_add(usize::try_from(entry.compressed_size).ok()?)?;

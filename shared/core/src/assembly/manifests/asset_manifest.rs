@@ -1,5 +1,7 @@
 //! An asset manifest (`*.assets.json`) lists the files and images that templates refer to, and where they are
 //! to be published.
+//!
+//! A *canonical* path is relative to the root of the assembly, and has no `.` or `..`.
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -154,6 +156,7 @@ impl FileAsset {
     }
 }
 
+/// Reads the field `key`, a map of objects by their ids, and converts each object with `read`.
 fn read_map<T>(
     fields: &Fields<'_>,
     key: &str,
@@ -223,6 +226,7 @@ fn read_image_asset(asset: &Fields<'_>, folder: &str) -> Result<ImageAsset> {
     Ok(ImageAsset { display_name: asset.owned_text("displayName")?, source, destinations })
 }
 
+/// Returns the command that creates an asset, or `None` if it has none.
 fn read_command(source: &Fields<'_>) -> Result<Option<Vec<String>>> {
     Ok(Some(source.texts("executable")?).filter(|command| !command.is_empty()))
 }

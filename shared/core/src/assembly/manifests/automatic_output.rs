@@ -26,13 +26,15 @@ pub fn is_automatic(name: &str) -> bool {
 /// stack by logical id, as far as they are known.
 pub fn in_words(name: &str, paths: &BTreeMap<ResourceAddress, String>) -> Option<String> {
     let expression = expression(name)?;
-    let rest = without_hash(expression).unwrap_or(expression);
+    let call = without_hash(expression).unwrap_or(expression);
+
+    // `target` is the logical id, followed by the attribute if there is one.
     let Some(target) =
-        rest.strip_prefix("Ref").or_else(|| rest.split_once("FnGetAtt").map(|(_, target)| target))
+        call.strip_prefix("Ref").or_else(|| call.split_once("FnGetAtt").map(|(_, target)| target))
     else {
         return Some("a value".to_owned());
     };
-    let is_reference = rest.starts_with("Ref");
+    let is_reference = call.starts_with("Ref");
 
     // Nothing separates the logical id from the attribute. The longest known id that fits is taken, and otherwise the id is guessed.
     let candidates =

@@ -63,6 +63,8 @@ pub(crate) fn in_stack<'t>(
                 _ => None,
             };
             let Some(path) = path_in(&resource["Metadata"]).or(listed.map(String::as_str)) else { continue };
+
+            // The position may be recorded for the resource itself, or for the construct around it.
             let source = [path, shortened(path)].iter().find_map(|path| metadata.sources.get(*path)).cloned();
             constructs
                 .insert(nested.join(logical_id), Construct { path: shortened(path).to_owned(), source });

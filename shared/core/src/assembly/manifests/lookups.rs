@@ -6,6 +6,8 @@
 //! - Its documents contain a dummy value of the lookup.
 //! - It may be the owner, and nothing shows that another stack is. Only an error that another possible owner has reported shows that,
 //!   and only if this stack has reported none.
+//!
+//! The reader of the assembly first fetches the documents of the stacks that [`stacks_to_read`] names, and then calls [`check`].
 
 use std::collections::BTreeSet;
 
@@ -75,6 +77,7 @@ pub(super) fn dummy_values(provider: &str, props: &Value) -> BTreeSet<String> {
     found
 }
 
+/// Whether a text has one of the marks by which CDK's dummy values differ from real ones.
 fn looks_made_up(text: &str) -> bool {
     let has_mark = ["dummy", "DUMMY", "-1234", "1234abcd", "xxxx"].iter().any(|mark| text.contains(mark));
     has_mark || text.starts_with("TEST") && text != "TEST"
@@ -114,6 +117,7 @@ pub(crate) fn check<'d>(
     selected: &[&AssemblyStack],
     traces_of: impl Fn(&AssemblyStack) -> Traces<'d>,
 ) -> Result<()> {
+    // The keys of the context values that a selected stack lacks, or may lack.
     let mut keys = BTreeSet::new();
     for stack in selected.iter().filter(|stack| !stack.missing.is_empty()) {
         let traces = traces_of(stack);

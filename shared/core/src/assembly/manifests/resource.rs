@@ -1,4 +1,6 @@
 //! Finds one resource in an assembly, by its construct path or its logical id.
+//!
+//! `cdkdctl local` uses it to find the function or the task that it is asked to run.
 
 use std::sync::Arc;
 
@@ -84,10 +86,10 @@ pub fn find(
     types: &[&str],
     wanted: &str,
 ) -> Result<DeclaredResource> {
-    let mut all = Vec::new();
+    let mut of_types = Vec::new();
     let mut templates = Vec::new();
     for stack in &assembly.stacks {
-        all.extend(resources_with_types(stack, file, types, &mut templates)?);
+        of_types.extend(resources_with_types(stack, file, types, &mut templates)?);
     }
 
     let path = shortened(wanted.trim_matches('/'));
@@ -95,19 +97,19 @@ pub fn find(
         let in_stack = format!("{}/{}", templates[resource.position].stack, resource.id);
         [resource.name.as_str(), &resource.id, &resource.id.logical_id(), &in_stack].contains(&path)
     };
-    let mut found: Vec<&DeclaredResource> = all.iter().filter(is_called).collect();
-    if found.is_empty() {
-        for resource in &all {
+    let mut matching: Vec<&DeclaredResource> = of_types.iter().filter(is_called).collect();
+    if matching.is_empty() {
+        for resource in &of_types {
             if resource.name.strip_prefix(path).is_some_and(|rest| rest.starts_with('/')) {
-                found.push(resource);
+                matching.push(resource);
             }
         }
     }
 
-    let (message, candidates) = match found.as_slice() {
+    let (message, candidates) = match matching.as_slice() {
         [one] => return Ok(DeclaredResource { templates: templates.into(), ..(*one).clone() }),
-        [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), all.iter().collect()),
-        _ => (format!("`{wanted}` matches several resources"), found),
+        [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), of_types.iter().collect()),
+        _ => (format!("`{wanted}` matches several resources"), matching),
     };
     let names: Vec<&str> = candidates.iter().map(|resource| resource.name.as_str()).take(20).collect();
     let error = Error::new(Code::InvalidInput, message);
@@ -136,22 +138,24 @@ fn resources_with_types(
     }
 
     let mut found = Vec::new();
+
+    // The templates that are still to be read, each with the path of its nested stack and the path of its file.
     let mut unread = vec![(StackPath::ROOT, artifact.template.clone())];
-    while let Some((nested, path)) = unread.pop() {
+    while let Some((stack_path, path)) = unread.pop() {
         let bytes = read(&path)?;
-        if nested.depth() < MAX_NESTING_DEPTH {
+        if stack_path.depth() < MAX_NESTING_DEPTH {
             let inner = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
-            unread.extend(inner.into_iter().map(|(logical_id, path)| (nested.child(&logical_id), path)));
+            unread.extend(inner.into_iter().map(|(logical_id, path)| (stack_path.child(&logical_id), path)));
         }
 
-        let constructs = in_stack([(&nested, bytes.as_slice())].into_iter(), &metadata);
+        let constructs = in_stack([(&stack_path, bytes.as_slice())].into_iter(), &metadata);
         let document = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
         let document = without_loops(&document, stack).unwrap_or(document);
         for (logical_id, resource) in document["Resources"].as_object().into_iter().flatten() {
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
-                let id = nested.join(logical_id);
+                let id = stack_path.join(logical_id);
                 // A nested stack may use the same logical id. The shortest of the paths is then that of the root stack's resource.
-                let paths = if nested.is_empty() { metadata.paths.get(logical_id) } else { None };
+                let paths = if stack_path.is_empty() { metadata.paths.get(logical_id) } else { None };
                 let shortest = paths.into_iter().flatten().min_by_key(|path| path.len());
                 let path = match constructs.get(&id) {
                     Some(construct) => Some(construct.path.clone()),
@@ -160,6 +164,7 @@ fn resources_with_types(
                 found.push(DeclaredResource {
                     name: path.unwrap_or_else(|| format!("{}/{id}", artifact.name)),
                     id,
+                    // `find` fills this in. The current template is pushed below, at the index `position`.
                     templates: Arc::default(),
                     position: templates.len(),
                 });
@@ -171,7 +176,7 @@ fn resources_with_types(
             account: artifact.environment.account.clone(),
             region: artifact.environment.region.clone(),
             parameters: artifact.parameters.clone(),
-            path: nested,
+            path: stack_path,
             document,
             manifests: manifests.clone(),
         });

@@ -1,4 +1,7 @@
 //! This module combines the manifests of an assembly and its nested assemblies into one list of stacks.
+//!
+//! CDK writes a nested assembly, with a folder and a manifest of its own, for each stage. [`Assembly::from_manifests`] first collects all
+//! stacks, and then turns the artifact ids on which they depend into indices of that list.
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -49,16 +52,19 @@ impl Assembly {
         let mut walk = ManifestWalk { manifests, stacks: Vec::new(), folders: IndexMap::new() };
         walk.collect_stacks()?;
         let mut stacks = Vec::new();
-        for found in &walk.stacks {
-            let mut dependencies = walk.stacks_of_artifacts(&found.stack.folder, &found.dependencies)?;
+        for collected in &walk.stacks {
+            let mut dependencies =
+                walk.stacks_of_artifacts(&collected.stack.folder, &collected.dependencies)?;
             // The dependencies of a stage apply to all stacks in it.
-            let mut folder = found.stack.folder.as_str();
+            let mut folder = collected.stack.folder.as_str();
             while let Some(stage) = walk.folders.get(folder).and_then(|content| content.stage.as_ref()) {
                 dependencies.extend(walk.stacks_of_artifacts(&stage.outer_folder, stage.dependencies)?);
                 folder = &stage.outer_folder;
             }
+
+            // This removes duplicates and keeps the order.
             let dependencies = dependencies.into_iter().collect::<IndexSet<usize>>().into_iter().collect();
-            stacks.push(AssemblyStack { dependencies, ..found.stack.clone() });
+            stacks.push(AssemblyStack { dependencies, ..collected.stack.clone() });
         }
         Ok(Self { stacks })
     }

@@ -74,10 +74,12 @@ pub(crate) fn is_within(path: &str, stack: &str) -> bool {
     path.is_empty() || path.strip_prefix(stack).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// Returns the items of a list, or none if the value is no list.
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
+/// Returns a string, or `""` if the value is none.
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

@@ -1,4 +1,7 @@
 //! Parses the documents of a stack that the reader has so far.
+//!
+//! A *document* is a file of the assembly, such as a template or an asset manifest. The reader gets them in rounds (see the parent module),
+//! so these functions have to work while some are still missing.
 
 use std::collections::BTreeSet;
 
@@ -19,10 +22,11 @@ use crate::error::{Code, Error, Result};
 impl AssemblyReader {
     /// Returns the asset manifests of a stack once all are there. One that cannot be parsed is reported at the end.
     pub(super) fn asset_manifests(&self, stack: &AssemblyStack) -> Option<Vec<AssetManifest>> {
-        let read = stack.asset_manifests.iter().map(|path| Some((path, self.documents.get(path)?)));
-        let read: Vec<(&String, &Vec<u8>)> = read.collect::<Option<_>>()?;
+        let documents = stack.asset_manifests.iter().map(|path| Some((path, self.documents.get(path)?)));
+        let documents: Vec<(&String, &Vec<u8>)> = documents.collect::<Option<_>>()?;
         Some(
-            read.into_iter()
+            documents
+                .into_iter()
                 .filter_map(|(path, manifest)| AssetManifest::parse(manifest, path).ok())
                 .collect(),
         )
@@ -66,6 +70,8 @@ impl AssemblyReader {
         Ok((found, missing))
     }
 
+    /// Collects what shows whether a stack has made a context lookup that has no result: its documents, which may have a dummy value, and
+    /// whether it has reported errors.
     pub(super) fn traces_of_lookups(&self, stack: &AssemblyStack) -> Traces<'_> {
         let (nested, _) = self.nested_templates(stack).unwrap_or_default();
         let templates = nested.values().map(|nested| &nested.file).chain([&stack.artifact.template]);

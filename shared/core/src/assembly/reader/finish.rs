@@ -1,4 +1,6 @@
 //! Checks the selected stacks when all documents are read, and puts each together.
+//!
+//! This is the last step of the reader. Its `StackSelector` has chosen the stacks, and identifies them by their indices in the assembly.
 
 use super::AssemblyReader;
 use crate::address::StackPath;
@@ -26,6 +28,8 @@ impl AssemblyReader {
         };
         let selected: Vec<&AssemblyStack> =
             selector.selected().filter_map(|n| selector.assembly.stacks.get(n)).collect();
+
+        // A stack that was synthesized without the result of a context lookup is refused.
         lookups::check(&selector.assembly, &selected, |stack| self.traces_of_lookups(stack))?;
 
         let mut selection = Selection {
@@ -33,6 +37,8 @@ impl AssemblyReader {
             expected_exports: selector.expected_exports.clone(),
             ..Selection::default()
         };
+
+        // All stacks that the app has in this account, selected or not.
         for (index, stack) in selector.assembly.stacks.iter().enumerate() {
             if let Some(key) = selector.key_in_own_account(index) {
                 selection.stack_paths.insert(key.clone(), stack.artifact.display_name.clone());
@@ -40,6 +46,7 @@ impl AssemblyReader {
             }
         }
 
+        // The selected stacks in the order of the deploy, with the errors and warnings that their constructs have reported.
         let mut errors = Vec::new();
         for to_deploy in selector.finish()? {
             let Some(stack) = selector.assembly.stacks.get(to_deploy.index) else { continue };
@@ -56,6 +63,8 @@ impl AssemblyReader {
                 self.selected_stack(stack, to_deploy, metadata).map_err(|error| error.location(&location))?;
             selection.stacks.push(stack);
         }
+
+        // The stacks that are not selected, each with the folder of its stage.
         let stages = selector.assembly.stacks.iter().enumerate();
         let stages =
             stages.filter_map(|(n, stack)| Some((selector.key_in_own_account(n)?, stack.folder.clone())));
@@ -70,6 +79,7 @@ impl AssemblyReader {
         Ok(selection)
     }
 
+    /// Puts a stack together from its artifact, its documents, and its place in the order of the deploy.
     fn selected_stack(
         &self,
         stack: &AssemblyStack,
@@ -86,11 +96,14 @@ impl AssemblyReader {
             .map(|path| AssetManifest::parse(self.document(path)?, path))
             .collect::<Result<_>>()?;
 
-        let of_nested = nested.iter().map(|(path, nested)| (path, nested.template.as_slice()));
-        let constructs =
-            constructs::in_stack(of_nested.chain([(StackPath::root(), template.as_slice())]), &metadata);
+        let nested_templates = nested.iter().map(|(path, nested)| (path, nested.template.as_slice()));
+        let constructs = constructs::in_stack(
+            nested_templates.chain([(StackPath::root(), template.as_slice())]),
+            &metadata,
+        );
         let do_not_refactor = constructs::do_not_refactor(&constructs, &metadata);
 
+        // CDK 1 wrote the tags into the metadata. A tag of the artifact wins.
         let mut tags = artifact.tags;
         for (key, value) in metadata.stack_tags {
             tags.entry(key).or_insert(value);

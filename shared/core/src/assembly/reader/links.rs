@@ -1,4 +1,7 @@
 //! Tells the selection what each stack imports and exports.
+//!
+//! The *links* of a stack are its exports, imports, reads of outputs, and the SSM parameters that it creates or reads. The `StackSelector`
+//! needs them to add the producers of imports to a run, and to order the stacks.
 
 use super::AssemblyReader;
 use crate::assembly::stacks::select::StackSelector;
@@ -22,13 +25,16 @@ impl AssemblyReader {
     fn links(&self, selector: &StackSelector, index: usize) -> Option<Links> {
         let artifact = &selector.assembly.stacks.get(index)?.artifact;
         let key = selector.key(index)?;
+
+        // Files for `AWS::Include` that have not been read count as empty.
         let document = without_includes(self.documents.get(&artifact.template)?);
         let template = Template::parse(&document, key.stack.as_str()).ok()?;
         let sources =
             sources(self.request.parameters.for_stack(artifact.names()), artifact.parameters.clone());
         let pseudo = pseudo(&key, &self.request.account, &artifact.notification_arns);
-        let mut all = links(&template, &sources, &pseudo);
+        let mut stack_links = links(&template, &sources, &pseudo);
 
+        // The links of nested stacks count as those of the root. The values that their parents pass are not known here.
         let (nested, _) = self.nested_templates(selector.assembly.stacks.get(index)?).unwrap_or_default();
         for (path, nested) in nested {
             let key = path.record_key(&key);
@@ -36,14 +42,14 @@ impl AssemblyReader {
             else {
                 continue;
             };
-            let more = links(&template, &ParameterSources::default(), &pseudo);
-            all.exports.extend(more.exports);
-            all.imports.extend(more.imports);
-            all.outputs.extend(more.outputs);
-            all.outputs_of_other_accounts.extend(more.outputs_of_other_accounts);
-            all.parameters.extend(more.parameters);
-            all.read_parameters.extend(more.read_parameters);
+            let nested_links = links(&template, &ParameterSources::default(), &pseudo);
+            stack_links.exports.extend(nested_links.exports);
+            stack_links.imports.extend(nested_links.imports);
+            stack_links.outputs.extend(nested_links.outputs);
+            stack_links.outputs_of_other_accounts.extend(nested_links.outputs_of_other_accounts);
+            stack_links.parameters.extend(nested_links.parameters);
+            stack_links.read_parameters.extend(nested_links.read_parameters);
         }
-        Some(all)
+        Some(stack_links)
     }
 }

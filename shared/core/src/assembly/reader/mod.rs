@@ -7,6 +7,9 @@
 //! 3. If these stacks import something that none of them exports, it reads the templates of the other stacks
 //!    in that region too. A stack that exports it is selected as well if the request says so.
 //! 4. If a context lookup has no result, it reads the documents of the other stacks that may have made it.
+//!
+//! `requests` decides what is needed next, `documents` and `links` parse what is there, and `finish` builds the result. Paths are
+//! *canonical*: relative to the root of the assembly, without `.` or `..`.
 
 mod documents;
 mod finish;
@@ -36,10 +39,14 @@ pub struct AssemblyReader {
     request: Request,
     /// The documents that have to be supplied next, by their canonical paths.
     needed: IndexMap<String, Purpose>,
-    /// The account of the stacks that name none, if that is not the one of the request.
+    /// The account of the stacks that name none. `None` means the account of the request. The two differ when the client selects the stacks
+    /// for a run in another account.
     home: Option<Account>,
+    /// The manifests that have been read, by their folders.
     manifests: IndexMap<String, Manifest>,
+    /// Chooses the stacks. It is created when all manifests have been read.
     selector: Option<StackSelector>,
+    /// All other documents that have been supplied, by their canonical paths.
     documents: IndexMap<String, Vec<u8>>,
     /// The paths of missing documents that no selected stack needs so far.
     missing: BTreeSet<String>,
@@ -84,7 +91,7 @@ impl AssemblyReader {
         Self::read_from(None, request, document)
     }
 
-    /// Does the same as [`Self::read`] for somebody in the account `home`.
+    /// Does the same as [`Self::read`], but stacks that name no account belong to `home`.
     pub(super) fn read_from(
         home: Option<&Account>,
         request: Request,
@@ -104,6 +111,7 @@ impl AssemblyReader {
             .map_or(Ok(Vec::new()), |selector| selector.finish())
     }
 
+    /// Creates a reader, and supplies it with every document that it needs.
     fn supplied(
         home: Option<&Account>,
         request: Request,
@@ -183,6 +191,7 @@ impl AssemblyReader {
         self.request_next_documents()
     }
 
+    /// Notes that an optional document is missing, so that it is not requested again.
     fn go_on_without(&mut self, path: &str) -> Result<()> {
         self.missing.insert(path.to_owned());
         self.request_next_documents()

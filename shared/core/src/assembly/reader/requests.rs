@@ -1,4 +1,7 @@
 //! Decides which documents the reader needs next.
+//!
+//! To *request* a document is to add its path to `needed`, from where the caller of the reader fetches it. The `StackSelector` chooses the
+//! stacks, and identifies them by their indices in the assembly. Their *links* are what they export and import.
 
 use std::collections::BTreeSet;
 
@@ -50,6 +53,8 @@ impl AssemblyReader {
         if !self.needed.is_empty() {
             return Ok(());
         }
+
+        // The first time that nothing is needed, all manifests are there, and the selection can start.
         let mut selector = if let Some(selector) = self.selector.take() {
             selector
         } else {
@@ -64,6 +69,9 @@ impl AssemblyReader {
             }
             StackSelector::start(assembly, self.request.clone())?
         };
+
+        // Each round may add stacks whose exports the selected ones import. The loop pauses whenever documents have to be fetched, and
+        // begins again when they have been supplied.
         loop {
             self.request_documents_of_selected(&selector)?;
             if !self.needed.is_empty() {
@@ -103,14 +111,17 @@ impl AssemblyReader {
             }
             let location = TemplateLocation::stack(name.as_str());
             let included = self.include_files(stack).map_err(|error| error.location(&location))?;
-            let nested = self.nested_templates(stack)?.1;
-            self.needed.extend(nested.into_iter().map(|path| (path, as_template.clone())));
+
+            // Nested templates and included files are found only through documents that have been read already.
+            let (_, unread_nested) = self.nested_templates(stack)?;
+            self.needed.extend(unread_nested.into_iter().map(|path| (path, as_template.clone())));
             self.needed.extend(included.into_iter().map(|path| (path, Purpose::Document(stack.label()))));
         }
         Ok(())
     }
 
-    /// Puts the files that the templates of a stack include in their places. Returns those that have to be read first.
+    /// Inserts the assets that the templates of a stack include with `AWS::Include` into these templates. Returns the paths of the files
+    /// that have to be read first.
     fn include_files(&mut self, stack: &AssemblyStack) -> Result<BTreeSet<String>> {
         let mut missing = BTreeSet::new();
         if self.request.publish_only {
@@ -137,7 +148,7 @@ impl AssemblyReader {
         }
     }
 
-    /// Requests the documents that tell whose the lookups are that may concern a selected stack.
+    /// Requests the documents that show which stack has made a context lookup without a result, if that may be a selected stack.
     fn request_traces_of_lookups(&mut self, selector: &StackSelector) {
         let assembly = &selector.assembly;
         for stack in selector.selected().filter_map(|n| assembly.stacks.get(n)) {
@@ -149,6 +160,7 @@ impl AssemblyReader {
         }
     }
 
+    /// Requests optional documents, unless they have been read or are known to be missing.
     fn request_if_present(&mut self, paths: Vec<String>) {
         for path in paths {
             if !self.documents.contains_key(&path) && !self.missing.contains(&path) {
@@ -157,7 +169,8 @@ impl AssemblyReader {
         }
     }
 
-    /// Returns the documents that tell what a stack exports, as far as those that were read lead to them.
+    /// Returns the paths of the documents that show what a stack exports: its template, and if that has nested stacks, the asset manifests
+    /// and the nested templates that are known so far but not read.
     fn documents_with_exports(&self, stack: &AssemblyStack) -> Vec<String> {
         let root = &stack.artifact.template;
         let mut paths = vec![root.clone()];

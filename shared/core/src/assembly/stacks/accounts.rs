@@ -25,7 +25,7 @@ use crate::next_command::NextCommand;
 #[derive(Clone, Debug)]
 pub struct Accounts {
     pub accounts: BTreeSet<Account>,
-    /// Their runs, producers first. The error does not matter if the other accounts are left out.
+    /// Their runs, producers first. An error is kept here, because it does not matter if the caller deploys only its own account.
     pub runs: Result<Vec<AccountRun>>,
     /// Whether the other accounts must not be left out. That is so if a name matches only their stacks, or if a stack of the
     /// caller's account needs one of theirs that the request names.
@@ -44,6 +44,7 @@ pub struct AccountRun {
     pub needs: BTreeSet<Account>,
 }
 
+/// A stack that the run of an account deploys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountStack {
     pub key: RecordKey,
@@ -63,6 +64,7 @@ impl AccountStack {
     }
 }
 
+/// Takes the three steps of this module. The *home* account is that of the caller, `request.account`.
 struct Splitter<'a> {
     assembly: &'a Assembly,
     request: &'a Request,
@@ -143,6 +145,8 @@ impl Splitter<'_> {
         let home = &self.request.account;
         let NamedStacks { indices: named, has_name_of_other_account } = self.named_stacks()?;
         let mut are_required = has_name_of_other_account;
+
+        // `wanted` grows by the producers that stacks of other accounts need.
         let mut wanted = named.clone();
 
         // An account is selected again whenever another one turns out to need more of its stacks.
@@ -209,6 +213,7 @@ impl Splitter<'_> {
         sort_producers_first(&runs)
     }
 
+    /// Describes a selected stack for the run of its account.
     fn describe(&self, stack: &SelectedStack, named: &BTreeSet<usize>) -> Option<AccountStack> {
         let mut all = self.assembly.stacks.iter().enumerate();
         let (index, in_assembly) =
@@ -224,6 +229,7 @@ impl Splitter<'_> {
     }
 }
 
+/// Returns the stacks of other accounts on which the selected stacks depend.
 fn producers_in_other_accounts(selection: &Selection) -> impl Iterator<Item = usize> {
     selection.stacks.iter().flat_map(|stack| &stack.producers_in_other_accounts).copied()
 }

@@ -2,6 +2,9 @@
 //!
 //! If CDK skips the bundling of a stack, its assets name their source folders, which are outside of the assembly, and they may have
 //! placeholders as hashes.
+//!
+//! *Bundling* builds the code of assets during synthesis, and is slow. [`chosen`] says which stacks to bundle, and [`wrongly_skipped`]
+//! checks afterwards whether that was enough. [`partial_bundling`] recognizes an assembly in which a requested stack was skipped.
 
 use std::collections::BTreeSet;
 
@@ -96,6 +99,8 @@ pub fn wrongly_skipped(
     let chosen_stacks: Vec<&AssemblyStack> =
         chosen.iter().filter_map(|index| assembly.stacks.get(*index)).collect();
     let chosen_assets: Vec<&Asset> = chosen.iter().filter_map(|index| assets.get(*index)).flatten().collect();
+
+    // All templates of the chosen stacks become one text, which is searched for hashes and logical ids.
     let mut chosen_templates = String::new();
     for stack in &chosen_stacks {
         chosen_templates.push_str(&read_text(&stack.artifact.template));
@@ -152,6 +157,7 @@ pub fn partial_bundling(
     request: &Request,
     document: Documents<'_>,
 ) -> Option<PartialBundling> {
+    // Only the dependencies in the manifests are certain, so those that follow from imports are left out.
     let mut requested = chosen(assembly, &Request { exclusively: true, ..request.clone() }, document);
     if !request.exclusively {
         requested = with_dependencies(assembly, requested);
@@ -173,6 +179,7 @@ pub fn partial_bundling(
     (!bundled.is_empty() && !skipped.is_empty()).then_some(PartialBundling { bundled, skipped })
 }
 
+/// A file asset, as an asset manifest lists it.
 struct Asset {
     id: String,
     /// Its canonical path, unless it is outside of the assembly.

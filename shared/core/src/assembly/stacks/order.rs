@@ -28,6 +28,8 @@ pub(crate) struct DeployOrder {
 pub(super) fn add_without_cycles(dependencies: &mut Dependencies, more: Vec<(usize, usize)>) {
     for (node, dependency) in more {
         let direct = |node: &usize| dependencies.get(node).into_iter().flatten().copied().collect();
+
+        // If `node` can be reached from its new dependency, the two would depend on each other.
         if !reachable([dependency], direct).contains(&node) {
             dependencies.entry(node).or_default().insert(dependency);
         }
@@ -93,6 +95,7 @@ fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> De
 /// Sorts the nodes so that each comes after its dependencies. The error is a cycle, as in
 /// [`sort_into_levels`].
 fn topological_order(dependencies: &Dependencies) -> Result<Vec<usize>, Vec<usize>> {
+    // `graph` needs nodes that are numbered without gaps, so each node is replaced by its position among the keys.
     let nodes: Vec<usize> = dependencies.keys().copied().collect();
     let mut by_position = Vec::new();
     for direct in dependencies.values() {

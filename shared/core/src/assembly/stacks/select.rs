@@ -54,6 +54,7 @@ impl Exporters {
     /// No stack is selected for its exports, as in the CDK CLI.
     pub const NONE: Self = Self::OfMissing(BTreeSet::new());
 
+    /// Whether the stack that has this export is to be selected.
     fn include(&self, export: &AppExport) -> bool {
         match self {
             Self::All => true,
@@ -190,6 +191,8 @@ impl StackSelector {
         if self.request.exclusively {
             return Ok(false);
         }
+
+        // The stacks that are not selected, by the region and the name of each of their exports.
         let mut exporters: BTreeMap<(Region, &str), Vec<usize>> = BTreeMap::new();
         for (&index, links) in self.links.iter().filter(|(index, _)| !self.selected.contains(index)) {
             let Some(key) = self.key_in_own_account(index) else { continue };
@@ -198,17 +201,21 @@ impl StackSelector {
             }
         }
 
-        let mut found = BTreeSet::new();
+        // An exporter is either added to the selection, or its export is expected to exist already.
+        let mut added = BTreeSet::new();
         let mut expected = BTreeSet::new();
         let mut notices = Vec::new();
         for UnresolvedImport { consumer, region, export } in self.unresolved_imports() {
-            let all = exporters.get(&(region, export)).cloned().unwrap_or_default();
+            let all_exporters = exporters.get(&(region, export)).cloned().unwrap_or_default();
             // Several stages may have a stack that exports the name. Then the one in the stage of the
             // consumer is meant.
-            let in_same_stage: Vec<usize> =
-                all.iter().copied().filter(|index| self.folder(*index) == self.folder(consumer)).collect();
+            let in_same_stage: Vec<usize> = all_exporters
+                .iter()
+                .copied()
+                .filter(|index| self.folder(*index) == self.folder(consumer))
+                .collect();
             let consumer_label = self.label(consumer);
-            let candidates = if in_same_stage.is_empty() { &all } else { &in_same_stage };
+            let candidates = if in_same_stage.is_empty() { &all_exporters } else { &in_same_stage };
             match candidates.as_slice() {
                 [] => {}
                 [one] => {
@@ -219,7 +226,7 @@ impl StackSelector {
                         continue;
                     }
 
-                    found.insert(*one);
+                    added.insert(*one);
                     notices.push(format!(
                         "stack {} is included: {consumer_label} imports `{export}` from it",
                         self.label(*one)
@@ -236,8 +243,8 @@ impl StackSelector {
             }
         }
 
-        let has_new = !found.is_empty();
-        self.selected.extend(found);
+        let has_new = !added.is_empty();
+        self.selected.extend(added);
         self.expected_exports = expected;
         for notice in notices {
             add_notice(&mut self.notices, notice);
@@ -325,6 +332,8 @@ impl StackSelector {
             producers.remove(index);
             dependencies.entry(*index).or_default().extend(producers);
         }
+
+        // A read of an SSM parameter orders two stacks only if that closes no cycle.
         add_without_cycles(&mut dependencies, self.parameter_reads(&keys));
         dependencies
     }
@@ -362,6 +371,7 @@ impl StackSelector {
         found
     }
 
+    /// Returns the imports of the selected stacks that no other selected stack exports.
     fn unresolved_imports(&self) -> Vec<UnresolvedImport<'_>> {
         let keys = self.selected_keys();
         let exporters = self.index_by_name(&keys, |links| &links.exports);
@@ -387,10 +397,12 @@ impl StackSelector {
         if is_own { self.key(index) } else { None }
     }
 
+    /// The folder of the manifest that has the stack, which identifies its stage.
     fn folder(&self, index: usize) -> Option<&str> {
         self.assembly.stacks.get(index).map(|stack| stack.folder.as_str())
     }
 
+    /// The name of the stack in messages.
     fn label(&self, index: usize) -> String {
         self.assembly.stacks.get(index).map(AssemblyStack::label).unwrap_or_default()
     }
@@ -464,7 +476,7 @@ pub(crate) fn unnamed_stage(
 /// glob is compared with stack names and artifact ids too, so that `*` matches every stack at any depth. A leading `/`
 /// makes a name a display name.
 pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
-    let all = |matches: &dyn Fn(&AssemblyStack) -> bool| -> Vec<usize> {
+    let stacks_where = |matches: &dyn Fn(&AssemblyStack) -> bool| -> Vec<usize> {
         assembly
             .stacks
             .iter()
@@ -474,9 +486,9 @@ pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
             .collect()
     };
     let exact = [
-        all(&|stack| stack.artifact.name == pattern),
-        all(&|stack| stack.artifact.display_name == pattern.strip_prefix('/').unwrap_or(pattern)),
-        all(&|stack| stack.artifact.id == pattern),
+        stacks_where(&|stack| stack.artifact.name == pattern),
+        stacks_where(&|stack| stack.artifact.display_name == pattern.strip_prefix('/').unwrap_or(pattern)),
+        stacks_where(&|stack| stack.artifact.id == pattern),
     ];
     if let Some(found) = exact.into_iter().find(|found| !found.is_empty()) {
         return found;
@@ -485,7 +497,7 @@ pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
         return Vec::new();
     }
     let is_path = pattern.contains('/');
-    all(&|AssemblyStack { artifact, .. }| {
+    stacks_where(&|AssemblyStack { artifact, .. }| {
         glob_matches(pattern, &artifact.display_name)
             || !is_path && (glob_matches(pattern, &artifact.name) || glob_matches(pattern, &artifact.id))
     })
@@ -519,7 +531,8 @@ pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
         .detail("stacks", names)
 }
 
-/// Whether two names differ so much after their stages that one is no misspelling of the other.
+/// Whether the last parts of two names, such as `Api` of `Prod/Api`, are unlike each other. A common stage alone would otherwise make one
+/// name look like a misspelling of the other.
 fn only_shares_stage(given: &str, name: &str) -> bool {
     match (given.rsplit_once(['/', '-']), name.rsplit_once(['/', '-'])) {
         (Some((_, given)), Some((_, name))) => nearest(given, [name]).is_none(),

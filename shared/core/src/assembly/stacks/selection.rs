@@ -54,6 +54,7 @@ pub struct SelectedStack {
     pub template_path: String,
     /// The template with the bytes that the assembly has. It is a JSON object.
     pub template: Vec<u8>,
+    /// What is needed of the template before it is parsed, such as whether it has resources.
     pub facts: TemplateFacts,
     /// The templates of the stacks nested in this one, by their paths (see [`crate::state::tree`]). Parents
     /// come before their children.
@@ -109,8 +110,8 @@ impl Selection {
         levels
     }
 
-    /// Adds stacks of other assemblies. `producers` says from which stacks each one imports. These dependencies count where they
-    /// concern an added stack, unless they would close a cycle.
+    /// Adds stacks that come from other assemblies, and sorts all stacks again. `producers` maps each stack to those from which it imports.
+    /// Such a dependency is added if one of its two stacks is new, unless it would close a cycle.
     ///
     /// Never fails in practice, as [`Self::leave_out`].
     pub fn add(
@@ -123,7 +124,7 @@ impl Selection {
         self.order_from(first, producers)
     }
 
-    /// Lets stacks wait for these others, unless that would close a cycle.
+    /// Makes each stack depend on its `producers`, unless that would close a cycle, and sorts the stacks again.
     pub fn order(&mut self, producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>) -> Result<()> {
         self.order_from(0, producers)
     }

@@ -48,13 +48,13 @@ impl Forgotten<'_> {
     /// Returns `InvalidInput` for a nested stack, and for a resource whose secret others use.
     pub(crate) fn remove_from(&self, template: &mut Value) -> Result<Vec<String>> {
         let resources = template["Resources"].as_object().into_iter().flatten();
-        let found: Vec<String> =
+        let removed_ids: Vec<String> =
             resources.map(|(id, _)| id.clone()).filter(|id| self.is_forgotten(id)).collect();
-        if found.is_empty() {
-            return Ok(found);
+        if removed_ids.is_empty() {
+            return Ok(removed_ids);
         }
 
-        for id in &found {
+        for id in &removed_ids {
             if template["Resources"][id]["Type"] == NESTED {
                 return Err(refused(
                     id,
@@ -67,6 +67,7 @@ impl Forgotten<'_> {
             }
         }
 
+        // The remaining resources must no longer refer to the forgotten ones, nor depend on them.
         for resource in template["Resources"].as_object_mut().into_iter().flat_map(Map::values_mut) {
             *resource = self.replace_references(resource)?;
             let is_kept = |id: &Value| !id.as_str().is_some_and(|id| self.is_forgotten(id));
@@ -88,8 +89,8 @@ impl Forgotten<'_> {
             *outputs = kept;
         }
 
-        template["Metadata"][FORGOTTEN] = json!(found);
-        Ok(found)
+        template["Metadata"][FORGOTTEN] = json!(removed_ids);
+        Ok(removed_ids)
     }
 
     fn is_forgotten(&self, logical_id: &str) -> bool {
@@ -100,10 +101,12 @@ impl Forgotten<'_> {
     fn replace_references(&self, expression: &Value) -> Result<Value> {
         let function = expression.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next());
         let value = match function.map(|(name, argument)| (name.as_str(), argument)) {
-            Some(("Ref", Value::String(id))) => self.value(id)?,
-            Some(("Fn::GetAtt", Value::String(name))) => self.value(name)?,
+            Some(("Ref", Value::String(id))) => self.recorded_value(id)?,
+            Some(("Fn::GetAtt", Value::String(name))) => self.recorded_value(name)?,
             Some(("Fn::GetAtt", Value::Array(path))) => match path.as_slice() {
-                [Value::String(id), Value::String(attribute)] => self.value(&format!("{id}.{attribute}"))?,
+                [Value::String(id), Value::String(attribute)] => {
+                    self.recorded_value(&format!("{id}.{attribute}"))?
+                }
                 [Value::String(id), _] if self.is_forgotten(id) => {
                     let hint = "write the name of the attribute as a literal in the app, deploy that, \
                      and try again";
@@ -149,7 +152,7 @@ impl Forgotten<'_> {
         for part in parts(text.as_str().unwrap_or_default()) {
             if let SubPart::Variable(name) = part
                 && !variables.contains_key(name)
-                && let Some(value) = self.value(name)?
+                && let Some(value) = self.recorded_value(name)?
             {
                 variables.insert(name.to_owned(), value);
             }
@@ -162,18 +165,21 @@ impl Forgotten<'_> {
     }
 
     /// Returns the value on record of `LogicalId` or `LogicalId.Attribute`, or `None` if that resource is not forgotten.
-    fn value(&self, name: &str) -> Result<Option<Value>> {
+    fn recorded_value(&self, name: &str) -> Result<Option<Value>> {
         let (logical_id, attribute) =
             name.split_once('.').map_or((name, None), |(id, name)| (id, Some(name)));
         if !self.is_forgotten(logical_id) {
             return Ok(None);
         }
-        let location = self.path.join(logical_id);
+        let address = self.path.join(logical_id);
         let node: Node = match attribute {
-            Some(attribute) => self.known.attribute(&location, attribute)?,
-            None => self.known.reference(&location),
+            Some(attribute) => self.known.attribute(&address, attribute)?,
+            None => self.known.reference(&address),
         };
         let hint = "remove the references to the resource from the app, deploy that, and try again";
+
+        // A secret that AWS has generated (`minted`) is read from the resource itself. No dynamic reference could stand for it in the
+        // template.
         if node.secrets().iter().any(|secret| secret.minted.is_some()) {
             return Err(refused(logical_id, &format!("the template uses its secret `{name}`"), hint));
         }

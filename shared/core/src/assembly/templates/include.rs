@@ -107,6 +107,7 @@ pub(super) fn parse_if_including(template: &[u8]) -> Option<Object> {
     serde_json::from_slice::<Object>(template).ok().filter(has_includes)
 }
 
+/// Whether a document calls `AWS::Include`, in its section `Transform` or in an `Fn::Transform` at any depth.
 fn has_includes(document: &Object) -> bool {
     fn has_call(value: &Value) -> bool {
         match value {
@@ -121,6 +122,7 @@ fn has_includes(document: &Object) -> bool {
         || document.values().any(has_call)
 }
 
+/// Returns the calls of macros under `key`, which may have one call or a list.
 fn calls<'a>(fields: &'a Object, key: &str) -> &'a [Value] {
     fields.get(key).map(listed).unwrap_or_default()
 }
@@ -206,6 +208,7 @@ fn unknown_location(location: &Value) -> Error {
         .hint("build it from parameters and mappings, or use the `s3ObjectUrl` of an `Asset`")
 }
 
+/// Parses an included file as JSON, or else as YAML. The error is the message of the YAML parser.
 fn parse(file: &[u8]) -> Result<Map<String, Value>, String> {
     if let Ok(found) = serde_json::from_slice(file) {
         return Ok(found);

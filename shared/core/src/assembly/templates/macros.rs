@@ -36,7 +36,7 @@ pub struct MissingTemplates {
     pub downloads: Vec<(StackPath, TemplateUrl)>,
     /// The files in S3 that templates include, by their URIs.
     pub files_to_include: BTreeMap<String, TemplateUrl>,
-    /// The templates that have got all files which they include.
+    /// The templates into which all included files have been inserted.
     pub completed: Vec<(StackPath, Vec<u8>)>,
     /// What the addresses of further templates need from other stacks.
     pub reads: Reads,
@@ -152,6 +152,7 @@ impl SelectedStack {
     ///
     /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for another macro.
     pub fn missing_templates(&self, known: KnownValues<'_>, allowed: &[String]) -> Result<MissingTemplates> {
+        // The templates that are in their final form. Parents come first, so each is here before its nested stacks are looked at.
         let mut parents = BTreeMap::<&StackPath, Parent<'_>>::new();
         let mut missing = MissingTemplates::default();
         for (path, template) in self.templates() {
@@ -171,6 +172,8 @@ impl SelectedStack {
                 }
             };
 
+            // A template takes one step in each round: first its includes, then its macros. Once it needs neither, it is searched for
+            // nested templates that have to be downloaded.
             if let Some(document) = parse_if_including(template) {
                 let pseudo = self.pseudo_at(path);
                 let evaluate = |location: &Value| partial::known_text(location, &document, &bound, &pseudo);
@@ -212,6 +215,8 @@ impl SelectedStack {
             if self.nested.contains_key(&nested) {
                 continue;
             }
+
+            // If the URL uses values of other stacks, these have to be read in a round of their own.
             let reads = parent.reads_of_url(&logical_id).unwrap_or_default();
             if !known.reads.includes(&reads) {
                 missing.reads.extend(reads);

@@ -1,5 +1,8 @@
 //! This module evaluates the constant parts of expressions to text, so that the rewrite can look for names in
 //! them. Compilers call this constant folding.
+//!
+//! For example, `{"Fn::Sub": "assets-${AWS::Region}/${Key}"}` has the fragments `assets-`, the region, `/` and the variable `Key`. The
+//! parent module searches such fragments for the names of the asset storage of `cdk bootstrap`.
 
 use std::borrow::Cow;
 
@@ -61,11 +64,13 @@ pub(super) enum Fragment<'b> {
 #[derive(Clone, Copy)]
 pub(super) struct ConstantEvaluator<'f> {
     pub constants: &'f Constants,
+    /// The section `Mappings` of the template.
     pub mappings: Option<&'f Value>,
 }
 
 impl<'f> ConstantEvaluator<'f> {
-    /// Whether an expression is a sequence of texts and other expressions in a fixed order.
+    /// Whether [`Self::for_each_fragment`] can split an expression: it is a constant, an `Fn::Sub`, or an `Fn::Join` of a literal list
+    /// whose delimiters are all certain.
     pub(crate) fn is_sequence(self, value: &Value) -> bool {
         match value.as_object().and_then(function_call) {
             Some(("Fn::Join", argument)) => join_arguments(argument)

@@ -10,6 +10,9 @@
 //! The *neighbours* of a value are the texts that will stand directly before and after it once the enclosing expression is evaluated.
 //!
 //! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why.
+//!
+//! The *old storage* is the bucket and the repository of `cdk bootstrap`. [`AssetRedirections::rewrite`] is the entry point. It passes each
+//! value to `redirect_value`, which descends to the texts and works out their neighbours on the way.
 
 mod fold;
 
@@ -76,6 +79,8 @@ impl AssetRedirections {
                 let asset = asset_reference(item);
                 if let Some(value) = item.get_mut(field) {
                     rewriter.owner.clone_from(id);
+
+                    // CDK's metadata says that this reference is to an asset. If it would be left unchanged, the assembly lacks that asset.
                     if let Some(asset) = asset {
                         let missing = rewriter.references_left_in(asset);
                         rewriter.rewritten.missing.extend(missing);
@@ -92,6 +97,8 @@ impl AssetRedirections {
         if let (Some(mappings), Some(place)) = (mappings, template.get_mut("Mappings")) {
             *place = mappings;
         }
+
+        // The later check of evaluated values has to accept the references that were left on purpose.
         for (_, text) in &rewritten.left {
             self.keep(text.clone());
         }
@@ -215,6 +222,7 @@ impl Rewriter<'_> {
         }
     }
 
+    /// Redirects the references in several values that have the same neighbours. Returns whether anything changed.
     fn redirect_each<'v>(
         &mut self,
         values: impl IntoIterator<Item = &'v mut Value>,
@@ -273,29 +281,32 @@ impl Rewriter<'_> {
             return false;
         }
 
+        // Each item is redirected between its own neighbours. The expression is replaced only if an item changes.
         let items = self.join_items(value);
         let mut rewritten_items = Vec::with_capacity(items.len());
         let mut is_changed = false;
         for (n, item) in items.iter().enumerate() {
             let previous = n.checked_sub(1).and_then(|n| items.get(n));
             let previous_is_first = n == 1;
-            let left = neighbour(previous, previous_is_first, before, |text, outer| format!("{outer}{text}"));
+            let left_neighbour =
+                neighbour(previous, previous_is_first, before, |text, outer| format!("{outer}{text}"));
 
             let next_is_last = n + 2 == items.len();
-            let right =
+            let right_neighbour =
                 neighbour(items.get(n + 1), next_is_last, after, |text, outer| format!("{text}{outer}"));
 
             rewritten_items.push(match item {
                 JoinItem::Text(constant) => {
                     let mut constant = constant.clone();
-                    let redirected = self.redirect_text(&mut constant.text, &left, &right);
+                    let redirected =
+                        self.redirect_text(&mut constant.text, &left_neighbour, &right_neighbour);
                     is_changed |= !redirected.is_empty();
                     constant.adjust_parameters(&redirected);
                     JoinItem::Text(constant)
                 }
                 JoinItem::Expression(expression) => {
                     let mut expression = expression.clone();
-                    is_changed |= self.redirect_value(&mut expression, &left, &right);
+                    is_changed |= self.redirect_value(&mut expression, &left_neighbour, &right_neighbour);
                     JoinItem::Expression(expression)
                 }
             });
@@ -325,17 +336,17 @@ impl Rewriter<'_> {
         let count = items.len();
         let mut is_changed = false;
         for (n, item) in items.iter_mut().enumerate() {
-            let left = match n {
+            let left_neighbour = match n {
                 0 => before,
                 n if n <= leading_optional && !before.is_nothing() => &Neighbour::UNKNOWN,
                 _ => &delimiter,
             };
-            let right = match n + 1 {
+            let right_neighbour = match n + 1 {
                 n if n == count => after,
                 n if n >= end_of_required && !after.is_nothing() => &Neighbour::UNKNOWN,
                 _ => &delimiter,
             };
-            is_changed |= self.redirect_value(item, left, right);
+            is_changed |= self.redirect_value(item, left_neighbour, right_neighbour);
         }
         is_changed
     }

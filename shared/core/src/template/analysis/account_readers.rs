@@ -29,6 +29,7 @@ pub fn has_reader_role(template: &Template) -> bool {
 /// The principals become conditions, because IAM refuses a principal that does not exist, and these accounts may have no
 /// `cdk bootstrap` (IAM User Guide, "AWS JSON policy elements: Principal").
 pub(crate) fn admitting_cdkd(template: &[u8]) -> Option<Vec<u8>> {
+    // Most templates have no reader role, and need not be parsed.
     memchr::memmem::find(template, READER_ROLE.as_bytes())?;
     let mut template: Value = serde_json::from_slice(template).ok()?;
     let resources = template.get_mut("Resources")?.as_object_mut().into_iter().flat_map(Map::values_mut);
@@ -52,16 +53,17 @@ fn admit_cdkd(statement: &mut Value) -> Option<()> {
         one => vec![one.clone()],
     };
 
+    // The statement will trust whole accounts, and its condition narrows that to the original roles and the role of `resolve`.
     let mut accounts = Vec::new();
     let mut roles = Vec::new();
     for principal in &principals {
         let arn = principal.get("Fn::Sub").unwrap_or(principal).as_str()?;
-        let (account, _) = arn.split_once(":role/")?;
-        let root = json!({ "Fn::Sub": format!("{account}:root") });
+        let (arn_up_to_account, _) = arn.split_once(":role/")?;
+        let root = json!({ "Fn::Sub": format!("{arn_up_to_account}:root") });
         roles.push(principal.clone());
         if !accounts.contains(&root) {
             accounts.push(root);
-            roles.push(json!({ "Fn::Sub": format!("{account}:role/*cdkd-ResolveRole-*") }));
+            roles.push(json!({ "Fn::Sub": format!("{arn_up_to_account}:role/*cdkd-ResolveRole-*") }));
         }
     }
 

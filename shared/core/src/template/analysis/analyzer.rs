@@ -2,6 +2,8 @@
 //!
 //! A caller creates an [`Analyzer`], lets it visit expressions, and then reads its public fields. For `{"Fn::GetAtt": ["Queue", "Arn"]}`,
 //! `references` gets `Queue`. Each file in `intrinsic` has a function `analyze`, which checks the arguments and calls back into here.
+//!
+//! Every `visit_*` method takes `at`, the path of the expression in the template. It is used only for the locations of errors.
 
 use indexmap::IndexMap;
 use serde_json::{Map, Value};
@@ -27,7 +29,7 @@ pub(crate) enum Context {
     /// An argument that says what to read from another stack. It must be known before anything is deployed
     /// (requirement E30).
     ReadArgument,
-    /// Such an argument that may refer to pseudo parameters and to nothing else (requirement G1).
+    /// Like `ReadArgument`, but the argument may refer only to pseudo parameters (requirement G1).
     LiteralReadArgument,
 }
 
@@ -39,9 +41,9 @@ pub(crate) struct Analyzer<'t> {
     /// Whether the visited expression will be evaluated. It is false in the branch of an `Fn::If` that is not
     /// taken, and in a resource whose condition is false.
     taken: bool,
-    /// The logical ids that taken expressions refer to, in order. An id may occur several times.
+    /// The logical ids that the evaluated (`taken`) expressions refer to, in order. An id may occur several times.
     pub references: Vec<&'t LogicalId>,
-    /// The taken calls that read from other stacks, in order.
+    /// The calls of `Fn::ImportValue` and `Fn::GetStackOutput` that will be evaluated, in order.
     pub cross_stack_calls: Vec<CrossStackCall<'t>>,
     pub errors: Vec<Error>,
 }
@@ -105,6 +107,8 @@ impl<'t> Analyzer<'t> {
     pub fn visit_map(&mut self, map: &'t Map<String, Value>, at: &Path<'_>) {
         for (key, item) in map {
             let at = at.key(key);
+
+            // A function call has only one key, so a function among other keys is a mistake.
             if key.starts_with("Fn::") {
                 let error = if intrinsic::find(key).is_some() {
                     let message = format!("`{key}` must be the only key of its object");

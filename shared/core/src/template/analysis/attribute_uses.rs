@@ -24,6 +24,8 @@ impl AttributeUses {
     /// Searches the stack of the resource. If that passes the attribute to a nested stack, all stacks of the tree are searched.
     pub fn find(tree: &StackTree<'_>, address: &ResourceAddress, attribute: &str) -> Self {
         let (owning_path, logical_id) = address.parts();
+
+        // The two forms in which `Fn::GetAtt` and `Fn::Sub` name the attribute: `["Id","Attribute"]` and `Id.Attribute`.
         let spellings = [json!([logical_id, attribute]).to_string(), format!("{logical_id}.{attribute}")];
         let mentions_attribute =
             |text: &str| spellings.iter().any(|spelling| text.contains(spelling.as_str()));
@@ -54,6 +56,7 @@ impl AttributeUses {
         uses
     }
 
+    /// Collects the delimiter of each `Fn::Split` in an expression whose input may contain the attribute.
     fn add_delimiters(&mut self, expression: &Value, may_contain_attribute: &dyn Fn(&str) -> bool) {
         if let Some(delimiter) = expression["Fn::Split"][0].as_str()
             && may_contain_attribute(&expression["Fn::Split"][1].to_string())

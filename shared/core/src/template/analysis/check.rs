@@ -1,4 +1,8 @@
 //! Finds all errors of a template that can be found before anything is deployed.
+//!
+//! [`check`] goes through the sections. Each resource and output is checked in two passes. First an `Analyzer` checks the form of its
+//! expressions and the names in them. If that finds nothing, the expressions are evaluated in a `Scope` (the values that they can refer to)
+//! in which all resources and imports are unknown.
 
 use std::borrow::Cow;
 
@@ -64,6 +68,7 @@ pub fn check(
     Error::all(errors)
 }
 
+/// Refuses the macros in the section `Transform` that cdkd does not support.
 fn check_macros(template: &Template, root: &TemplateLocation) -> Vec<Error> {
     let location = root.down("Transform");
     template
@@ -111,6 +116,8 @@ fn check_references_in_parameters<'b>(
 fn check_mappings(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
     let location = root.down("Mappings");
     let here = Path::Root(&location);
+
+    // A mapping is no argument of a read. That context is used because it forbids dynamic references.
     let mut analyzer = Analyzer::new(scope.template, scope.conditions, Context::ReadArgument);
     for (name, mapping) in &scope.template.mappings {
         let here = here.key(name);
@@ -121,6 +128,7 @@ fn check_mappings(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
     analyzer.errors
 }
 
+/// Checks one resource, and adds its dependencies to `graph` if its condition is true.
 fn check_resource<'t>(
     logical_id: &'t LogicalId,
     resource: &'t Resource,
@@ -156,6 +164,7 @@ fn check_resource<'t>(
         }));
     }
 
+    // The form of the properties is checked even if the resource does not exist, but then its references are not collected.
     let here = here.key("Properties");
     analyzer.visit_branch(exists, |analyzer| analyze_properties(analyzer, resource, &here));
     if exists {
@@ -198,6 +207,7 @@ fn unsupported_policies<'r>(
     })
 }
 
+/// Checks the value and the export name of each output whose condition is true.
 fn check_outputs(scope: &Scope<'_>, root: &TemplateLocation) -> Vec<Error> {
     let template = scope.template;
     let location = root.down("Outputs");

@@ -63,6 +63,7 @@ pub fn find(
                 continue;
             }
 
+            // Each visit leaves the values that it has reached in `search.found`, from where they are taken at once.
             for path in schema.create_only.iter().chain(&schema.conditional_create_only) {
                 search.visit(stack, expression_at(&resource["Properties"], path));
                 for source in search.found.drain(..) {
@@ -122,7 +123,7 @@ fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
     found
 }
 
-/// Returns the attributes of custom resources that go to a handler whose second create may do harm.
+/// Returns the values of custom resources that are passed to other custom resources which may do harm if they are created a second time.
 pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
     let mut search = Search::new(templates);
 
@@ -160,7 +161,9 @@ fn expression_at<'v>(properties: &'v Value, path: &PropertyPath) -> &'v Value {
 /// Follows expressions back to their sources, also through parameters, outputs and exports.
 struct Search<'t> {
     templates: &'t Templates<'t>,
+    /// The sources that have been visited. They stay across all visits, so each is reported only for its first use.
     seen: BTreeSet<Source>,
+    /// The outputs that have been visited, as pairs of stack name and output name.
     seen_outputs: BTreeSet<(String, String)>,
     /// The values of custom resources that the visits have reached, and that the caller has not taken yet.
     found: Vec<Source>,
@@ -175,17 +178,20 @@ impl<'t> Search<'t> {
         self.templates.get(stack).copied().unwrap_or(&Value::Null)
     }
 
+    /// Follows every reference in an expression of the template of `stack`.
     fn visit(&mut self, stack: &str, expression: &Value) {
         for item in expression.as_array().into_iter().flatten() {
             self.visit(stack, item);
         }
 
         for (function, argument) in members(expression) {
-            let first = argument.as_str().or(argument[0].as_str()).unwrap_or_default();
+            let first_argument = argument.as_str().or(argument[0].as_str()).unwrap_or_default();
             match (function.as_str(), argument[1].as_str()) {
-                ("Fn::GetAtt", Some(attribute)) => self.visit_source(stack, &format!("{first}.{attribute}")),
-                ("Ref" | "Fn::GetAtt", _) => self.visit_source(stack, first),
-                ("Fn::Sub", _) => self.visit_variables(stack, first),
+                ("Fn::GetAtt", Some(attribute)) => {
+                    self.visit_source(stack, &format!("{first_argument}.{attribute}"))
+                }
+                ("Ref" | "Fn::GetAtt", _) => self.visit_source(stack, first_argument),
+                ("Fn::Sub", _) => self.visit_variables(stack, first_argument),
                 ("Fn::ImportValue", _) => self.visit_export(argument),
                 ("Fn::GetStackOutput", _) => {
                     let text = |name: &str| argument[name].as_str().unwrap_or_default();
@@ -197,6 +203,7 @@ impl<'t> Search<'t> {
         }
     }
 
+    /// Follows the variables in the text of an `Fn::Sub`.
     fn visit_variables(&mut self, stack: &str, text: &str) {
         for part in sub::parts(text) {
             if let SubPart::Variable(name) = part {
@@ -223,7 +230,7 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// `name` is `LogicalId` or `LogicalId.Attribute`.
+    /// Follows a reference to a resource or a parameter. `name` is `LogicalId` or `LogicalId.Attribute`.
     fn visit_source(&mut self, stack: &str, name: &str) {
         let (logical_id, attribute) = match name.split_once('.') {
             Some((logical_id, attribute)) => (logical_id, Some(attribute)),
@@ -251,7 +258,8 @@ impl<'t> Search<'t> {
                 self.visit_output(&nested_name(stack, logical_id), attribute.trim_start_matches("Outputs."));
             }
             Some(type_name) if schema::is_custom(type_name) => {
-                // These handlers of CDK only repeat their properties.
+                // `CfnJson` and the companions (CDK's helpers that work on another resource) only repeat their properties, and draw
+                // nothing.
                 if type_name != CFN_JSON && companion(type_name).is_none() {
                     self.found.push(source);
                 }

@@ -44,6 +44,7 @@ pub struct Links {
 ///
 /// Errors of the template are ignored here, because [`crate::template::check()`] reports them.
 pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoParameters) -> Links {
+    // `bound` has the values of the parameters. Its field `fetched` has the SSM parameters that those of SSM types name.
     let bound = bind(template, &with_unknown_parameters(template, sources)).unwrap_or_default();
     let mut links = Links::default();
 
@@ -60,6 +61,7 @@ pub fn links(template: &Template, sources: &ParameterSources, pseudo: &PseudoPar
     if let Ok(decided) = conditions(template, &bound, pseudo) {
         links.add(template, &bound, &decided, pseudo);
     } else {
+        // The conditions cannot be decided yet. So links are collected once with all of them true, and once with all of them false.
         for value in [true, false] {
             let all: IndexMap<String, bool> =
                 template.conditions.keys().map(|name| (name.clone(), value)).collect();
@@ -101,6 +103,8 @@ impl Links {
     ) {
         let lookups = Lookups::default();
         let scope = Scope::before_deploy(template, bound, conditions, pseudo, &lookups);
+
+        // What the stack reads. The errors of the arguments go into a list that is thrown away.
         for call in cross_stack_calls(template, conditions) {
             match call.target(&scope, &mut Vec::new()) {
                 Some(ReadTarget::Export(name)) => {
@@ -114,6 +118,7 @@ impl Links {
             }
         }
 
+        // What the stack provides. The name of an SSM parameter is evaluated like that of an export, and is skipped unless it is known.
         let evaluate_name = |name: &str, expression: &Value| {
             let text = evaluate_export_name(name, expression, &scope, &TemplateLocation::default()).ok()?;
             text.as_plain().map(str::to_owned)

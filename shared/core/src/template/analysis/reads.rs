@@ -173,15 +173,15 @@ pub fn reads(
 ) -> Result<Reads> {
     let lookups = Lookups::default();
     let scope = Scope::before_deploy(template, bound, conditions, pseudo, &lookups);
-    let mut found = Reads::default();
+    let mut all_reads = Reads::default();
     let mut errors = Vec::new();
     for call in cross_stack_calls(template, conditions) {
         if let Some(target) = call.target(&scope, &mut errors) {
-            found.add(target, call.location);
+            all_reads.add(target, call.location);
         }
     }
     Error::all(errors)?;
-    Ok(found)
+    Ok(all_reads)
 }
 
 /// Finds the calls that read from other stacks and that a deploy evaluates.

@@ -35,6 +35,8 @@ pub(super) fn redirect_to_single_resource_stacks(
     stack: &str,
 ) -> BTreeSet<LogicalId> {
     let launchers = launchers(resources);
+
+    // Step 1. `targets` maps each logical id that a script may name to the resource whose single-resource stack serves it.
     let mut targets = move_configurations(resources, &launchers);
 
     let mut with_stack = BTreeSet::new();
@@ -48,6 +50,7 @@ pub(super) fn redirect_to_single_resource_stacks(
         return with_stack;
     }
 
+    // Steps 2 and 3.
     for (id, resource) in resources {
         let default_target = targets.get(id).or_else(|| targets.get(launchers.get(id)?));
         let redirection =
@@ -68,6 +71,7 @@ fn needs_stack_for_instances(resource: &Resource) -> bool {
         || facts.cloudformation.has_user_data_of_group && is_configured
 }
 
+/// Whether the `CreationPolicy` or a rolling update of a resource waits for `cfn-signal`.
 fn waits_for_signals(resource: &Resource) -> bool {
     let waits = &resource.update_policy["AutoScalingRollingUpdate"]["WaitOnResourceSignals"];
     let does_not_wait =
@@ -85,7 +89,7 @@ pub(super) fn configuration(resource: &Resource) -> Map<String, Value> {
 /// Returns for each launch template the group or the instance that uses it, if there is only one.
 fn launchers(resources: &IndexMap<LogicalId, Resource>) -> BTreeMap<LogicalId, LogicalId> {
     let mut launchers = BTreeMap::new();
-    for (template, _) in resources
+    for (launch_template, _) in resources
         .iter()
         .filter(|(_, resource)| facts(&resource.type_name).cloudformation.has_user_data_of_group)
     {
@@ -93,11 +97,11 @@ fn launchers(resources: &IndexMap<LogicalId, Resource>) -> BTreeMap<LogicalId, L
             let facts = facts(&resource.type_name);
             facts.cloudformation.may_wait_for_signals
                 && facts.timing.starts_instances
-                && refers_to(&resource.properties, template)
+                && refers_to(&resource.properties, launch_template)
         };
         let mut users = resources.iter().filter(|(_, resource)| is_launcher(resource));
         if let (Some((user, _)), None) = (users.next(), users.next()) {
-            launchers.insert(template.clone(), user.clone());
+            launchers.insert(launch_template.clone(), user.clone());
         }
     }
     launchers
@@ -110,18 +114,18 @@ fn move_configurations(
     launchers: &BTreeMap<LogicalId, LogicalId>,
 ) -> BTreeMap<LogicalId, LogicalId> {
     let mut moved = BTreeMap::new();
-    for (template, launcher) in launchers {
-        let metadata = configuration(&resources[template]);
+    for (launch_template, launcher) in launchers {
+        let metadata = configuration(&resources[launch_template]);
         if metadata.is_empty() || !configuration(&resources[launcher]).is_empty() {
             continue;
         }
-        if let Some(left) = resources[template].metadata.as_object_mut() {
-            left.retain(|name, _| !name.starts_with(CONFIGURATION));
+        if let Some(remaining_metadata) = resources[launch_template].metadata.as_object_mut() {
+            remaining_metadata.retain(|name, _| !name.starts_with(CONFIGURATION));
         }
         for (name, value) in metadata {
             resources[launcher].metadata[name] = value;
         }
-        moved.insert(template.clone(), launcher.clone());
+        moved.insert(launch_template.clone(), launcher.clone());
     }
     moved
 }
@@ -182,6 +186,7 @@ struct Redirection<'r> {
 }
 
 impl Redirection<'_> {
+    /// Returns the replacements that make the commands of a script use the single-resource stacks.
     fn edits(&self, script: &str) -> Vec<Edit> {
         commands(script).iter().flat_map(|words| self.edits_of_command(words).unwrap_or_default()).collect()
     }
@@ -205,6 +210,8 @@ impl Redirection<'_> {
         let runs = |program: &str| words.iter().any(|word| word.text.contains(program));
         // `cfn-signal` has the same letters for other options.
         let has_short_options = runs("cfn-init") || runs("cfn-get-metadata");
+
+        // Returns the word that follows an option, which is the option's value.
         let option = |long: [&str; 2], short: &str| {
             let is_option =
                 |word: &Word<'_>| long.contains(&word.text) || has_short_options && word.text == short;

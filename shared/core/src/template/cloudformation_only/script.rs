@@ -46,12 +46,14 @@ pub(super) fn edit_texts(value: &mut Value, find_edits: &dyn Fn(&str) -> Vec<Edi
     }
 
     let mut segments = Vec::new();
-    collect(value, &mut segments);
+    collect_segments(value, &mut segments);
     let whole_text: String = segments.iter().map(Segment::text).collect();
     let mut edits = find_edits(&whole_text);
     edits.sort_by_key(|(range, _)| range.start);
 
     let mut start = 0;
+
+    // The edits are written back. `span` is the range that a segment has in the whole text.
     for segment in segments {
         let span = start..start + segment.text().len();
         start = span.end;
@@ -88,7 +90,7 @@ fn is_text(value: &Value) -> bool {
 }
 
 /// Appends the segments of an expression, in the order of the text.
-fn collect<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
+fn collect_segments<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
     if !is_text(value) {
         let text = match value["Ref"].as_str() {
             Some("AWS::StackName") => "${AWS::StackName}",
@@ -113,14 +115,15 @@ fn collect<'v>(value: &'v mut Value, segments: &mut Vec<Segment<'v>>) {
                 if position > 0 {
                     segments.push(Segment::Separator(separator.clone()));
                 }
-                collect(item, segments);
+                collect_segments(item, segments);
             }
         }
         // What remains are the two forms of `Fn::Sub`.
         (_, Value::Array(arguments)) => {
             let [Value::String(text), variables] = arguments.as_mut_slice() else { return };
             segments.push(Segment::Text(text));
-            // The variables may have whole commands.
+
+            // The variables may contain whole commands. With an empty placeholder they add nothing to this text, and are edited separately.
             segments.push(Segment::Call(variables, ""));
         }
         (_, Value::String(text)) => segments.push(Segment::Text(text)),
@@ -137,11 +140,14 @@ pub(super) struct Word<'t> {
 /// Splits a script into commands, and these into words without quotes. That is enough to find the options of a program in the
 /// languages of shells, in batch files and in files of settings.
 pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
+    // The characters that continue a command on the next line in a POSIX shell, in PowerShell and in a batch file.
     const CONTINUATIONS: [char; 3] = ['\\', '`', '^'];
     let mut commands = Vec::new();
     let mut words = Vec::new();
     let mut start = 0;
     let mut quote = None;
+
+    // A line break is added at the end, so that the last word and the last command end like all others.
     for (at, letter) in script.char_indices().chain([(script.len(), '\n')]) {
         let is_separator = "\"'=,;|&)".contains(letter) || CONTINUATIONS.contains(&letter);
         if !letter.is_whitespace() && !is_separator {
@@ -159,6 +165,8 @@ pub(super) fn commands(script: &str) -> Vec<Vec<Word<'_>>> {
             ';' | '|' | '&' => quote.is_none(),
             _ => false,
         };
+
+        // `quote` is the quotation mark that is open. Between quotation marks, `;`, `|` and `&` do not end a command.
         if ends_command {
             commands.push(std::mem::take(&mut words));
             quote = None;

@@ -45,7 +45,8 @@ pub fn unexpanded(mut processed: Value, written: &Value) -> Value {
     processed
 }
 
-/// Whether a change set lists a property only because a macro has made another URL for the same nested template.
+/// Whether a change set lists a property only because a macro has generated a new `TemplateURL` for the same nested template. The nested
+/// stack of a macro is either missing from `template`, or is a serverless application there.
 pub(crate) fn is_new_address(template: &Value, logical_id: &str, property: &str) -> bool {
     let is_made_by_macro =
         template["Resources"].get(logical_id).is_none_or(|resource| resource["Type"] == APPLICATION);

@@ -43,6 +43,7 @@ impl Probe {
 
 /// Returns an attribute from the content of the secret.
 pub fn read(content: &str, logical_id: &str, attribute: &str) -> Option<Value> {
+    // The first field is the title. The rest are pairs of a probe and its value.
     let mut fields = content.split(FIELD_SEPARATOR).skip(1);
     loop {
         let probe: Probe = serde_json::from_str(fields.next()?).ok()?;
@@ -67,6 +68,8 @@ pub(crate) fn secret_name(template: &Value) -> Option<&str> {
 /// Returns the probes that a template has.
 pub fn listed(template: &Value) -> Vec<Probe> {
     let fields = json::listed(&template["Resources"][SECRET]["Properties"]["SecretString"]["Fn::Join"][1]);
+
+    // Only the fields that describe probes are strings of JSON. The title and the expressions drop out.
     fields.iter().filter_map(|field| serde_json::from_str(field.as_str()?).ok()).collect()
 }
 

@@ -19,6 +19,8 @@ const AFTER_POINTER: char = '\u{1f}';
 /// Returns the keys and the values of a template that have letters outside ASCII, each alone and with its pointer.
 pub fn outside_ascii(template: &Value) -> BTreeSet<String> {
     let mut texts = BTreeSet::new();
+
+    // Nothing is edited. The copy is only made because the walk needs a mutable value. `""` is the JSON pointer of the root.
     edit_strings(&mut template.clone(), "", &mut |pointer, text| {
         if !text.is_ascii() {
             texts.extend([text.clone(), format!("{pointer}{AFTER_POINTER}{text}")]);
@@ -45,6 +47,8 @@ pub fn needed(texts: &BTreeSet<String>) -> Vec<String> {
 /// Replaces each garbled key and value of a template for which exactly one of the `texts` fits, either alone or with its pointer.
 pub fn restore(template: &mut Value, texts: &[String]) {
     let originals = by_garbled(texts);
+
+    // Returns the original of a garbled text, without its pointer, if there is exactly one.
     let unique_original = |returned: &str| {
         let fitting = originals.get(returned).filter(|fitting| fitting.len() == 1)?;
         fitting.first()?.rsplit(AFTER_POINTER).next()
@@ -91,6 +95,7 @@ fn by_garbled(texts: &[String]) -> BTreeMap<String, BTreeSet<&str>> {
     originals
 }
 
+/// Returns a text as CloudFormation returns it.
 fn garbled(text: &str) -> String {
     text.replace(|letter: char| !letter.is_ascii(), "?")
 }

@@ -40,6 +40,8 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
             })?;
     }
     let [block, count, bits] = &arguments;
+
+    // Parses the argument with the name `argument` as a number within a range.
     let number = |text: &str, argument: &str, least: u32, most: u32| {
         let number = text.trim().parse::<u32>().ok().filter(|number| (least..=most).contains(number));
         number.ok_or_else(|| {
@@ -65,6 +67,7 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
 struct Block {
     /// The first address.
     first: u128,
+    /// The length of the network prefix, such as 16 for `10.0.0.0/16`.
     prefix: u32,
     /// The number of bits of an address: 32 for IPv4 and 128 for IPv6.
     width: u32,
@@ -87,6 +90,7 @@ impl Block {
     /// Returns the first `count` blocks with this number of host bits, or `None` if the block is too small
     /// for them.
     fn divide(&self, count: u32, bits: u32) -> Option<Vec<String>> {
+        // `room` is the number of bits that are left for numbering the blocks.
         let room = (self.width - self.prefix).checked_sub(bits)?;
         // A larger shift could overflow. It is not needed, because 8 bits are enough for the 256 blocks that
         // are allowed.

@@ -39,6 +39,8 @@ fn evaluate(argument: &Value, evaluator: &mut ConditionEvaluator<'_>, at: &Path<
     };
     let left = evaluate_side(left, 0)?;
     let right = evaluate_side(right, 1)?;
+
+    // A side is `None` if it waits for an SSM parameter. Otherwise it is the text, with the dynamic reference in the place of a secret.
     Ok(left.is_some() && left == right)
 }
 

@@ -47,11 +47,13 @@ pub(in crate::template) fn output(
     at: &Path<'_>,
     errors: &mut Vec<Error>,
 ) -> Option<OutputRead> {
-    let before = errors.len();
+    let earlier_errors = errors.len();
     check_form(argument, at, errors);
-    if errors.len() > before {
+    if errors.len() > earlier_errors {
         return None;
     }
+
+    // All arguments are evaluated before the first `?` below, so that all their errors are reported together.
     let stack = evaluate_argument("StackName", argument, scope, at, errors)
         .and_then(|text| parse::<StackName>("StackName", &text, &at.key("StackName"), errors));
     let output = evaluate_argument("OutputName", argument, scope, at, errors);
@@ -70,7 +72,7 @@ pub(in crate::template) fn output(
         let problem = format!("reads the {read}, but a stack cannot read its own output");
         errors.push(FUNCTION.error(&problem, at).hint("use the output's value directly"));
     }
-    (errors.len() == before).then_some(read)
+    (errors.len() == earlier_errors).then_some(read)
 }
 
 /// Evaluates one argument. The result is `None` if the argument is missing or `AWS::NoValue`, and after an
@@ -97,6 +99,7 @@ fn evaluate_argument(
     }
 }
 
+/// Parses the value of the argument `name`. If it is invalid, this adds an error to `errors` and returns `None`.
 fn parse<T: std::str::FromStr<Err = Error>>(
     name: &str,
     text: &str,
@@ -107,15 +110,16 @@ fn parse<T: std::str::FromStr<Err = Error>>(
     text.parse().map_err(|error| errors.push(invalid(error))).ok()
 }
 
+/// Returns the region of the other stack, which has to be in the same partition. The result is `None` after an error.
 fn evaluate_region(
     argument: &Value,
     scope: &Scope<'_>,
     at: &Path<'_>,
     errors: &mut Vec<Error>,
 ) -> Option<Region> {
-    let before = errors.len();
+    let earlier_errors = errors.len();
     let given = evaluate_argument("Region", argument, scope, at, errors);
-    if errors.len() > before {
+    if errors.len() > earlier_errors {
         return None;
     }
     let at = at.key("Region");

@@ -3,6 +3,9 @@
 //! A macro that only copies a placeholder gives the same template for any placeholder, once the copies have become `Ref`s again.
 //! A macro that takes its length, for example, does not. So cdkd compares the results for two different sets of placeholders. If they
 //! differ, a third run with the first set tells real dependence from values that are new in every run, such as timestamps.
+//!
+//! The caller first asks `Expansion::differ`. Only if the two results differ, it makes the third run and calls
+//! `Expansion::check_independence`.
 
 use std::sync::LazyLock;
 
@@ -91,6 +94,9 @@ pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value
             }),
         _ => None,
     };
+
+    // The values differ, and no deeper path may explain it. The placeholders are to blame if the repeated run gave the same value, or if
+    // the difference goes beyond what is random.
     let is_dependent = result == repeated || differs_beside_random_parts(result, repeated, other);
     deeper_path.or_else(|| is_dependent.then(String::new))
 }

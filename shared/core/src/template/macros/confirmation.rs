@@ -5,6 +5,9 @@
 //! 1. [`Expansion::keep_in`] stores the request in the `Metadata` of the expanded template.
 //! 2. During the deploy, [`Expansion::confirmation`] builds the same request with the values that are known by then.
 //! 3. The caller runs the macros for both requests, and [`Confirmation::check`] refuses results that differ because of the values.
+//!
+//! A *placeholder* is a made-up text that a macro gets instead of a secret or unknown value. An [`Expansion`] is the request that runs the
+//! macros of one template.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +16,7 @@ use serde_json::{Value, json};
 use super::comparison::dependent_location;
 use super::hidden::mentions;
 use super::{
-    BOOTSTRAP_VERSION, Expansion, KEPT, LANGUAGE_EXTENSIONS, LONGEST_PARAMETER, declared, hidden_text,
+    BOOTSTRAP_VERSION, Expansion, KEPT, LANGUAGE_EXTENSIONS, LONGEST_PARAMETER, declared_macros, hidden_text,
     name_of, plain,
 };
 use crate::address::StackPath;
@@ -40,13 +43,13 @@ pub enum MacroCheck {
 }
 
 impl Expansion {
-    /// Adds this request to the `Metadata` of the `expanded` template, if a deploy may have to confirm the result. The request thereby
-    /// becomes part of the revision, which a follower deploys with new imports.
+    /// Adds this request to the `Metadata` of the `expanded` template, if a deploy may have to confirm the result. The request is thereby
+    /// stored with the deployed template, and is still there when cdkd deploys that template again because an import has changed.
     pub fn keep_in(&self, expanded: Vec<u8>) -> Vec<u8> {
         let has_own_macros = self.own_macros().next().is_some();
         // The language extensions write the values of parameters into the template.
         let copies_values =
-            declared(&self.original).filter_map(name_of).any(|name| name == LANGUAGE_EXTENSIONS);
+            declared_macros(&self.original).filter_map(name_of).any(|name| name == LANGUAGE_EXTENSIONS);
         let has_parameters = self.parameters.keys().any(|name| name != BOOTSTRAP_VERSION);
         if !has_parameters || !(has_own_macros || copies_values) {
             return expanded;
@@ -80,6 +83,7 @@ impl Expansion {
         for (path, expansion) in Self::kept_in(tree) {
             let bound = tree.parameters(path, ValueSources::nothing()).unwrap_or_default();
             for (name, sent) in expansion.parameters_with_real_values() {
+                // The request has its values in the encoding of `hidden_text`, so the current value is encoded for the comparison.
                 if let Some(value) = bound.values.get(name).and_then(plain)
                     && hidden_text(&value) != *sent
                 {
@@ -92,6 +96,7 @@ impl Expansion {
 
     /// Pairs this request with one that has the real values from `scope`. Returns `None` if `scope` has no new value that macros may see.
     pub fn confirmation(&self, scope: &Scope<'_>, check: MacroCheck) -> Option<Confirmation<'_>> {
+        // The parameters of the request that are checked, each with the expression that yields its current value.
         let mut expressions = Vec::new();
         // The results of AWS's macros never depend on a placeholder.
         if check != MacroCheck::Nothing && self.own_macros().next().is_some() {
@@ -103,6 +108,7 @@ impl Expansion {
             );
         }
 
+        // A value is passed only if it is known, is no secret, fits into a parameter, and differs from what the macros have got before.
         let mut values = BTreeMap::new();
         for (parameter, expression) in expressions {
             let mut declared = scope.template.parameters.iter();
@@ -159,6 +165,8 @@ impl Confirmation<'_> {
             &self.filled_in(result_for_values),
         );
         let Some(location) = location else { return Ok(()) };
+
+        // The message names only the user's parameters, and not those that cdkd has made up for expressions.
         let hidden: Vec<String> = self.with_placeholders.hidden.parameters().collect();
         let names: Vec<String> = self
             .values

@@ -18,7 +18,7 @@ const NEED_REAL_VALUES: [&str; 5] =
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct HiddenExpressions(Vec<Value>);
 
-/// Whether an expression refers to a parameter.
+/// Whether an expression refers to a parameter or to the identifier of a loop: by `Ref`, `${Name}` or `&{Name}`.
 pub(super) fn mentions(expression: &Value, parameter: &str) -> bool {
     match expression {
         Value::String(text) => ['$', '&'].iter().any(|sign| text.contains(&format!("{sign}{{{parameter}}}"))),
@@ -44,7 +44,8 @@ impl HiddenExpressions {
         hidden
     }
 
-    /// `identifiers` are those of the loops around the value. An expression that has one must stay in its loop.
+    /// Hides the expressions in one value. `identifiers` are those of the `Fn::ForEach` loops around it. An expression that uses one must
+    /// stay in its loop, and one with an `Fn::Transform` must stay for its macro.
     fn hide_in(&mut self, value: &mut Value, unknown: &[String], identifiers: &[String]) {
         let mentions_any = |names: &[String]| names.iter().any(|name| mentions(value, name));
         if needs_real_values(value)

@@ -44,6 +44,7 @@ use crate::value::Node;
 
 /// The macro of the Serverless Application Model.
 pub const SAM: &str = "AWS::Serverless-2016-10-31";
+/// The function that calls a macro for a part of a template.
 const CALL: &str = "Fn::Transform";
 const STACK_NAME: &str = "AWS::StackName";
 /// The pseudo parameters that have other values in the stack of the change set.
@@ -57,16 +58,21 @@ const BOOTSTRAP_VERSION: &str = "BootstrapVersion";
 /// The entry of `Metadata` in which an expanded template keeps the request that has made it.
 const KEPT: &str = "cdkd:macros";
 
+/// The sections of a template as plain JSON.
 type Document = Map<String, Value>;
 
 /// Returns the macros that CloudFormation has to run for a template. There are none if cdkd can expand it by itself, or refuses it.
 pub fn needed(template: &[u8]) -> BTreeSet<String> {
+    // Most templates have neither `Transform` nor `Fn::Transform`, and need not be parsed.
     if memchr::memmem::find(template, b"Transform\"").is_none() {
         return BTreeSet::new();
     }
     let Ok(document) = parse_document(template) else { return BTreeSet::new() };
-    let mut names: BTreeSet<String> = declared(&document).filter_map(name_of).map(str::to_owned).collect();
-    names.extend(calls(&Value::Object(document.clone())).into_iter().filter_map(name_of).map(str::to_owned));
+    let mut names: BTreeSet<String> =
+        declared_macros(&document).filter_map(name_of).map(str::to_owned).collect();
+    names.extend(
+        transform_calls(&Value::Object(document.clone())).into_iter().filter_map(name_of).map(str::to_owned),
+    );
     let is_for_sam =
         |entry: &Document| entry.get("Type").and_then(Value::as_str).is_some_and(resource_types::is_for_sam);
     // Another macro may produce resources for SAM, but then the template goes to CloudFormation anyway.
@@ -83,10 +89,12 @@ pub(super) fn may_read(template: &Template, parameter: &str) -> bool {
     template.metadata[KEPT]["readsParameters"] == true && parameter != BOOTSTRAP_VERSION
 }
 
-fn declared(document: &Document) -> impl Iterator<Item = &Value> {
+/// Returns the entries of the section `Transform`.
+fn declared_macros(document: &Document) -> impl Iterator<Item = &Value> {
     document.get(TRANSFORM).into_iter().flat_map(listed)
 }
 
+/// Returns the name of a macro, which a template gives as a string or as an object with `Name`.
 fn name_of(call: &Value) -> Option<&str> {
     call.as_str().or_else(|| call["Name"].as_str())
 }
@@ -96,12 +104,15 @@ fn resources(document: &Document) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 /// Returns the arguments of each `Fn::Transform` in a value.
-fn calls(value: &Value) -> Vec<&Value> {
+fn transform_calls(value: &Value) -> Vec<&Value> {
     match value {
-        Value::Array(items) => items.iter().flat_map(calls).collect(),
-        Value::Object(fields) => {
-            fields.get(CALL).into_iter().flat_map(listed).chain(fields.values().flat_map(calls)).collect()
-        }
+        Value::Array(items) => items.iter().flat_map(transform_calls).collect(),
+        Value::Object(fields) => fields
+            .get(CALL)
+            .into_iter()
+            .flat_map(listed)
+            .chain(fields.values().flat_map(transform_calls))
+            .collect(),
         _ => Vec::new(),
     }
 }
@@ -117,7 +128,7 @@ pub fn parameters(
     lookups: &Lookups,
 ) -> Result<BoundParameters> {
     let has_own_macros = needed(template).iter().any(|name| name != SAM);
-    let mut template = declarations(parse_document(template)?, stack)?;
+    let mut template = parse_parameters(parse_document(template)?, stack)?;
     if has_own_macros {
         // A macro of the user may read any parameter. This mark makes `fill` look up all of them (see `may_read`).
         template.metadata = json!({ KEPT: { "readsParameters": true } });
@@ -129,7 +140,7 @@ pub fn parameters(
 
 /// Parses only the parameters of a document. The rest becomes the properties of one dummy resource, so that
 /// [`Template::uses_parameter`] still works.
-fn declarations(mut document: Document, stack: &str) -> Result<Template> {
+fn parse_parameters(mut document: Document, stack: &str) -> Result<Template> {
     let parameters = document.shift_remove("Parameters").unwrap_or_else(|| json!({}));
     let mut template = Template::parse(json!({ "Parameters": parameters }).to_string().as_bytes(), stack)?;
     document.shift_remove("Rules");
@@ -146,6 +157,7 @@ fn declarations(mut document: Document, stack: &str) -> Result<Template> {
 pub struct Expansion {
     /// The name of the stack, which errors mention.
     pub stack: String,
+    /// The names of the macros that CloudFormation has to run.
     pub macros: BTreeSet<String>,
     /// The template for the change set.
     pub template: Value,
@@ -156,8 +168,9 @@ pub struct Expansion {
     original: Document,
     #[serde(rename = "standIns")]
     placeholders: Placeholders,
+    /// The expressions that have become parameters of the request.
     hidden: HiddenExpressions,
-    /// The parameters of the template that have placeholders, and that a macro may care about.
+    /// The parameters of the template that have got placeholders, except for `BootstrapVersion`, which no macro cares about.
     unknown_parameters: Vec<String>,
 }
 
@@ -172,16 +185,18 @@ impl Expansion {
 
         // Each entry has the name of a parameter, its type, and its value if the request may contain it.
         let mut declared_parameters = Vec::new();
-        for (name, declared) in declarations(original.clone(), stack)?.parameters {
+        for (name, declared) in parse_parameters(original.clone(), stack)?.parameters {
             let plain_value =
                 bound.values.get(&name).and_then(plain).filter(|text| !declared.no_echo || text.is_empty());
             let plain_value =
                 plain_value.map(|text| hidden_text(&text)).filter(|text| text.len() <= LONGEST_PARAMETER);
             declared_parameters.push((name, declared.kind, plain_value));
         }
+
+        // Macros cannot get the real values of these parameters, nor of the pseudo parameters that describe the stack.
         let without_values = declared_parameters.iter().filter(|(.., plain_value)| plain_value.is_none());
         let mut unknown_parameters: Vec<String> = without_values.map(|(name, ..)| name.clone()).collect();
-        let unknown =
+        let unavailable_names =
             [unknown_parameters.clone(), STACK_PSEUDO_PARAMETERS.map(str::to_owned).into()].concat();
         unknown_parameters.retain(|name| name != BOOTSTRAP_VERSION);
 
@@ -190,13 +205,16 @@ impl Expansion {
         // The arguments of `Fn::Transform` must have their real values.
         let request_so_far = Value::Object(request.clone());
         let is_argument =
-            |name: &&String| calls(&request_so_far).into_iter().any(|call| mentions(call, name));
-        if let Some(name) = unknown.iter().find(is_argument) {
+            |name: &&String| transform_calls(&request_so_far).into_iter().any(|call| mentions(call, name));
+        if let Some(name) = unavailable_names.iter().find(is_argument) {
             return Err(placeholders::needed_by_macro(name).location(&TemplateLocation::stack(stack)));
         }
-        let hidden = HiddenExpressions::hide(&mut request, &unknown);
+
+        // An expression that would fail on a placeholder becomes a further parameter without a value.
+        let hidden = HiddenExpressions::hide(&mut request, &unavailable_names);
         declared_parameters.extend(hidden.parameters().map(|name| (name, ParameterType::String, None)));
 
+        // The parameters are declared anew, and each gets its value or a placeholder.
         let mut placeholders = Placeholders::default();
         let mut parameters = BTreeMap::new();
         let mut types = Map::new();
@@ -212,6 +230,8 @@ impl Expansion {
             types.insert(name.clone(), json!({ "Type": type_name }));
             parameters.insert(name, value);
         }
+
+        // The rest takes out what the change set must not have. `finish` puts it back.
         request.shift_remove("Rules");
         if !types.is_empty() {
             request.insert("Parameters".to_owned(), types.into());
@@ -252,11 +272,11 @@ impl Expansion {
     /// Returns the errors of [`Self::new`].
     pub fn with_loops_expanded(self, bound: &BoundParameters, pseudo: &PseudoParameters) -> Result<Self> {
         // A macro that runs before the language extensions has to see the loops.
-        let loops_come_first = declared(&self.original).find_map(name_of) == Some(LANGUAGE_EXTENSIONS)
-            && calls(&self.template).is_empty();
-        let unknown =
+        let loops_come_first = declared_macros(&self.original).find_map(name_of) == Some(LANGUAGE_EXTENSIONS)
+            && transform_calls(&self.template).is_empty();
+        let unavailable_names =
             [self.unknown_parameters.clone(), STACK_PSEUDO_PARAMETERS.map(str::to_owned).into()].concat();
-        if !loops_come_first || !has_unhidden(&self.template, &unknown) {
+        if !loops_come_first || !has_unhidden(&self.template, &unavailable_names) {
             return Ok(self);
         }
         match partial::without_loops(&self.original, pseudo, |_| bound.clone()) {
@@ -267,8 +287,11 @@ impl Expansion {
 
     /// Returns the same expansion with other placeholders, if a macro of the user could compute something from them.
     pub fn counterpart(&self) -> Option<Self> {
+        // The macros of AWS never compute anything from a placeholder.
         self.own_macros().next()?;
         let mut other = self.clone();
+
+        // Each placeholder gets its second spelling: in the template, within real values, and as the whole value of a parameter.
         let mut has_hidden_texts = respell_texts(&mut other.template);
         for text in other.parameters.values_mut() {
             let mut value = json!(text);
@@ -307,6 +330,8 @@ impl Expansion {
             .location(&location)
         };
         let mut template = Value::Object(parse_document(processed.as_bytes()).map_err(unusable)?);
+
+        // The placeholders become texts, references and expressions again. The temporary stack's name and id become pseudo parameters.
         reveal_texts(&mut template).map_err(|error| error.location(&location))?;
         self.placeholders
             .with_stack(name, id)
@@ -344,7 +369,7 @@ impl Expansion {
         let stays_declared = |name: &&str| {
             if *name == SAM { applications(&template).next().is_some() } else { name.starts_with("AWS::") }
         };
-        match declared(&self.original).filter_map(name_of).filter(stays_declared).collect::<Vec<_>>() {
+        match declared_macros(&self.original).filter_map(name_of).filter(stays_declared).collect::<Vec<_>>() {
             none if none.is_empty() => template.shift_remove(TRANSFORM),
             left => template.insert(TRANSFORM.to_owned(), left.into()),
         };
@@ -369,7 +394,7 @@ impl Expansion {
 /// of the request.
 fn leave_out_deploy_time_macros(request: &mut Document, original: &Document) {
     let mut macros = Vec::new();
-    for call in declared(original) {
+    for call in declared_macros(original) {
         if name_of(call).is_some_and(|name| name == SAM || !is_supported_macro(name)) {
             macros.push(call.clone());
         }
@@ -403,7 +428,7 @@ fn with_stack_name(document: Document, stack: &str) -> Document {
     // This is the name that a nested stack has in templates.
     let name = json!(flatten(stack));
     let mut after_extensions =
-        declared(&document).filter_map(name_of).skip_while(|name| *name != LANGUAGE_EXTENSIONS);
+        declared_macros(&document).filter_map(name_of).skip_while(|name| *name != LANGUAGE_EXTENSIONS);
     let is_everywhere = after_extensions.any(|name| !name.starts_with("AWS::"));
     drop(after_extensions);
     let mut document = Value::Object(document);
@@ -415,7 +440,7 @@ fn with_stack_name(document: Document, stack: &str) -> Document {
     if let Value::Object(document) = document { document } else { Document::new() }
 }
 
-/// Returns a text with its dynamic references and its letters outside ASCII hidden, as the request has it.
+/// Returns a text as the request has it, with placeholders for the beginnings of dynamic references and for letters outside ASCII.
 fn hidden_text(text: &str) -> String {
     let mut value = json!(text);
     hide_texts(&mut value);
@@ -439,6 +464,7 @@ fn long_descriptions(document: &Document) -> Vec<String> {
     long
 }
 
+/// Returns the resources of the type `AWS::Serverless::Application` with their logical ids.
 fn applications(document: &Document) -> impl Iterator<Item = (&String, &Value)> {
     resources(document).filter(|(_, resource)| resource["Type"] == APPLICATION)
 }

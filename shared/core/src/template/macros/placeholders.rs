@@ -63,6 +63,8 @@ pub(super) fn reveal_texts(value: &mut Value) -> Result<()> {
             _ => String::from(letter),
         }
     };
+
+    // A hidden dynamic reference may have either spelling, so the second becomes the first before that is revealed.
     let [_, (first, second)] = SPELLINGS;
     edit_texts(value, &|text| {
         pattern.replace_all(text, reveal_letter).replace(second, first).replace(first, REFERENCE)
@@ -108,6 +110,7 @@ pub(super) struct Placeholders(Vec<Placeholder>);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Placeholder {
+    /// The text that the macros get as the value of `parameter`.
     text: String,
     parameter: String,
     is_list: bool,
@@ -169,6 +172,7 @@ impl Placeholders {
 
     /// Replaces each placeholder by a `Ref`. Within a longer text, that takes an `Fn::Join`, or a variable in an `Fn::Sub`.
     fn replace_in(&self, value: &mut Value) {
+        // The placeholder of a list parameter comes back as a JSON list of its items.
         if let Some(list) = self.0.iter().find(|placeholder| {
             placeholder.is_list && *value == placeholder.text.split(',').collect::<Value>()
         }) {

@@ -242,7 +242,7 @@ fn real_values_confirm_a_macro_that_copies_them_and_never_include_a_secret() {
 
     let lookups = Lookups::default();
     let bound = parameters(&text, "Web", &ParameterSources::default(), &lookups).unwrap();
-    let template = declarations(parse_document(&text).unwrap(), "Web").unwrap();
+    let template = parse_parameters(parse_document(&text).unwrap(), "Web").unwrap();
     let conditions = indexmap::IndexMap::new();
     let pseudo = crate::template::testing::pseudo();
     let scope = crate::template::Scope::before_deploy(&template, &bound, &conditions, &pseudo, &lookups);

@@ -1,4 +1,8 @@
 //! Gives each parameter of a template its value (requirements T6, T9, T15, S17).
+//!
+//! [`bind`] chooses each value and checks it against the declaration. [`BoundParameters::fill`] then adds the values that come from
+//! Parameter Store, and [`BoundParameters::stored`] returns what the record of the stack keeps. A value is a [`Node`], whose strings may
+//! have secret and unknown pieces.
 
 use std::collections::BTreeSet;
 
@@ -51,6 +55,7 @@ pub enum ParameterOrigin {
 #[serde(rename_all = "camelCase")]
 pub struct BoundParameters {
     pub values: IndexMap<String, Node>,
+    /// Where each parameter has got its value from.
     pub sources: IndexMap<String, ParameterOrigin>,
     /// The SSM parameters that the parameters of SSM types refer to: `/path/name` or `/path/name:version`.
     pub fetched: IndexMap<String, String>,
@@ -71,6 +76,8 @@ impl BoundParameters {
     pub fn fill(&mut self, template: &Template, lookups: &Lookups) -> Result<()> {
         let root = TemplateLocation::stack(template.stack.as_str()).down("Parameters");
         let mut errors = Vec::new();
+
+        // `parameter` is the name in the template, and `name` is that of the SSM parameter.
         for (parameter, name) in &self.fetched {
             let Some(declared) = template.parameters.get(parameter) else { continue };
             if !template.uses_parameter(parameter) && !crate::template::macros::may_read(template, parameter)
@@ -78,6 +85,8 @@ impl BoundParameters {
                 continue;
             }
             let lookup = Lookup::Parameter(name.clone());
+
+            // If there is no result yet, `get` notes the lookup, so that the caller can make it and call this function again.
             let value = match lookups.get(lookup.clone()) {
                 None if lookups.is_missing(&lookup) => {
                     Node::Unknown(Reason::Unwritten { name: name.clone() })
@@ -209,6 +218,7 @@ pub(crate) fn choose_value(
     parameter: &Parameter,
     sources: &ParameterSources,
 ) -> Result<(ParameterOrigin, Node)> {
+    // A secret in a default is refused even if the default is not used, because the template itself exposes it.
     if let Some(default) = parameter.default.as_deref()
         && parameter.no_echo
     {
@@ -322,6 +332,7 @@ pub fn is_plaintext_secret(declaration: &serde_json::Value, value: &str) -> bool
         declaration["Type"].as_str().is_some_and(|name| name.starts_with("AWS::SSM::Parameter::Value"));
     let is_plain = |piece: &Piece| matches!(piece, Piece::Plain(text) if text.trim() != ",");
 
+    // A comma between two dynamic references only separates the items of a list.
     is_no_echo && !is_fetched && pieces(value, true).pieces().iter().any(is_plain)
 }
 

@@ -1,4 +1,7 @@
 //! Evaluates the section `Outputs` (requirements T10, E7, E31).
+//!
+//! [`outputs`] evaluates the values and the export names. The other entry points only find out which resources the outputs refer to, with
+//! an `Analyzer`, which visits expressions without evaluating them.
 
 use std::collections::BTreeSet;
 

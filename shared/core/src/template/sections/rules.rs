@@ -96,6 +96,8 @@ impl RuleChecker<'_> {
             return Vec::new();
         };
         self.check_keys(fields, RULE_KEYS, "a rule", at);
+
+        // `None` means that the answer depends on an unknown value. The assertions are evaluated in any case, to find errors in their form.
         let applies = match fields.get("RuleCondition") {
             Some(condition) => self.evaluate(condition, &at.key("RuleCondition")),
             None => Some(true),
@@ -129,6 +131,7 @@ impl RuleChecker<'_> {
         violations
     }
 
+    /// Creates the error for a false assertion of the rule `name`.
     fn violation(&self, name: &str, description: Option<&Value>, at: &Path<'_>) -> Error {
         let description =
             description.and_then(Value::as_str).map(|text| format!(": {text}")).unwrap_or_default();
@@ -197,6 +200,8 @@ impl RuleChecker<'_> {
             }
             _ => {
                 let [left, right] = items.as_slice() else { return None };
+
+                // Both sides are evaluated before either ends the function, so that the errors and lookups of both are noted.
                 let left = self.operand(left, &at.index(0));
                 let right = self.operand(right, &at.index(1));
                 let left = left?;
@@ -253,7 +258,7 @@ impl RuleChecker<'_> {
             Value::Object(map) => {
                 let referenced = if map.len() == 1 { map.get("Ref").and_then(Value::as_str) } else { None };
                 match (referenced, map.keys().next()) {
-                    (Some(name), _) => self.parameter_value(name, &at.key("Ref")),
+                    (Some(name), _) => self.read_parameter(name, &at.key("Ref")),
                     (None, Some(name)) if map.len() == 1 && VALUE_FUNCTIONS.contains(&name.as_str()) => {
                         let at = &at.key(name);
                         match name.as_str() {
@@ -306,10 +311,11 @@ impl RuleChecker<'_> {
             return self.report_malformed("`Fn::ValueOf` takes `[parameter, attribute]`", argument, at);
         };
         let Some(parameter) = self.template.parameters.get(name) else {
-            return self.parameter_value(name, at);
+            // This reports the unknown name, unless it is that of a pseudo parameter.
+            return self.read_parameter(name, at);
         };
         let type_name = self.type_with_attribute(parameter.element_type(), attribute, at)?;
-        match self.parameter_value(name, at)? {
+        match self.read_parameter(name, at)? {
             Operand::Text(value) => {
                 let mut found = self.look_up_attributes(&type_name, &[value], attribute)?;
                 Some(Operand::Text(found.pop().unwrap_or_default()))
@@ -330,7 +336,7 @@ impl RuleChecker<'_> {
         let declared = &self.template.parameters;
         let mut values = Vec::new();
         for (name, _) in declared.iter().filter(|(_, parameter)| parameter.element_type() == type_name) {
-            match self.parameter_value(name, at)? {
+            match self.read_parameter(name, at)? {
                 Operand::Text(value) => values.push(value),
                 Operand::List(all) => values.extend(all),
             }
@@ -388,6 +394,7 @@ impl RuleChecker<'_> {
         Some(found)
     }
 
+    /// Reports an argument of the wrong form. It always returns `None`, which the caller passes on.
     fn report_malformed(
         &mut self,
         expected_arguments: &str,
@@ -398,8 +405,9 @@ impl RuleChecker<'_> {
         None
     }
 
-    /// Returns the value of a parameter or pseudo parameter, if it is known.
-    fn parameter_value(&mut self, name: &str, at: &Path<'_>) -> Option<Operand> {
+    /// Returns the value of a parameter or pseudo parameter, if it is known. Also notes the parameter for the message of a violation, and
+    /// reports a name that the template does not declare.
+    fn read_parameter(&mut self, name: &str, at: &Path<'_>) -> Option<Operand> {
         if let Some(value) = self.bound.values.get(name) {
             self.parameters.insert(name.to_owned());
             return known_operand(value);

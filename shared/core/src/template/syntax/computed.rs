@@ -75,6 +75,8 @@ impl Template {
         // Names in conditions are computed first, because the conditions must be decided before the rest can
         // be computed.
         let root = TemplateLocation::stack(self.stack.as_str());
+
+        // `undecided` is the template in which the expressions are evaluated. Its names and policies are not computed yet.
         let mut undecided = Self { unexpanded: None, ..self.parse_again(document)? };
         let no_conditions = IndexMap::new();
         let lookups = Lookups::default();
@@ -89,6 +91,8 @@ impl Template {
         {
             undecided.conditions.insert(name.clone(), expression.clone());
         }
+
+        // Now the conditions can be decided. With them, the policies are computed, and then the names in properties and outputs.
         let conditions = conditions(&undecided, bound, pseudo)?;
         let scope = Scope::before_deploy(&undecided, bound, &conditions, pseudo, &lookups);
         let mut computation = Computation { scope, has_extensions, errors: Vec::new() };
@@ -171,8 +175,8 @@ impl Computation<'_> {
         }
     }
 
-    /// Evaluates an expression that must be a string. Returns `None` for a policy that is `AWS::NoValue`, and
-    /// after an error.
+    /// Evaluates an expression that must be a string. `key` is the name of the policy or function that needs the string. Returns `None` for
+    /// a policy that is `AWS::NoValue`, and after an error.
     fn evaluate_string(&mut self, key: &str, expression: &Value, at: &TemplateLocation) -> Option<String> {
         match evaluate(expression, &self.scope, at) {
             Ok(Node::NoValue) if POLICIES.contains(&key) => {}

@@ -122,6 +122,7 @@ struct Expansion<'e> {
 type LoopVariables = Vec<(String, String)>;
 
 impl Expansion<'_> {
+    /// Expands the loops in a value, and replaces the variables of the enclosing loops by their current values.
     fn expand_value(&mut self, value: &mut Value, variables: &mut LoopVariables, at: &TemplateLocation) {
         match value {
             Value::Array(items) => {
@@ -141,12 +142,14 @@ impl Expansion<'_> {
         }
     }
 
+    /// Does the same as `expand_value` for a map, whose keys may be loops or contain variables.
     fn expand_map(
         &mut self,
         map: &mut Map<String, Value>,
         variables: &mut LoopVariables,
         at: &TemplateLocation,
     ) {
+        // No key can change here, so the map need not be rebuilt.
         if variables.is_empty() && !has_loop(map) {
             for (key, item) in map.iter_mut() {
                 self.expand_value(item, variables, &at.down(key.as_str()));
@@ -223,6 +226,9 @@ impl Expansion<'_> {
             );
             return self.add_error(message, at, "choose another identifier");
         }
+
+        // The collection may use the variables of outer loops. `1` and `2` are the positions of the collection and the fragment in the
+        // loop.
         self.expand_value(&mut collection, variables, &at.down("1"));
         let Some(items) = self.evaluate_collection(key, &collection, &at.down("1")) else { return };
         for item in items {

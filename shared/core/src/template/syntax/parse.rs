@@ -3,6 +3,9 @@
 //! This step checks the form of the document and reports all errors at once. Whether names exist is checked
 //! later, by [`crate::template::check()`].
 //!
+//! [`Template::parse`] hands each section to a `Reader`. Its methods do not fail: they note an error, return `None` or an empty value, and
+//! go on.
+//!
 //! Source: AWS CloudFormation User Guide, "CloudFormation template sections" and "Resource attribute
 //! reference".
 
@@ -63,6 +66,8 @@ impl Template {
         let document = parse_document(bytes).map_err(|error| error.location(&root))?;
 
         let mut reader = Reader { errors: Vec::new() };
+
+        // Loops can be expanded only when the parameters have values, so a document with loops is kept for `Template::expand`.
         let unexpanded = loops::needs_expansion(&document).then(|| Box::new(document.clone()));
         let has_macros = document.contains_key("Transform");
         let mut template = Template { stack: stack.to_owned(), unexpanded, ..Template::default() };
@@ -102,6 +107,8 @@ impl Template {
         }
         Error::all(reader.errors)?;
 
+        // Some attributes and macros need CloudFormation, which then deploys that one resource. They are copied into its properties, unless
+        // the whole template is marked as deployed by CloudFormation (see `cloudformation_only`).
         note_macros(&mut template.resources, &template.transform);
         if template.metadata[BY_CLOUDFORMATION] == true {
             remove_attributes(&mut template.resources);
@@ -115,6 +122,7 @@ impl Template {
 
 /// Parses the document, which must be an object.
 pub(crate) fn parse_document(bytes: &[u8]) -> Result<Map<String, Value>> {
+    // A byte order mark is skipped.
     let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(Error::new(Code::InvalidTemplate, "the template is empty"));

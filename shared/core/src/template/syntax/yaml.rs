@@ -30,6 +30,8 @@ pub fn to_json(template: Vec<u8>) -> Result<Vec<u8>> {
     let mut open: Vec<Collection> = Vec::new();
     for event in Parser::new_from_str(&text) {
         let (event, span) = event.map_err(|error| refused("a syntax error", error.marker().line()))?;
+
+        // An event that completes a value yields it. All other events continue the loop.
         let value = match event {
             Event::Scalar { value, .. } if open.last().is_some_and(Collection::wants_key) => {
                 if let Some(mapping) = open.last_mut() {

@@ -39,22 +39,25 @@ impl StackTree<'_> {
     }
 
     /// Returns the export with this name, unless the stack at `path` exports it itself (requirement E40).
-    pub(super) fn export(&self, path: &StackPath, name: &ExportName) -> Option<&Export> {
+    pub(super) fn export_of_other_stack(&self, path: &StackPath, name: &ExportName) -> Option<&Export> {
         self.exports.get(name).filter(|export| export.path != path)
     }
 
     /// Returns the dependencies that arise because one stack of the tree imports what another one exports, as pairs of importer and
     /// exporter. Both are resources of the innermost stack that contains the two stacks, as if its template had a `DependsOn`.
     pub(super) fn imports_within(&self) -> Result<Vec<(ResourceAddress, ResourceAddress)>> {
-        let mut found = Vec::new();
+        let mut dependencies = Vec::new();
         if self.exports.is_empty() {
-            return Ok(found);
+            return Ok(dependencies);
         }
         for (path, stack) in &self.stacks {
             let bound = self.parameters(path, ValueSources::nothing())?;
             let reads = reads(&stack.template, &bound, &stack.conditions, &stack.pseudo)?;
             for (name, locations) in &reads.exports {
-                let Some(export) = self.export(path, name) else { continue };
+                let Some(export) = self.export_of_other_stack(path, name) else { continue };
+
+                // If a stack is nested in the common stack, the resource that contains it stands for it. If it is the common stack itself,
+                // the resources that import, or that the export refers to, are used.
                 let common_stack = innermost_common_stack(path, &export.path);
                 let exporters = match child_towards(&common_stack, &export.path) {
                     Some(nested) => vec![nested],
@@ -67,11 +70,12 @@ impl StackTree<'_> {
                         // The import is in an output, and outputs are evaluated after all resources.
                         (None, None) => continue,
                     };
-                    found.extend(exporters.iter().map(|exporter| (importer.clone(), exporter.clone())));
+                    dependencies
+                        .extend(exporters.iter().map(|exporter| (importer.clone(), exporter.clone())));
                 }
             }
         }
-        Ok(found)
+        Ok(dependencies)
     }
 
     /// Returns the ids of the resources to which an exported output refers.
@@ -90,7 +94,7 @@ impl StackTree<'_> {
             return Err(Error::new(Code::InternalError, format!("{} has no output `{output}`", stack.key)));
         };
         // A chain of imports that is longer than the number of exports has visited one of them twice.
-        if self.depth.get() > self.exports.len() {
+        if self.import_depth.get() > self.exports.len() {
             let message = format!("the value of output `{output}` of {} depends on itself", stack.key);
             let location =
                 TemplateLocation::stack(stack.key.stack.as_str()).down("Outputs").down(output.as_str());
@@ -98,9 +102,9 @@ impl StackTree<'_> {
                 .hint("remove one of the `Fn::ImportValue` calls through which it reads its own export")
                 .location(&location));
         }
-        self.depth.set(self.depth.get() + 1);
-        let value = self.output(path, output, &found.value, sources);
-        self.depth.set(self.depth.get() - 1);
+        self.import_depth.set(self.import_depth.get() + 1);
+        let value = self.evaluate_output(path, output, &found.value, sources);
+        self.import_depth.set(self.import_depth.get() - 1);
         value
     }
 }
@@ -132,7 +136,7 @@ pub(super) struct StackImports<'r, 't> {
 
 impl Imports for StackImports<'_, '_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
-        match self.tree.export(self.path, export) {
+        match self.tree.export_of_other_stack(self.path, export) {
             Some(export) => self.tree.import(export, self.sources),
             None => self.sources.imports.import(export),
         }

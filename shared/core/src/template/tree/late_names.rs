@@ -34,6 +34,8 @@ impl StackTree<'_> {
         if by_pattern.is_empty() {
             return;
         }
+
+        // The exports are registered under their patterns, and then the imports are rewritten to these patterns.
         for (pattern, mut exports) in by_pattern {
             self.exports.insert(pattern, exports.remove(0));
         }
@@ -75,7 +77,7 @@ impl StackTree<'_> {
         self.scope(path, ValueSources::nothing(), |scope| {
             let pattern_for = |argument: &Value| {
                 let pattern = to_pattern(&computed_text(argument, scope)?)?;
-                self.export(path, &pattern).is_some().then_some(pattern)
+                self.export_of_other_stack(path, &pattern).is_some().then_some(pattern)
             };
 
             let mut template = scope.template.clone();
@@ -100,6 +102,7 @@ fn computed_text(expression: &Value, scope: &Scope<'_>) -> Option<Text> {
 
 /// Returns a pattern such as `${Api.ApiId}:Table`. Returns `None` if the name is known, has a secret, or waits for anything but resources.
 fn to_pattern(name: &Text) -> Option<ExportName> {
+    // A name without an unknown part needs no pattern.
     name.unknown()?;
     let parts = name.pieces().iter().map(|piece| match piece {
         Piece::Plain(text) => Some(text.clone()),
