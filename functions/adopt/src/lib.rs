@@ -37,6 +37,7 @@ const MARGIN: Duration = Duration::from_secs(10);
 struct Payload {
     action: Action,
     run: Run,
+    /// For each stack, its CloudFormation id and then the ids of its nested stacks.
     stacks: Vec<StackTreeIds>,
 }
 
@@ -101,6 +102,7 @@ async fn add_rollback_hint(error: Error, invocation: &Invocation, stacks: &[Stac
 
 /// Fails with a list of everything that prevents the adoption.
 async fn check_all(invocation: &Invocation, run: Run, stacks: &[StackTreeIds]) -> Result<Response> {
+    // The survey is what the run has found out about the stacks before it changes anything.
     let survey = invocation.runs.documents(&run).read::<Survey>().await?;
     let mut obstacles: Vec<Error> = survey.obstacles.iter().map(Cause::to_error).collect();
     obstacles.extend(invocation.cloudformation.obstacles_to_retention(&run, stacks, &survey.texts).await?);
@@ -116,6 +118,7 @@ async fn retain_all(invocation: &Invocation, run: &Run, stacks: Vec<StackTreeIds
     Ok(Response { status, run: retention.save().await? })
 }
 
+/// Deletes all stacks in CloudFormation, which retains their resources.
 async fn delete_all(invocation: &Invocation, run: Run, stacks: Vec<StackTreeIds>) -> Result<Response> {
     // The stacks that this invocation has updated.
     let mut updated = BTreeSet::new();
@@ -182,6 +185,7 @@ async fn delete(
     let record = invocation.state.records().tree(&key, &[]).await?.merged();
     let mut refusals = Vec::new();
     for (number, id) in stack.ids.iter().enumerate() {
+        // The first id is the root stack. Only its outputs can stay in a proxy stack.
         let kept_outputs = if number == 0 { stack.kept_outputs.as_slice() } else { &[] };
         match invocation
             .cloudformation

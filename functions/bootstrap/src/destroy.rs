@@ -46,16 +46,17 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
     };
 
     // A region may also have a bucket to which the handlers of custom resources send their responses.
-    let name = if storage.is_some() { invocation.settings.responses_bucket(region) } else { None };
-    let responses = match name.as_deref().map(|name| Bucket::for_responses(invocation, name, region)) {
-        Some(bucket) if bucket.is_own().await? => Some(bucket),
-        _ => None,
-    };
+    let responses_name = if storage.is_some() { invocation.settings.responses_bucket(region) } else { None };
+    let responses =
+        match responses_name.as_deref().map(|name| Bucket::for_responses(invocation, name, region)) {
+            Some(bucket) if bucket.is_own().await? => Some(bucket),
+            _ => None,
+        };
 
     // Describe what has to be deleted.
     if let Some(storage) = storage {
         if responses.is_some() {
-            to_delete.extend(name.iter().map(|name| format!("the bucket {name}")));
+            to_delete.extend(responses_name.iter().map(|name| format!("the bucket {name}")));
         }
 
         if created_by_cdkd.bucket {
@@ -67,7 +68,8 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         to_delete.push(format!("the setting that makes deploys in {region} use that storage"));
     }
 
-    let kept = storage.map(|storage| kept(created_by_cdkd, storage)).unwrap_or_default();
+    let kept =
+        storage.map(|storage| sentence_about_kept_storage(created_by_cdkd, storage)).unwrap_or_default();
     if payload.include_state_bucket {
         to_delete.push(format!("the state bucket {} with all versions", invocation.settings.state_bucket));
     }
@@ -96,6 +98,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         let assets = invocation.assets.bucket(&storage.bucket, region);
         let assets = (created_by_cdkd.bucket && assets.exists().await?).then_some(assets);
         for bucket in responses.into_iter().chain(assets) {
+            // `empty` deletes the objects, and returns `false` if the time ran out first.
             if !bucket.empty(has_time).await? {
                 return unfinished_response();
             }
@@ -143,7 +146,7 @@ async fn records_that_may_use(
 }
 
 /// Returns a sentence that names the storage that is kept, or an empty text if there is none.
-fn kept(made: MadeStorage, storage: &Storage) -> String {
+fn sentence_about_kept_storage(made: MadeStorage, storage: &Storage) -> String {
     let bucket = (!made.bucket).then(|| format!("the bucket {}", storage.bucket));
     let repository = (!made.repository).then(|| format!("the repository {}", storage.repository));
     let kept: Vec<String> = bucket.into_iter().chain(repository).collect();

@@ -21,6 +21,8 @@ const IN_FLIGHT: usize = 64;
 /// The maximum number of unreadable records that a response lists.
 const SHOWN: usize = 20;
 
+/// Describes the state bucket, counts its records by format version, and describes the asset storage of each
+/// region.
 pub(crate) async fn info(invocation: &Invocation) -> Result<Value> {
     let settings = &invocation.settings;
     let state = Bucket::for_state(invocation).await?;
@@ -106,6 +108,7 @@ async fn regions(invocation: &Invocation) -> Result<Vec<RegionInfo>> {
     Ok(regions)
 }
 
+/// Describes the asset storage of a region. Returns `None` if its marker is gone.
 async fn describe(invocation: &Invocation, region: &Region) -> Result<Option<RegionInfo>> {
     let Some(Marker { storage, created_at, .. }) = invocation.assets.read_marker(region).await? else {
         return Ok(None);

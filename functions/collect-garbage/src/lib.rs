@@ -82,7 +82,8 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     };
 
     let storage = &marker.storage;
-    invocation.assets.check_storage(&region, storage, true).await?;
+    let checks_repository = true;
+    invocation.assets.check_storage(&region, storage, checks_repository).await?;
     let Some(mut used) = invocation.garbage.used_hashes(margin).await? else {
         return Ok(json!({
             "message": "Not done yet: invoke the function again with the same payload. It continues from here.",
@@ -90,7 +91,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
         }));
     };
 
-    let assets = list(&invocation, &region, storage).await?;
+    let assets = list_assets(&invocation, &region, storage).await?;
     // A release (handing a stack back to CloudFormation) imports the stack there before cdkd deletes its record. The
     // records were read first, so at least one of the two sources shows the stack's assets.
     used.extend(invocation.cloudformation.users_of(&region, storage).await?.into_values().flatten());
@@ -103,18 +104,23 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let verdicts = if payload.dry_run {
         invocation.garbage.read_marks(&region).await?.update(&names(&unused), now)
     } else {
-        collect(&invocation, &region, storage, &unused, now, margin).await?
+        mark_and_delete(&invocation, &region, storage, &unused, now, margin).await?
     };
 
+    // The verdicts are in the order of `unused`, so they fill the gaps in `reasons` one by one.
     let mut verdicts = verdicts.into_iter();
     let reasons: Vec<Reason> =
         reasons.into_iter().filter_map(|reason| reason.or_else(|| verdicts.next())).collect();
-    report(&payload, &invocation, &region, &assets, &reasons).await
+    write_report(&payload, &invocation, &region, &assets, &reasons).await
 }
 
 /// Lists the assets in the bucket and the repository, if cdkd created them. Storage that existed before is never
 /// cleaned (requirement U2).
-async fn list(invocation: &Invocation, region: &Region, storage: &Storage) -> Result<Vec<StoredAsset>> {
+async fn list_assets(
+    invocation: &Invocation,
+    region: &Region,
+    storage: &Storage,
+) -> Result<Vec<StoredAsset>> {
     let made = invocation.assets.made_storage(region, storage).await?;
     let mut assets = Vec::new();
     if made.bucket {
@@ -139,7 +145,7 @@ fn names<'a>(assets: &[&'a StoredAsset]) -> Vec<&'a str> {
 }
 
 /// Marks unused assets, and deletes those that have been marked for a day. Returns for each asset what became of it.
-async fn collect(
+async fn mark_and_delete(
     invocation: &Invocation,
     region: &Region,
     storage: &Storage,
@@ -150,6 +156,8 @@ async fn collect(
     let names = names(unused);
     let mut undeleted_images = BTreeSet::new();
     loop {
+        // Each round updates the marks, and deletes one batch of the assets that are due. When time is short, the
+        // batch is empty, which ends the loop.
         let batch_limit = if invocation.time_left(margin).is_zero() { 0 } else { BATCH };
         let until = settings::now() + DELETE_TIMEOUT + GRACE_PERIOD;
         let mut verdicts = Vec::new();
@@ -160,6 +168,8 @@ async fn collect(
                 verdicts = marks.update(&names, now);
                 let due = unused.iter().zip(&verdicts).filter(|(_, verdict)| **verdict == Reason::Due);
                 batch = due.map(|(asset, _)| *asset).take(batch_limit).collect();
+
+                // This marks the batch as being deleted, so that a run which needs one of the assets waits.
                 marks.delete(batch.iter().map(|asset| asset.name.as_str()), until);
             })
             .await?;
@@ -202,7 +212,8 @@ async fn delete(
     let (images, objects): (Vec<&StoredAsset>, Vec<_>) = assets.iter().partition(|asset| asset.is_image);
     let objects = names(&objects);
     invocation.aws.store.remove_objects(&storage.bucket, &objects).await?;
-    // The index grows with each asset that was ever published. Images are too few to matter.
+    // Remove the objects from the index of published assets, which would otherwise grow forever. Images are too few
+    // to matter.
     let index = PublishedAssets::object_key(&storage.bucket);
     let forget = async |index: Option<&[u8]>| {
         let Some(before) = index.map(PublishedAssets::parse) else { return Ok(None) };
@@ -215,7 +226,7 @@ async fn delete(
 }
 
 /// Writes the report, and returns a summary of it.
-async fn report(
+async fn write_report(
     payload: &Payload,
     invocation: &Invocation,
     region: &Region,

@@ -38,10 +38,13 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     drop(reading);
 
     // Lambda versions and API deployments that keep an old secret value or hand-patched code until they are replaced.
-    let mut snapshots: Vec<ResourceAddress> = Vec::new();
+    let mut to_renew: Vec<ResourceAddress> = Vec::new();
     let mut live_models = Vec::new();
     // The resource states that change, or `None` for a resource that does not exist any more.
     let mut new_states: BTreeMap<&ResourceAddress, Option<ResourceState>> = BTreeMap::new();
+
+    // Work out the new state of each resource that has drifted. Several entries of `resources` may be parts of one
+    // resource, so each builds on `new_states`.
     for (resource, seen) in resources.iter().zip(seen) {
         let id = &resource.address;
         let resource_state = || new_states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
@@ -77,11 +80,13 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                 if !outdated.is_empty() && published_function(&records.record, id).is_some() {
                     // The resource is a Lambda version. The properties belong to its function, which already has the
                     // current values.
-                    snapshots.push(id.clone());
+                    to_renew.push(id.clone());
                     outdated.clear();
                 }
-                snapshots.extend(findings.has_frozen_patch.then(|| id.clone()));
-                snapshots.extend(showing(&records.record, id, &outdated));
+                to_renew.extend(findings.has_frozen_patch.then(|| id.clone()));
+
+                // Add the resources that are snapshots of the outdated properties.
+                to_renew.extend(showing(&records.record, id, &outdated));
 
                 if (!drifted.is_empty() || !outdated.is_empty())
                     && let Some(mut state) = resource_state()
@@ -98,7 +103,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     }
 
     // The mark makes the next deploy replace the version or the API deployment.
-    for address in &snapshots {
+    for address in &to_renew {
         let state = new_states.get(address).cloned().unwrap_or_else(|| records.record.resource(address));
         new_states.insert(address, state.map(|state| marked_for_renewal(&state, &records.record)));
     }
@@ -119,6 +124,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         .filter_map(|(id, _)| Some(((*id).to_owned(), records.record.resource(id)?.former_names()?)));
     let former_names: Vec<_> = deleted.collect();
 
+    // Write the changes to the journal and the record, and then the observations.
     let mut changes = Vec::new();
     for (address, state) in new_states {
         changes.push(match state {

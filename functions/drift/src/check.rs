@@ -31,6 +31,7 @@ use crate::reading::StackReading;
 /// How long before its time limit an invocation begins no further stack.
 const MARGIN: Duration = Duration::from_secs(15);
 
+/// Returns the error for a stack whose resources cannot all be read within one invocation.
 fn too_large(key: &RecordKey) -> Error {
     let message = format!(
         "the drift check of {key} could not read all resources within the time limit of the Lambda function `cdkd-drift`"
@@ -49,12 +50,12 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
     let Batch { execution, accept: accepts_drift, reads_per_second, stacks } =
         documents.read_part(&part, &batch.digest).await?;
     // An invocation that ran out of time has checked the first stacks.
-    let earlier = documents.read_own_part::<BatchResult>(&part).await?;
-    let mut checked = earlier.map(|earlier| earlier.checked).unwrap_or_default();
+    let earlier_result = documents.read_own_part::<BatchResult>(&part).await?;
+    let mut checked = earlier_result.map(|result| result.checked).unwrap_or_default();
     let rates = CallRates::with_limit(reads_per_second);
-    let values = SecretValues::new(invocation);
+    let secret_values = SecretValues::new(invocation);
     let first_unchecked = checked.len();
-    let others = OtherStacks::new(invocation);
+    let other_stacks = OtherStacks::new(invocation);
 
     // The time that is kept to write what was found.
     let reserve = (invocation.time_left(Duration::ZERO) / 5).min(Duration::from_secs(5));
@@ -64,13 +65,15 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
             break;
         }
 
-        let stack_check = Checker { invocation, run: &batch.run, key, rates: &rates, values: &values };
+        let stack_check = Checker { invocation, run: &batch.run, key, rates: &rates, values: &secret_values };
         let begun = system::now();
         let lock_deadline = settings::now() + if accepts_drift { LOCK_TIMEOUT } else { Duration::ZERO };
 
         // To accept drift, wait for a stack that another run is changing. A mere check reports it as busy.
         let mut stack = loop {
-            let result = system::timeout(invocation.time_left(reserve), stack_check.stack(&others)).await;
+            let result =
+                system::timeout(invocation.time_left(reserve), stack_check.compare_stack(&other_stacks))
+                    .await;
             let stack = match result {
                 Ok(Ok(stack)) => stack,
                 Ok(Err(error)) => CheckedStack::failed(key.clone(), &error),
@@ -132,7 +135,7 @@ impl Checker<'_> {
     }
 
     /// Compares the stack with its record, and updates its observations.
-    async fn stack(&self, others: &OtherStacks<'_>) -> Result<CheckedStack> {
+    async fn compare_stack(&self, others: &OtherStacks<'_>) -> Result<CheckedStack> {
         let mut checked = CheckedStack::new(self.key.clone());
         let records = self.invocation.state.records();
         let earlier_lock = records.read_lock(self.key).await?;
@@ -148,6 +151,7 @@ impl Checker<'_> {
         let reading = StackReading::begin(self, &record, &observations).await;
         let seen = reading.see_all(&resources, others).await;
 
+        // Build the next observations: drop the resources that have left the stack, and mask the secrets.
         let mut updated = observations.clone();
         updated.retain(&resources);
         updated.hide(&reading.secrets);

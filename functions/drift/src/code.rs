@@ -54,6 +54,7 @@ impl StackReading<'_> {
         Some(findings)
     }
 
+    /// Returns the client that reads the code of Lambda functions.
     pub fn functions(&self) -> FunctionCode<'_> {
         FunctionCode { aws: &self.checker.invocation.aws, region: &self.checker.key.region }
     }

@@ -25,6 +25,7 @@ pub(crate) enum Seen {
 pub(crate) struct Findings {
     /// The resource's properties as AWS returned them.
     pub model: Value,
+    /// The differences from the deployed properties, and other changes that do not count as drift.
     pub differences: Differences,
     /// The outdated texts that reverting the drift would update. For a Lambda version, these are texts of its function.
     pub outdated: Vec<OutdatedText>,
@@ -70,6 +71,7 @@ impl Findings {
     }
 }
 
+/// Returns the report entry for a resource that no longer exists.
 pub(crate) fn deleted(resource: &Resource) -> ChangedResource {
     ChangedResource { deleted: true, ..unchanged(resource) }
 }

@@ -34,6 +34,9 @@ const AT_ONCE: usize = 32;
 const RECHECK_DELAY: Duration = Duration::from_secs(2);
 
 /// One pass over the resources of a stack and of its nested stacks.
+///
+/// [`Self::begin`] prepares the pass, and [`Self::see_all`] carries it out. A *model* is a resource's properties as
+/// AWS returns them.
 pub(crate) struct StackReading<'r> {
     pub checker: &'r Checker<'r>,
     pub record: &'r Record,
@@ -101,7 +104,7 @@ impl<'r> StackReading<'r> {
     /// Returns what AWS has for each of the resources, in their order.
     pub async fn see_all(&self, resources: &[Resource], others: &OtherStacks<'_>) -> Vec<Seen> {
         let reads = resources.iter().map(|resource| async move {
-            let seen = self.see(resource, others).await;
+            let seen = self.read_and_compare(resource, others).await;
             seen.unwrap_or_else(|error| Seen::NotCompared(unreadable(resource, &error)))
         });
         let mut seen_resources = concurrently(AT_ONCE, reads).await;
@@ -144,14 +147,14 @@ impl<'r> StackReading<'r> {
     }
 
     /// Reads one resource, and compares it with the record.
-    async fn see(&self, resource: &Resource, others: &OtherStacks<'_>) -> Result<Seen> {
+    async fn read_and_compare(&self, resource: &Resource, others: &OtherStacks<'_>) -> Result<Seen> {
         let state = self.record.view(&resource.address);
         let schedule = state.and_then(Schedule::from_state);
-        let mut live_model = self.read(resource, schedule.as_ref()).await?;
+        let mut live_model = self.read_live_model(resource, schedule.as_ref()).await?;
         if live_model.is_none() {
             // Cloud Control may not find a new resource at once.
             system::sleep(RECHECK_DELAY).await;
-            live_model = self.read(resource, schedule.as_ref()).await?;
+            live_model = self.read_live_model(resource, schedule.as_ref()).await?;
         }
 
         let Some(mut model) = live_model else { return Ok(Seen::Deleted) };
@@ -166,6 +169,8 @@ impl<'r> StackReading<'r> {
 
         let schema = schema::lookup(&resource.type_name).unwrap_or_default();
         let earlier = self.observations.observed(resource);
+
+        // Compares the model after removing the list items that belong to the `listed` resources.
         let mut compare_without = |listed: &[Resource]| {
             without_other_resources(resource, &mut model, listed);
             compare(&schema, &with_lists_of_others(resource, listed).expected(earlier), earlier, &model)
@@ -176,6 +181,8 @@ impl<'r> StackReading<'r> {
         if concern_lists(&resource.type_name, &differences.deployed) {
             differences = compare_without(others.listed().await?);
         }
+
+        // Changes to the traffic of a Lambda alias are drift, unless CodeDeploy may have made them.
         count_moves_by_hand(self.record, &resource.address, &mut differences);
         self.secrets.hide_in(&mut differences);
 
@@ -188,7 +195,13 @@ impl<'r> StackReading<'r> {
         Ok(Seen::Exists(Box::new(findings)))
     }
 
-    async fn read(&self, resource: &Resource, schedule: Option<&Schedule>) -> Result<Option<Value>> {
+    /// Reads a resource from AWS. Returns `None` if it does not exist. `schedule` is set for an EventBridge
+    /// Scheduler schedule that Cloud Control cannot find.
+    async fn read_live_model(
+        &self,
+        resource: &Resource,
+        schedule: Option<&Schedule>,
+    ) -> Result<Option<Value>> {
         let Checker { invocation, key, rates, .. } = self.checker;
         let region = &key.region;
         let cloud = invocation.aws.cloud_control.for_region(region);

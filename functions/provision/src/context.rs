@@ -49,13 +49,17 @@ pub(crate) fn rate(provider: ProviderKind, type_name: &ResourceType) -> &str {
     }
 }
 
+/// What the providers of one invocation share. In its methods, an `Address` identifies a resource in AWS, and a
+/// `Sent` is the call that a response belongs to.
 pub(crate) struct Context<'s> {
     pub session: &'s Session,
     /// The invocation with the role of the stack.
     pub acting: Invocation,
     /// The client of Cloud Control for the region of the stack.
     pub cloud: Rc<CloudControl>,
+    /// The client for direct calls to the APIs of services.
     pub services: Rc<ServiceApis>,
+    /// The stack's state record in memory. The engine changes it, and the session saves it.
     pub record: RefCell<Record>,
     /// The time that is kept free at the end of the invocation, to save the records.
     pub margin: Duration,
@@ -122,10 +126,11 @@ impl<'s> Context<'s> {
         let sent = settings::now();
         let response = request.await;
         self.note_rate(rate, sent, &response);
-        self.secrets.gated(response, |progress| self.masked(progress, call))
+        self.secrets.mask_response(response, |progress| self.masked(progress, call))
     }
 
-    /// Masks the secrets in the message and the model of a response. A model that cannot be masked is left out, and read later.
+    /// Masks the secrets in the message and the model of a response. A model that cannot be masked is left out, and
+    /// read later.
     pub fn masked(&self, mut progress: Progress, call: Option<Sent<'_>>) -> Progress {
         if let Some(model) = progress.model.take()
             && let Some(call) = call
@@ -134,7 +139,7 @@ impl<'s> Context<'s> {
             progress.model =
                 Some(self.masked_model(model, Address::from_call(call, progress.identifier.as_ref())));
         }
-        self.secrets.status(progress)
+        self.secrets.mask_status(progress)
     }
 
     /// Masks the secrets in a model, so that it can be stored.
@@ -142,7 +147,7 @@ impl<'s> Context<'s> {
         if self.secrets.is_empty() {
             return model;
         }
-        self.secrets.model(&model, address.type_name, &self.flow(address))
+        self.secrets.mask_model(&model, address.type_name, &self.flow(address))
     }
 
     /// Returns which secrets can have reached a resource.
@@ -156,6 +161,8 @@ impl<'s> Context<'s> {
         if let Some(name) = address.state.and_then(ResourceState::attribute_store) {
             return name.to_owned();
         }
+
+        // The name is unique to the call. Without a call, it is unique to this session.
         let call = address.call.map(|call| call.client_token.as_str()).or_else(|| address.state?.response());
         attribute_store::name(&format!(
             "{} {} {}",
@@ -168,10 +175,11 @@ impl<'s> Context<'s> {
     /// Reads a resource from AWS, and masks its secrets. Returns `None` if the resource does not exist.
     pub async fn read(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {
         let response = self.read_unmasked(address).await;
-        self.secrets.gated(response, |model| model.map(|model| self.masked_model(model, address)))
+        self.secrets.mask_response(response, |model| model.map(|model| self.masked_model(model, address)))
     }
 
-    /// See [`Host::compare_live_forms`](cdkd_core::lifecycle::Host::compare_live_forms).
+    /// Reads the resource, if there is one, to decide whether `values` with secrets have changed. See
+    /// [`Host::compare_live_forms`](cdkd_core::lifecycle::Host::compare_live_forms).
     pub async fn compare_live_forms(
         &self,
         address: Option<Address<'_>>,
@@ -180,7 +188,7 @@ impl<'s> Context<'s> {
     ) -> Result<Vec<Comparison>> {
         let mut model = Value::Null;
         if let Some(address) = address {
-            match self.secrets.gated(self.read_unmasked(address).await, |model| model) {
+            match self.secrets.mask_response(self.read_unmasked(address).await, |model| model) {
                 Ok(found) => model = found.unwrap_or_default(),
                 Err(refused) if refused.is_retryable() => return Err(refused.error),
                 // A role may be allowed to update a resource that it cannot read. The comparison then uses only the

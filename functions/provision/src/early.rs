@@ -39,6 +39,7 @@ pub(crate) struct Round<'r> {
     invocation: &'r Invocation,
     run: &'r Run,
     plan: EarlyPlan,
+    /// The progress of the producers, as it was last read.
     producers: RefCell<Producers>,
     /// What follows this round. This is `None` until the round is over.
     next: Cell<Option<NextStep>>,
@@ -54,7 +55,7 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
     let mut is_done = true;
     if !round.plan.ready.is_empty() {
         // Check all earlier stacks first. One that failed before this stack started rolls back without waiting for it.
-        round.read(&config.before(&stack.key()).into_iter().collect()).await?;
+        round.poll_producers(&config.before(&stack.key()).into_iter().collect()).await?;
         if round.next.get() != Some(NextStep::Turn) {
             let worked;
             (worked, stack) =
@@ -63,13 +64,15 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
         }
     }
 
+    // After the last round, only the stack's turn can follow. After any other, wait for the producers.
     if is_done && round.plan.is_last() {
         round.next.set(Some(NextStep::Turn));
     }
     if is_done && round.next.get().is_none() {
-        let _in_time = system::timeout(invocation.time_left(margin), round.watch()).await;
+        let _in_time = system::timeout(invocation.time_left(margin), round.poll_until_over()).await;
     }
 
+    // `Outdated` makes the state machine plan another round, and `More` makes it invoke this function again.
     let status = match round.next.get() {
         Some(NextStep::Turn) => Status::Done,
         Some(NextStep::Round) => Status::Outdated,
@@ -80,7 +83,7 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
 
 impl Round<'_> {
     /// Reads the progress of the given stacks, and decides from it whether the round is over.
-    async fn read(&self, keys: &BTreeSet<RecordKey>) -> Result<()> {
+    async fn poll_producers(&self, keys: &BTreeSet<RecordKey>) -> Result<()> {
         let mut producers = self.producers.borrow().clone();
         self.invocation
             .runs
@@ -93,13 +96,13 @@ impl Round<'_> {
     }
 
     /// Reads the producers until the round is over.
-    async fn watch(&self) {
+    async fn poll_until_over(&self) {
         let keys = self.plan.start.watched();
         let since = settings::now();
         loop {
             let waited = system::since(since);
             system::sleep((waited / 50).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
-            if let Err(error) = self.read(&keys).await {
+            if let Err(error) = self.poll_producers(&keys).await {
                 tracing::warn!(
                     error = error.message(),
                     "the progress of the stack's dependencies could not be read, so the stack \
@@ -119,13 +122,14 @@ impl Round<'_> {
         let session = host.exports.session;
         let inputs = self.invocation.runs.documents(self.run).inputs(config, &session.key).await?;
         let stack_id = note_stack_id(host).await;
-        let plan = steps_of(&self.plan)?.into_plan();
+        let plan = plan_of_round(&self.plan)?.into_plan();
         let planned = PlannedStack::new(plan, inputs, &self.invocation.settings.account, &stack_id)?;
         let tree = planned.tree()?;
         let options = deploy_options(session, config)?;
         let creating = Box::pin(engine.create_early(&tree, &planned.plan, &self.plan.ready, &options));
-        let end = match future::select(creating, pin!(self.watch())).await {
+        let end = match future::select(creating, pin!(self.poll_until_over())).await {
             Either::Left((end, _)) => end?,
+            // The round is over while creates are still under way.
             Either::Right(((), creating)) => {
                 engine.interrupt();
                 creating.await?
@@ -135,7 +139,7 @@ impl Round<'_> {
     }
 }
 
-fn steps_of(round: &EarlyPlan) -> Result<PlanDocument> {
+fn plan_of_round(round: &EarlyPlan) -> Result<PlanDocument> {
     round.plan.clone().ok_or_else(|| {
         Error::new(
             Code::InternalError,
@@ -148,6 +152,7 @@ fn steps_of(round: &EarlyPlan) -> Result<PlanDocument> {
 /// The rollback of a stack in a run with early creates. It starts after later stacks have rolled back their early
 /// creates.
 pub(crate) struct Rollback {
+    /// The error with which the stack ends.
     error: Error,
     /// The state in which the stack ends if the rollback succeeds.
     outcome: UnfinishedState,
@@ -177,6 +182,8 @@ impl Rollback {
 
     /// Returns the result at once if the stack has nothing to roll back. This avoids assuming the stack's role, which a
     /// failed producer may not have created.
+    ///
+    /// `is_empty` says whether the stack's record is empty.
     pub fn without_calls(&self, session: &Session, is_empty: bool) -> Option<Worked> {
         let is_untouched = is_empty && session.found.open.is_empty() && !self.has_had_turn();
         is_untouched.then(|| Worked::Failed(self.error.clone(), self.outcome))
@@ -187,6 +194,8 @@ impl Rollback {
         self.outcome == UnfinishedState::RolledBack
     }
 
+    /// Rolls the stack back, unless the deploy has switched rollbacks off or a later stack still needs it. The
+    /// result is `Worked::Failed` even if the rollback succeeds, because the deploy has failed.
     pub async fn work(
         &self,
         engine: &Engine<'_>,

@@ -28,6 +28,7 @@ pub(crate) struct Exports<'a> {
     pub session: &'a Session,
     /// The record as the steps have left it so far.
     pub record: &'a RefCell<Record>,
+    /// Saves the records. `record` is copied into it before each save.
     pub records: Mutex<StackRecordStore>,
     /// The time that is kept free at the end of the invocation.
     pub margin: Duration,
@@ -56,6 +57,7 @@ impl Exports<'_> {
         Box::pin(self.retract(&step.exports)).await
     }
 
+    /// Runs the handshake that withdraws the exports `names`. `stacks_of_run` are not treated as other stacks.
     async fn withdraw(
         &self,
         names: &[ExportName],
@@ -85,6 +87,7 @@ struct Withdrawal<'a> {
 impl EffectHandler for Withdrawal<'_> {
     fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
         Box::pin(async move {
+            // Only `Save` and `Index` concern this stack's own records.
             let Effect::Save { draft, .. } = effect else {
                 let Effect::Index(_) = effect else { return self.others.carry_out(effect).await };
                 self.records.lock().await.index().await;
@@ -93,6 +96,8 @@ impl EffectHandler for Withdrawal<'_> {
 
             let mut records = self.records.lock().await;
             records.record = self.record.borrow().clone();
+
+            // `Intent` marks the exports as going away. `Found` undoes that after a refusal.
             match draft {
                 Draft::Intent => withdraw_held(&mut records, self.names),
                 Draft::Found => republish_held(&mut records, self.names),

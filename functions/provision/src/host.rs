@@ -55,13 +55,18 @@ use crate::providers::temporary_stack::TemporaryStackProvider;
 /// How many records of other stacks are held at once.
 const IN_MEMORY: usize = 128;
 
+/// The engine's access to AWS for one stack and one invocation.
 pub(crate) struct AwsHost<'s> {
     context: &'s Context<'s>,
+    /// Writes the stack's records when its exports or its proxy stack change.
     pub exports: Exports<'s>,
     /// The other stacks of the run.
     neighbours: Vec<RecordKey>,
+    /// Checks the rollback alarms of the deploy.
     watch: Watch<'s>,
+    /// Checks that macros give the same result with real values as with placeholders.
     macros: ConfirmedMacros,
+    /// The values that this stack has passed to later stacks for their early creates.
     offered: OfferedValues,
     service: ServiceProvider<'s>,
     cloud_control: CloudControlProvider<'s>,
@@ -238,7 +243,7 @@ impl Host for AwsHost<'_> {
     }
 
     fn readable(&self, properties: Node) -> Pending<'_, Result<Node>> {
-        Box::pin(self.context.secrets.readable(properties))
+        Box::pin(self.context.secrets.only_readable_properties(properties))
     }
 
     fn look_up<'a>(&'a self, lookups: &'a Lookups) -> Pending<'a, Result<bool>> {
@@ -272,9 +277,10 @@ impl Host for AwsHost<'_> {
         reach: Reach,
         visit: &'a mut dyn FnMut(&RecordKey, &Record),
     ) -> Pending<'a, Result<()>> {
-        let Session { invocation, run, key: own, .. } = self.context.session;
+        let Session { invocation, run, key: own_key, .. } = self.context.session;
         let is_destroy = run.operation == RunOperation::Destroy;
         Box::pin(async move {
+            // The search covers only the other stacks of this run. In a destroy, all of them go too.
             if reach == Reach::Run {
                 if is_destroy {
                     return Ok(());
@@ -291,7 +297,7 @@ impl Host for AwsHost<'_> {
             // The search covers the whole account. The other stacks of a destroy may be skipped, because they go too.
             let skips_neighbours = is_destroy && reach == Reach::StackCatalog;
             let is_other =
-                |root: RecordKey| root != *own && !(skips_neighbours && self.neighbours.contains(&root));
+                |root: RecordKey| root != *own_key && !(skips_neighbours && self.neighbours.contains(&root));
             let keys = invocation.catalog.list().await?.into_keys();
             let keys: Vec<_> = keys.filter(|key| is_other(root_stack_of(key))).collect();
             for keys in keys.chunks(IN_MEMORY) {

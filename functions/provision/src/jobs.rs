@@ -29,11 +29,13 @@ pub(crate) enum Job<'j> {
     Recover,
     /// Creates resources while the stack's dependencies are still deploying.
     CreateEarly(&'j early::Round<'j>),
+    /// Creates, updates and replaces resources.
     Apply,
     /// Rolls back early creates, or an apply whose rollback had to wait for later stacks.
     RollBack(early::Rollback),
     /// Rolls back after an alarm or a cancellation.
     FinishRollback(RollbackExtent),
+    /// Copies the stack's published exports to its proxy stack.
     PublishProxy,
     /// Deletes resources: the obsolete ones in a deploy, and all in a destroy.
     CleanUp,
@@ -107,6 +109,7 @@ async fn apply(
         exports.note_kept_id().await?;
     }
 
+    // This future does nothing until it is awaited, so the proxy stack is prepared first.
     let applying = Box::pin(engine.apply(&tree, plan, &options));
     let Some(proxy) = &plan.proxy else { return applying.await };
 
@@ -189,6 +192,8 @@ async fn delete_left_over(
     }
 
     let plan = &planned.plan;
+
+    // Some exports had to stay visible until now. They are withdrawn before their resources are deleted.
     exports.withdraw_held(stack, &plan.coordination.exports_kept_until_clean_up).await?;
 
     let options = deploy_options(exports.session, config)?;
@@ -215,11 +220,13 @@ async fn publish_proxy(
     }
 
     if let Some(proxy) = &planned.plan.proxy {
-        Box::pin(host.exports.publish_proxy(&planned.plan, proxy, matches!(job, Job::CleanUp))).await?;
+        let cleans_up = matches!(job, Job::CleanUp);
+        Box::pin(host.exports.publish_proxy(&planned.plan, proxy, cleans_up)).await?;
     }
     Ok(planned)
 }
 
+/// Returns the options with which the engine deploys this stack.
 pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployOptions<'a>> {
     let Session { run, key, found, .. } = session;
     let deploy = config.deploy()?;

@@ -17,6 +17,9 @@
 //!
 //! The *journal* is the stack's write-ahead log of AWS calls. *Producers* are the stacks that a stack depends on. A
 //! *proxy stack* is a small CloudFormation stack that offers the stack's exports to stacks that CloudFormation manages.
+//!
+//! A resource is *passive* if it does nothing until others use it, and can be deleted again. A *move* gives a
+//! resource another logical id or stack.
 
 mod alarm_monitoring;
 mod cancellation;

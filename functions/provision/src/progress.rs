@@ -19,9 +19,11 @@ use tokio::sync::OnceCell;
 /// next.
 const INTERVAL: Duration = Duration::from_secs(2);
 
+/// Writes the progress of one invocation. [`Self::follow`] wraps the work, and [`Self::end`] the final save.
 pub(crate) struct Reporter<'r> {
     session: &'r Session,
     log: &'r StepLog,
+    /// Whether this invocation has written the document at least once.
     is_written: Cell<bool>,
     /// The previous invocation's document, if its steps are to stay listed. It is read at the first write.
     earlier: OnceCell<Option<Progress>>,
@@ -43,17 +45,18 @@ impl<'r> Reporter<'r> {
         }
     }
 
+    /// Writes the progress whenever it has changed, until the future is dropped.
     async fn keep_writing(&self) -> Infallible {
-        let mut last = self.now();
+        let mut last = self.current_progress();
         loop {
             system::sleep(INTERVAL).await;
-            let now = self.now();
+            let current = self.current_progress();
             // Unchanged progress is still written once if a step is running, because that step may have begun before
             // the first poll.
-            let is_up_to_date = now == last && (self.is_written.get() || now.running.is_empty());
+            let is_up_to_date = current == last && (self.is_written.get() || current.running.is_empty());
             if !is_up_to_date {
-                self.write(now.clone()).await;
-                last = now;
+                self.write(current.clone()).await;
+                last = current;
             }
         }
     }
@@ -65,7 +68,7 @@ impl<'r> Reporter<'r> {
             return save.await;
         }
         // The save takes the finished steps out of the log.
-        let last = self.now();
+        let last = self.current_progress();
         match future::select(pin!(save), pin!(self.write(last))).await {
             Either::Left((saved, write)) => {
                 if waits_next {
@@ -77,7 +80,7 @@ impl<'r> Reporter<'r> {
         }
     }
 
-    fn now(&self) -> Progress {
+    fn current_progress(&self) -> Progress {
         self.log.progress(&self.session.run.execution)
     }
 

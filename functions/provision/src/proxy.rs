@@ -4,6 +4,9 @@
 //!
 //! A deploy calls `open_proxy` before the apply, `publish_proxy` after it, and `close_proxy` after the deletes. All
 //! methods are idempotent, because every invocation of a phase repeats them.
+//!
+//! A `Proxy` is the content of the proxy stack. `ProxyStack::change` takes a function from the present content to
+//! the next one, and makes CloudFormation apply the difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,13 +66,13 @@ impl Exports<'_> {
 
     /// Before an apply: takes out the exports that change, and adds the imports.
     pub async fn open_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
-        let before = self.record.borrow().proxy();
-        if !before.has_any() {
+        let earlier_settings = self.record.borrow().proxy();
+        if !earlier_settings.has_any() {
             self.proxy().check().await?;
         }
         // The record says first that there may be a proxy stack, so that a later run finds it if this one
         // dies.
-        self.note_proxy(before.or(proxy.settings)).await?;
+        self.note_proxy(earlier_settings.or(proxy.settings)).await?;
         let held_imports = proxy.settings.imports.then_some(&plan.imports.foreign_exports);
         let imports = held_imports.into_iter().flatten();
         let change = |present: &Proxy| {
@@ -79,14 +82,16 @@ impl Exports<'_> {
         };
 
         let outputs = self.proxy().change(&change).await?;
-        // A value may have changed before the import began to protect it. CloudFormation may garble letters outside of ASCII.
+        // The proxy stack shows each import as an output. Compare it with the plan, because the value may have
+        // changed before the import began to protect it. CloudFormation may garble non-ASCII values, so those are
+        // skipped.
         for (name, planned) in imports.clone().filter(|(_, planned)| planned.value.is_ascii()) {
-            let held = outputs
+            let import_output = outputs
                 .as_array()
                 .into_iter()
                 .flatten()
                 .find(|output| output["OutputKey"] == output_of_import(name));
-            if held.is_none_or(|held| held["OutputValue"] != planned.value) {
+            if import_output.is_none_or(|output| output["OutputValue"] != planned.value) {
                 let message = format!("the CloudFormation export `{name}` changed after this deploy read it");
                 return Err(Error::new(Code::ProducerBeingDestroyedError, message)
                     .hint("deploy again to use the new value"));
@@ -133,6 +138,8 @@ impl Exports<'_> {
                 return self.proxy().change(&|_| Proxy::default()).await.map(drop);
             }
 
+            // Rebuild the records as they were when the run began: only the exports that were withdrawn then stay
+            // withdrawn.
             let begun =
                 self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
             let as_before = |(path, record): (&StackPath, &Record)| {

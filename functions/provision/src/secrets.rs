@@ -4,6 +4,9 @@
 //!
 //! Masking needs the value. If a secret can no longer be read, AWS messages are hidden entirely, and most properties of
 //! the affected models (a resource's properties as AWS returns them) are masked.
+//!
+//! A `Node` is a JSON-like value in which secrets are still references. A `SecretFlow` says which secrets can have
+//! reached a resource.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -44,13 +47,14 @@ impl Secrets {
         self.reader.is_empty() && !self.has_unreadable_secret()
     }
 
+    /// Whether AWS may repeat a secret that cdkd cannot read, and so cannot recognize.
     pub fn has_unreadable_secret(&self) -> bool {
         self.sent_unreadable.get() || !self.unreadable_by_type.borrow().is_empty()
     }
 
     /// Returns only the properties whose secrets can be read. A custom resource handler gets them as the old properties
     /// in an update or delete.
-    pub async fn readable(&self, properties: Node) -> Result<Node> {
+    pub async fn only_readable_properties(&self, properties: Node) -> Result<Node> {
         let Node::Map(properties) = properties else { return Ok(properties) };
         let mut readable = IndexMap::new();
         for (name, value) in properties {
@@ -82,6 +86,8 @@ impl Secrets {
         if !schema::is_custom(type_name) {
             return Ok(());
         }
+
+        // The handler gets the references as plain text. Find the secrets that this text refers to.
         for secret in placeholders::lift(&sent.clone().into_preview(), None).secrets() {
             self.reader.try_read([secret]).await?;
         }
@@ -114,7 +120,11 @@ impl Secrets {
     }
 
     /// Masks secrets in a response: `mask` handles a successful one, and the messages of a refusal are masked here.
-    pub fn gated<T>(&self, response: ProviderResult<T>, mask: impl FnOnce(T) -> T) -> ProviderResult<T> {
+    pub fn mask_response<T>(
+        &self,
+        response: ProviderResult<T>,
+        mask: impl FnOnce(T) -> T,
+    ) -> ProviderResult<T> {
         response.map(mask).map_err(|mut refused| {
             if refused.error.message().contains(&refused.message) {
                 let message = self.redacted(refused.error.message());
@@ -126,7 +136,7 @@ impl Secrets {
     }
 
     /// Masks the secrets in the message of a request.
-    pub fn status(&self, mut progress: Progress) -> Progress {
+    pub fn mask_status(&self, mut progress: Progress) -> Progress {
         if let Status::Failed { message, .. } = &mut progress.status {
             *message = self.redacted(message);
         }
@@ -135,15 +145,21 @@ impl Secrets {
 
     /// Returns the `Data` of a custom resource response in a form that can be stored. The handler responds only once,
     /// so secrets in the data are moved to a separate secret (the attribute store).
-    pub async fn data(&self, data: Value, flow: &SecretFlow, response: &Response<'_>) -> Result<Value> {
+    pub async fn conceal_data(
+        &self,
+        data: Value,
+        flow: &SecretFlow,
+        response: &Response<'_>,
+    ) -> Result<Value> {
         if self.sent_unreadable.get() && !flow.given.is_empty() && data.get(NO_ECHO).is_none() {
-            return Ok(self.model(&data, "", flow));
+            // The data is not the model of a resource type, so no type name applies.
+            return Ok(self.mask_model(&data, "", flow));
         }
         self.reader.conceal_data(data, flow, response).await
     }
 
     /// Returns a model in a form that can be stored. Its secrets are masked, and are read again when needed.
-    pub fn model(&self, model: &Value, type_name: &str, flow: &SecretFlow) -> Value {
+    pub fn mask_model(&self, model: &Value, type_name: &str, flow: &SecretFlow) -> Value {
         let on_record = self.unreadable_by_type.borrow().get(type_name).cloned().unwrap_or_default();
         if flow.given.is_empty() || !self.sent_unreadable.get() && on_record.is_empty() {
             return self.reader.redactor_for(flow).value(model, None);
@@ -169,12 +185,13 @@ impl Secrets {
 
     /// Returns the body of a call with the plaintexts of its secrets, which exists only in memory and for
     /// this call. A resource may expect a secret as a number or a boolean.
-    pub fn live(&self, intent: &Intent) -> Result<Plaintext> {
+    pub fn body_with_plaintexts(&self, intent: &Intent) -> Result<Plaintext> {
         let node = Node::from_document(&intent.body)?;
         let schema = if node.secrets().is_empty() { None } else { schema::lookup(&intent.type_name) };
         self.reader.body(&node, &intent.versions, |body| {
             let Some(schema) = schema else { return };
             match body {
+                // The body of an update is a JSON Patch. Each value is converted as the property that it sets.
                 Value::Array(operations) => {
                     for operation in operations {
                         let Some(name) = schema::patched(operation) else { continue };

@@ -59,6 +59,8 @@ pub(crate) async fn in_session(
         }
 
         let acting = Box::pin(assume_role(session, &config, job, &mut records)).await?;
+
+        // Set up the engine, and run the job while its progress is reported.
         let context = Context::new(session, acting, records.record.clone(), margin);
         let host = AwsHost::new(&context, records, &config);
         let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found);
@@ -82,14 +84,15 @@ pub(crate) async fn in_session(
         }
     });
 
+    // Nothing above has run yet. While it runs, the stack's plan is fetched ahead. A recovery needs no plan.
     let worked = match job {
         Job::Recover => worked.await,
         _ => documents.while_reading_ahead(stack, |name| name == PlanDocument::NAME, Box::pin(worked)).await,
     };
 
     // The outer result is that of the session and the save, and the inner one that of the work.
-    let (worked, journal) = worked?;
-    let (worked, stack) = worked?;
+    let (result_of_work, journal) = worked?;
+    let (worked, stack) = result_of_work?;
     Ok((worked, stack.with_journal(journal)))
 }
 
@@ -128,6 +131,7 @@ async fn assume_role(
     let has_new_ownership =
         stack_config.is_ok_and(|config| note_first_ownership(records, config, &session.stack_id));
 
+    // `role::note` and `note_first_ownership` change the record in memory, and return whether it has to be saved.
     if role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
         records.save().await?;
     }
@@ -164,11 +168,14 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
     let merge = |mut earlier: Done, now: Done| {
         earlier.steps.extend(now.steps);
         earlier.failed.extend(now.failed);
-        (earlier, true)
+        let must_write = true;
+        (earlier, must_write)
     };
-    Ok(documents.write_once(stack, &name, done, merge).await?.1)
+    let (_, stack_with_digest) = documents.write_once(stack, &name, done, merge).await?;
+    Ok(stack_with_digest)
 }
 
+/// Returns the engine's time limit, and the facts that decide through which API it provisions resources.
 fn engine_settings(context: &Context<'_>, config: &RunConfig, job: &Job<'_>) -> Settings {
     let Session { key, nonce, .. } = context.session;
     let invocation = &context.acting;

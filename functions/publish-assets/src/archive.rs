@@ -16,7 +16,7 @@ use futures::stream::{self, LocalBoxStream};
 use crate::Publishing;
 use crate::source::SourceFile;
 use crate::transcoder::broken;
-use crate::work::piecemeal;
+use crate::work::split_into_reads;
 
 /// The minimum size of a range request, so that many small reads share one.
 const WINDOW: u64 = 64 << 10;
@@ -36,6 +36,7 @@ pub(crate) struct ArchiveReader<'a> {
     window: Vec<u8>,
 }
 
+/// How the bytes of the file are obtained.
 enum Access<'a> {
     /// The content is not compressed, and begins at this offset of the object.
     Ranges(u64),
@@ -44,8 +45,9 @@ enum Access<'a> {
 
 /// A compressed file, which can only be read from its beginning to its end.
 struct Stream<'a> {
+    /// The compressed bytes, fetched from S3 piece by piece.
     pieces: LocalBoxStream<'a, Result<Vec<u8>>>,
-    /// The piece that is being processed, and how many of its bytes have been.
+    /// The piece that is being decompressed, and how many of its bytes are done.
     piece: (Vec<u8>, usize),
     decoder: Decoder,
 }
@@ -59,6 +61,7 @@ struct Decoder {
     left: u64,
 }
 
+/// Whether the image archive itself is compressed.
 enum Compression {
     /// The first bytes have not been read yet.
     Unknown,
@@ -67,6 +70,7 @@ enum Compression {
 }
 
 impl<'a> ArchiveReader<'a> {
+    /// Opens a file. Its first bytes show whether it is compressed, which decides how it is read.
     pub async fn open(publishing: &'a Publishing<'a>, file: &'a SourceFile) -> Result<Self> {
         let fetch = |len| publishing.source.fetch(publishing.invocation, file, file.offset, len);
         let beginning = fetch(WINDOW.min(file.len)).await?;
@@ -75,7 +79,7 @@ impl<'a> ArchiveReader<'a> {
         let is_deflated = file.entry.as_ref().is_some_and(|entry| entry.method == Method::Deflated);
         let content = beginning.get(usize::try_from(header_len).unwrap_or(usize::MAX)..).unwrap_or_default();
         let access = if is_deflated || is_gzip(content) {
-            let pieces = piecemeal(0, file).into_iter().map(move |piece| {
+            let pieces = split_into_reads(0, file).into_iter().map(move |piece| {
                 publishing.source.fetch(publishing.invocation, file, piece.offset, piece.len)
             });
 
@@ -110,7 +114,7 @@ impl<'a> ArchiveReader<'a> {
     pub async fn read(&mut self, range: Range<u64>) -> Result<Vec<u8>> {
         let length = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
         match &mut self.access {
-            Access::Ranges(content) => {
+            Access::Ranges(content_offset) => {
                 let end = self.start + self.window.len() as u64;
                 if range.start < self.start || range.end > end {
                     let left = self.file.size().saturating_sub(range.start);
@@ -119,7 +123,9 @@ impl<'a> ArchiveReader<'a> {
                     let invocation = self.publishing.invocation;
                     self.window = match wanted {
                         0 => Vec::new(),
-                        _ => source.fetch(invocation, self.file, *content + range.start, wanted).await?,
+                        _ => {
+                            source.fetch(invocation, self.file, *content_offset + range.start, wanted).await?
+                        }
                     };
                     self.start = range.start;
                 }
@@ -137,6 +143,7 @@ impl<'a> ArchiveReader<'a> {
             }
         }
 
+        // The window now has the range, or as much of it as the file has.
         let from = usize::try_from(range.start.saturating_sub(self.start)).unwrap_or(usize::MAX);
         let rest = self.window.get(from..).unwrap_or_default();
         Ok(rest.get(..length).unwrap_or(rest).to_vec())
@@ -165,6 +172,7 @@ impl Stream<'_> {
 impl Decoder {
     /// Decompresses `piece`, and appends the result to `content`.
     fn decode(&mut self, piece: &[u8], content: &mut Vec<u8>) -> std::io::Result<()> {
+        // The fetched bytes may go on beyond the end of the zip entry.
         let own_len = usize::try_from(self.left).unwrap_or(usize::MAX).min(piece.len());
         let piece = piece.get(..own_len).unwrap_or(piece);
         self.left -= own_len as u64;

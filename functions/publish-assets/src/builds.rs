@@ -52,7 +52,7 @@ impl<'a> Builds<'a> {
 
     /// Builds an image, which the builder pushes to its repository.
     pub async fn build(&self, image: &Image, account: &str, source: &ImageBuild) -> Result<(), Stop> {
-        let Some(builder) = &self.builder else { return Err(no_builder(image).into()) };
+        let Some(builder) = &self.builder else { return Err(no_builder_error(image).into()) };
         let name = &image.name;
         let host = registry_host(account, &image.region);
         let reference = format!("{host}/{}:{}", name.repository, name.tag);
@@ -72,7 +72,7 @@ impl<'a> Builds<'a> {
                 BuildStatus::Succeeded => return Ok(()),
                 BuildStatus::Failed(why) => {
                     let lines = builder.last_lines(&build).await;
-                    return Err(failed(image, &build, reason(&lines).unwrap_or(why), &lines).into());
+                    return Err(build_failed(image, &build, reason(&lines).unwrap_or(why), &lines).into());
                 }
                 BuildStatus::Running if self.publishing.is_out_of_time() => {
                     self.running.set(true);
@@ -85,7 +85,8 @@ impl<'a> Builds<'a> {
         }
     }
 
-    /// Uploads the folder of the Dockerfile, and starts a build.
+    /// Uploads the folder of the Dockerfile, and starts a build. `reference` is the full name of the image, and
+    /// `host` is its registry.
     async fn start(
         &self,
         builder: &ImageBuilder,
@@ -97,6 +98,8 @@ impl<'a> Builds<'a> {
         let settings = &self.publishing.invocation.settings;
         let own_host = registry_host(settings.account.as_str(), &settings.region);
         let input = build_input(image, source, reference, &format!("{own_host}/{CACHE}"))?;
+
+        // The build context is uploaded like a zipped file asset.
         let folder = File {
             id: image.id.clone(),
             name: image.title.clone(),
@@ -152,7 +155,7 @@ fn folder_key(invocation: &Invocation, image: &Image) -> String {
     format!("builds/{}/{}/{}.zip", invocation.request_id, image.region, image.name.tag)
 }
 
-fn no_builder(image: &Image) -> Error {
+fn no_builder_error(image: &Image) -> Error {
     let name = &image.name;
     Error::new(
         Code::UnsupportedAsset,
@@ -167,7 +170,7 @@ fn no_builder(image: &Image) -> Error {
     )
 }
 
-fn failed(image: &Image, build: &Build, why: &str, lines: &[String]) -> Error {
+fn build_failed(image: &Image, build: &Build, why: &str, lines: &[String]) -> Error {
     Error::new(
         Code::ImageBuildFailed,
         format!("the container image `{}` could not be built: {why}", image.title),

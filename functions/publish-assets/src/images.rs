@@ -4,6 +4,9 @@
 //! 2. Another repository of the registry has the image. Its layers are shared or copied.
 //! 3. The assembly has an archive of the image. Its layers are uploaded.
 //! 4. The assembly has a `Dockerfile`. The image is built in the account ([`crate::builds`]).
+//!
+//! `Images::missing` finds the images that ECR lacks, and `Images::publish` publishes them. A *blob* is a layer or
+//! the configuration of an image. The *index* is cdkd's list of the assets that it has published.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +53,7 @@ pub(crate) struct Images<'a> {
     publishing: &'a Publishing<'a>,
     /// The registries by region and account.
     registries: BTreeMap<(Region, String), ImageRegistry>,
+    /// The three semaphores enforce the limits `ARCHIVES`, `SHARED` and `UPLOADS`.
     archives: Semaphore,
     shares: Semaphore,
     uploads: Semaphore,
@@ -88,7 +92,8 @@ impl<'a> Images<'a> {
         })
     }
 
-    /// Returns the images that have to be published, in the order of the list.
+    /// Returns the images that have to be published. If a repository cannot be read, its images are recorded as
+    /// failed instead.
     pub async fn missing<'i>(&self, images: &'i [Image]) -> Vec<&'i Image> {
         let mut repositories: BTreeMap<String, Vec<&Image>> = BTreeMap::new();
         for image in images {
@@ -124,6 +129,8 @@ impl<'a> Images<'a> {
     async fn is_published(&self, image: &Image, found: Option<&StoredManifest>) -> bool {
         let Some(found) = found else { return false };
         let tag = &image.name.tag;
+
+        // An image has no expected size or checksum to compare.
         let asset = AssetToPublish::default();
         let Address { storage, .. } = self.address(image);
         let index = &self.publishing.index;
@@ -163,7 +170,9 @@ impl<'a> Images<'a> {
                     self.publishing.index.insert(&storage, &name, &digest, &AssetToPublish::default()).await;
                 }
                 Err(Stop::OutOfTime) => self.publishing.note_out_of_time(&image.title),
-                Err(Stop::Refused(refusal)) => self.publishing.refuse(address, image.destination(), refusal),
+                Err(Stop::Refused(refusal)) => {
+                    self.publishing.note_refusal(address, image.destination(), refusal);
+                }
             }
         });
         concurrently(IMAGES, work).await;
@@ -183,7 +192,7 @@ impl<'a> Images<'a> {
             if let Some(manifest) = found.get(&other.tag) {
                 let copy =
                     ImageCopy { images: self, registry, from: &other.repository, to: &image.name.repository };
-                return copy.manifest(manifest, Some(&image.name.tag)).await;
+                return copy.copy_manifest(manifest, Some(&image.name.tag)).await;
             }
         }
 
@@ -238,6 +247,7 @@ impl<'a> Images<'a> {
             error.with_message(message)
         };
 
+        // The scan asks for one range of the archive after another, until it knows the image's manifest.
         let mut scan = Scan::default();
         while let Some(range) = scan.wanted() {
             if self.publishing.is_out_of_time() {
@@ -248,8 +258,8 @@ impl<'a> Images<'a> {
 
         let manifest = scan.image().map_err(name_image)?;
         let archive = Archive { images: self, registry, file, repository: &image.name.repository };
-        let blobs = archive.upload(&manifest).await?;
-        Ok(archive.manifest(&manifest, &blobs, Some(&image.name.tag)).await?.digest)
+        let blobs = archive.upload_blobs(&manifest).await?;
+        Ok(archive.put_manifest(&manifest, &blobs, Some(&image.name.tag)).await?.digest)
     }
 }
 
@@ -276,7 +286,7 @@ struct ImageCopy<'a> {
 impl ImageCopy<'_> {
     /// Copies a manifest, after the child manifests and layers that it refers to. Its bytes stay the same, and so does
     /// its digest.
-    fn manifest<'f>(
+    fn copy_manifest<'f>(
         &'f self,
         manifest: &'f StoredManifest,
         tag: Option<&'f str>,
@@ -288,7 +298,7 @@ impl ImageCopy<'_> {
             let children: Vec<&str> = children.iter().filter_map(|child| child["digest"].as_str()).collect();
             if !children.is_empty() {
                 for child in self.registry.manifests(self.from, &children).await?.values() {
-                    self.manifest(child, None).await?;
+                    self.copy_manifest(child, None).await?;
                 }
             }
 
@@ -299,14 +309,14 @@ impl ImageCopy<'_> {
                 .filter(|blob| blob["urls"].is_null())
                 .filter_map(|blob| Some((blob["digest"].as_str()?, blob["size"].as_u64()?)))
                 .collect();
-            let work = blobs.into_iter().map(|(digest, size)| self.blob(digest, size));
+            let work = blobs.into_iter().map(|(digest, size)| self.copy_blob(digest, size));
             stream::iter(work).buffer_unordered(SHARED).try_collect::<()>().await?;
-            Ok(self.registry.put(self.to, tag, &manifest.media_type, &manifest.text).await?)
+            Ok(self.registry.put_manifest(self.to, tag, &manifest.media_type, &manifest.text).await?)
         })
     }
 
     /// Makes a layer available in the target repository: by sharing it if ECR allows that, and otherwise by copying it.
-    async fn blob(&self, digest: &str, size: u64) -> Result<(), Stop> {
+    async fn copy_blob(&self, digest: &str, size: u64) -> Result<(), Stop> {
         // The semaphores are never closed.
         {
             let _permit = self.images.shares.acquire().await;
@@ -316,11 +326,11 @@ impl ImageCopy<'_> {
         }
 
         let _permit = self.images.uploads.acquire().await;
-        if !self.registry.layers(self.to, &[digest]).await?.is_empty() {
+        if !self.registry.existing_layers(self.to, &[digest]).await?.is_empty() {
             return Ok(());
         }
         let layer = self.registry.layer(self.from, digest).await?;
-        let mut upload = self.registry.upload(self.to, size).await?;
+        let mut upload = self.registry.begin_upload(self.to, size).await?;
         let mut position = 0;
         while position < size {
             if self.images.publishing.is_out_of_time() {
@@ -348,11 +358,11 @@ struct Archive<'a> {
 impl Archive<'_> {
     /// Uploads the layers and configurations to which a manifest and its children refer. Returns them by their offsets in
     /// the archive.
-    async fn upload(&self, manifest: &Manifest) -> Result<BTreeMap<u64, Published>, Stop> {
+    async fn upload_blobs(&self, manifest: &Manifest) -> Result<BTreeMap<u64, Published>, Stop> {
         let mut blobs = BTreeMap::new();
         collect_blobs(manifest, &mut blobs);
         let known_digests: Vec<&str> = blobs.values().filter_map(|blob| blob.digest.as_deref()).collect();
-        let present = self.registry.layers(self.repository, &known_digests).await?;
+        let present = self.registry.existing_layers(self.repository, &known_digests).await?;
         let (present, missing): (Vec<&Blob>, Vec<&Blob>) = blobs
             .values()
             .partition(|blob| blob.digest.as_ref().is_some_and(|digest| present.contains(digest)));
@@ -367,24 +377,24 @@ impl Archive<'_> {
         if reader.has_random_access() {
             let work = missing.into_iter().map(|blob| async move {
                 let mut reader = ArchiveReader::open(self.images.publishing, self.file).await?;
-                Ok::<_, Stop>((blob.content.start, self.blob(&mut reader, blob).await?))
+                Ok::<_, Stop>((blob.content.start, self.upload_blob(&mut reader, blob).await?))
             });
             published.extend(stream::iter(work).buffer_unordered(UPLOADS).try_collect::<Vec<_>>().await?);
         } else {
             let mut reader = reader;
             for blob in missing {
-                published.insert(blob.content.start, self.blob(&mut reader, blob).await?);
+                published.insert(blob.content.start, self.upload_blob(&mut reader, blob).await?);
             }
         }
         Ok(published)
     }
 
     /// Uploads one layer or configuration from the archive, and gzips it if the manifest needs that.
-    async fn blob(&self, reader: &mut ArchiveReader<'_>, blob: &Blob) -> Result<Published, Stop> {
+    async fn upload_blob(&self, reader: &mut ArchiveReader<'_>, blob: &Blob) -> Result<Published, Stop> {
         // The semaphore is never closed.
         let _permit = self.images.uploads.acquire().await;
         let size = blob.content.end - blob.content.start;
-        let mut upload = self.registry.upload(self.repository, size).await?;
+        let mut upload = self.registry.begin_upload(self.repository, size).await?;
         let mut encoder =
             blob.compressed_type.is_some().then(|| GzEncoder::new(Vec::new(), Compression::fast()));
         let mut position = blob.content.start;
@@ -417,7 +427,7 @@ impl Archive<'_> {
     }
 
     /// Publishes a manifest after its children.
-    fn manifest<'f>(
+    fn put_manifest<'f>(
         &'f self,
         manifest: &'f Manifest,
         blobs: &'f BTreeMap<u64, Published>,
@@ -431,7 +441,7 @@ impl Archive<'_> {
                 Parts::Children(children) => {
                     let mut published = Vec::new();
                     for (_, child) in children {
-                        published.push(self.manifest(child, blobs, None).await?);
+                        published.push(self.put_manifest(child, blobs, None).await?);
                     }
                     published
                 }
@@ -439,7 +449,8 @@ impl Archive<'_> {
 
             let bytes = manifest.to_bytes(&parts);
             let text = String::from_utf8_lossy(&bytes);
-            let digest = self.registry.put(self.repository, tag, &manifest.media_type, &text).await?;
+            let digest =
+                self.registry.put_manifest(self.repository, tag, &manifest.media_type, &text).await?;
             Ok(Published { digest, size: bytes.len() as u64 })
         })
     }

@@ -23,13 +23,14 @@ pub(crate) struct PublishedIndex<'a> {
     /// What the documents said when the invocation began, by bucket or repository.
     at_start: BTreeMap<String, PublishedAssets>,
     /// The same documents as S3 objects. The first write of each uses it instead of reading it again.
-    read: RefCell<BTreeMap<String, Object>>,
+    objects_at_start: RefCell<BTreeMap<String, Object>>,
     /// The entries that are not written yet, by storage.
     unwritten: RefCell<BTreeMap<String, PublishedAssets>>,
-    written: Cell<Timestamp>,
+    last_write: Cell<Timestamp>,
 }
 
 impl<'a> PublishedIndex<'a> {
+    /// Reads the documents of these buckets and repositories.
     pub async fn read(invocation: &'a Invocation, storages: BTreeSet<String>) -> Result<Self> {
         let read = |storage: String| async move {
             let object_key = PublishedAssets::object_key(&storage);
@@ -44,9 +45,9 @@ impl<'a> PublishedIndex<'a> {
         Ok(Self {
             invocation,
             at_start,
-            read: read.into(),
+            objects_at_start: read.into(),
             unwritten: RefCell::default(),
-            written: Cell::new(system::now()),
+            last_write: Cell::new(system::now()),
         })
     }
 
@@ -58,7 +59,7 @@ impl<'a> PublishedIndex<'a> {
     /// Adds an asset with the `ETag` or digest that it has now.
     pub async fn insert(&self, storage: &str, name: &str, tag: &str, asset: &AssetToPublish) {
         self.unwritten.borrow_mut().entry(storage.to_owned()).or_default().insert(name, tag, asset);
-        if system::since(self.written.get()) > INTERVAL {
+        if system::since(self.last_write.get()) > INTERVAL {
             // The last write of the invocation tries again, and reports the error.
             let _ = self.write().await;
         }
@@ -66,11 +67,11 @@ impl<'a> PublishedIndex<'a> {
 
     /// Merges the unwritten entries into their documents. Entries whose write fails are kept for the next call.
     pub async fn write(&self) -> Result<()> {
-        self.written.set(system::now());
+        self.last_write.set(system::now());
         let unwritten = self.unwritten.take();
         let writes = unwritten.iter().map(|(storage, new)| async move {
             let object_key = PublishedAssets::object_key(storage);
-            let known = self.read.borrow_mut().remove(storage);
+            let known = self.objects_at_start.borrow_mut().remove(storage);
             let written = self.invocation.aws.store.change_known(
                 &self.invocation.settings.runs_bucket,
                 &object_key,

@@ -61,6 +61,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     with_wave_queue(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
 }
 
+/// Publishes as many of the missing assets as the time allows.
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let payload: Payload = parse_payload(payload, "publish-assets")?;
     let run = &payload.run;
@@ -97,9 +98,10 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // A publish-only run stops here if an asset is already known to fail, for example because the assembly lacks it.
     let jobs = publishing.plan(&assets.files, &run.execution);
     if payload.publish_only {
-        publishing.check()?;
+        publishing.check_no_failures()?;
     }
 
+    // Find out which assets are missing, and publish them.
     let images = Images::new(&publishing, &assets.images, &run.execution);
     let (missing_files, missing_images) =
         futures::join!(publishing.missing(jobs), images.missing(&assets.images));
@@ -112,9 +114,10 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
 
     publishing.check_retryable()?;
     if payload.publish_only {
-        publishing.check()?;
+        publishing.check_no_failures()?;
     }
 
+    // Each asset is now skipped (it was there), failed, published, or left for the next invocation.
     let published = publishing.published.get();
     let failed_since = publishing.failed.borrow().len() - failed_before;
     let skipped = assets.len() - missing - failed_before;
@@ -159,6 +162,7 @@ pub(crate) struct Address {
     pub name: String,
 }
 
+/// Returns the destinations of all files and images.
 fn addresses(invocation: &Invocation, assets: &Assets) -> BTreeSet<Address> {
     let files = assets.files.iter().map(plan::address);
     files.chain(assets.images.iter().map(|image| images::address(invocation, image))).collect()
@@ -210,12 +214,15 @@ impl From<Error> for Stop {
 /// The state of one invocation.
 pub(crate) struct Publishing<'a> {
     invocation: &'a Invocation,
+    /// The uploaded cloud assembly, from which the assets are read.
     source: &'a OpenAssembly,
+    /// cdkd's list of the assets that it has published before.
     index: PublishedIndex<'a>,
     /// The assets that `collect-garbage` is deleting, which have to be published again.
     being_deleted: PublishAgain,
     /// The part of the time limit that is kept free at its end: a fifth, but at most 15 seconds.
     margin: Duration,
+    /// How many assets this invocation has published.
     published: Cell<usize>,
     /// Why assets could not be published. Several may have the same error.
     failed: RefCell<BTreeMap<Address, Rc<Error>>>,
@@ -276,12 +283,12 @@ impl<'a> Publishing<'a> {
         system::sleep(left.min(self.invocation.time_left(self.margin))).await;
     }
 
-    fn fail(&self, address: Address, error: Error) {
+    fn note_failure(&self, address: Address, error: Error) {
         self.failed.borrow_mut().insert(address, Rc::new(error));
     }
 
     /// Records that a bucket or repository has refused an asset.
-    fn refuse(&self, address: Address, to: Destination<'_>, refusal: Refusal) {
+    fn note_refusal(&self, address: Address, to: Destination<'_>, refusal: Refusal) {
         let refuses_all = matches!(refusal, Refusal::Denied { .. } | Refusal::NoStorage);
         let error = Rc::new(self.explain(to, refusal));
         if refuses_all {
@@ -291,7 +298,7 @@ impl<'a> Publishing<'a> {
     }
 
     /// Fails with the errors of all assets that could not be published.
-    fn check(&self) -> Result<()> {
+    fn check_no_failures(&self) -> Result<()> {
         let failed = self.failed.borrow();
         Error::all(distinct(failed.values()))
     }

@@ -40,7 +40,7 @@ impl Publishing<'_> {
         for file in files {
             match job(self.source, file, execution, FileTree::files_below) {
                 Ok(job) => jobs.push(job),
-                Err(error) => self.fail(address(file), error.detail("asset", file.name.as_str())),
+                Err(error) => self.note_failure(address(file), error.detail("asset", file.name.as_str())),
             }
         }
         jobs

@@ -37,7 +37,7 @@ impl Publishing<'_> {
                     Err(Refusal::Denied { .. } | Refusal::NoStorage) => {}
                     Err(Refusal::Other(error)) => {
                         for job in &jobs {
-                            self.fail(address(job.file), error.clone());
+                            self.note_failure(address(job.file), error.clone());
                         }
                     }
                 }
@@ -53,6 +53,8 @@ impl Publishing<'_> {
         missing.into_iter().flatten().filter(|job| !failed.contains_key(&address(job.file))).collect()
     }
 
+    /// Whether the job's object exists as cdkd published it. If S3 refuses the lookup, that is recorded as a
+    /// failure.
     async fn is_published(&self, job: &Job<'_>, listing: Option<&Listing>) -> bool {
         let bucket = &job.file.bucket;
         let key = &job.file.key;
@@ -68,7 +70,7 @@ impl Publishing<'_> {
             None => match self.invocation.aws.store.etag_of(bucket, key).await {
                 Ok(etag) => etag,
                 Err(refusal) => {
-                    self.refuse(address(job.file), job.file.destination(), refusal);
+                    self.note_refusal(address(job.file), job.file.destination(), refusal);
                     return false;
                 }
             },
@@ -83,7 +85,7 @@ impl Publishing<'_> {
         let mut listing = Listing { from: key_before(keys.first().copied()), ..Listing::default() };
         let mut after = listing.from.clone();
         for _ in 0..=jobs.len() / OBJECTS_PER_EXTRA_PAGE {
-            let (page, more) = self.invocation.aws.store.page(bucket, &after).await?;
+            let (page, more) = self.invocation.aws.store.list_page(bucket, &after).await?;
             let last = page.last().map(|object| object.key.clone());
             listing.etags.extend(page.into_iter().map(|object| (object.key, object.etag)));
             let last = if more { last } else { None };

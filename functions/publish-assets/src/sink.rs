@@ -100,13 +100,14 @@ impl<'a> Sink<'a> {
             self.wait_for_part().await?;
         }
         if self.parts.is_none() {
-            self.parts = Some(self.store.parts(self.bucket, self.key, self.content_type).await?);
+            self.parts =
+                Some(self.store.begin_multipart_upload(self.bucket, self.key, self.content_type).await?);
         }
 
         let full = std::mem::replace(&mut self.buffer, Vec::with_capacity(PART));
         if let Some(parts) = &self.parts {
             self.part_count += 1;
-            self.in_flight.spawn(parts.part(self.part_count, full));
+            self.in_flight.spawn(parts.upload_part(self.part_count, full));
         }
         Ok(())
     }

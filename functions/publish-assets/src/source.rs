@@ -108,13 +108,15 @@ async fn tree_of_zips(
     bucket: &str,
     key: &str,
 ) -> Result<FileTree<SourceFile>> {
-    let first = UploadedZip::find(invocation, bucket, key)
+    let main_zip = UploadedZip::find(invocation, bucket, key)
         .await?
         .ok_or_else(|| assembly_not_found(&upload.address))?;
-    upload.check(&FoundUpload::Zip(first.object.etag.clone()))?;
+    upload.check(&FoundUpload::Zip(main_zip.object.etag.clone()))?;
     let mut tree = FileTree::default();
-    let mut parts = first.parts().await?.parts;
-    add_zip(invocation, bucket, first, "", &mut tree).await?;
+    let mut parts = main_zip.parts().await?.parts;
+
+    // The empty path selects all files of the main zip. Of its parts, only those that the assets need are opened.
+    add_zip(invocation, bucket, main_zip, "", &mut tree).await?;
     parts.retain(|asset, _| assets.paths().any(|path| is_within(path, asset) || is_within(asset, path)));
     let opened = parts.into_iter().map(|(asset, part)| async move {
         Ok::<_, Error>((UploadedZip::open(invocation, bucket, part).await?, asset))
@@ -137,13 +139,14 @@ async fn add_zip(
     tree: &mut FileTree<SourceFile>,
 ) -> Result<()> {
     let content = zip.whole();
-    let UploadedZip { object: ZipObject { key, etag, .. }, directory: index, .. } = zip;
+    let UploadedZip { object: ZipObject { key, etag, .. }, directory, .. } = zip;
     // All entries share the object, because there may be a hundred thousand.
     let zip_object = Rc::new(Object { key, etag, content });
 
     let mut links = Vec::new();
-    for entry in index.entries().chain(index.folders()).filter(|entry| is_within(&entry.path, asset)) {
-        let (offset, len) = index.entry_range(entry);
+    for entry in directory.entries().chain(directory.folders()).filter(|entry| is_within(&entry.path, asset))
+    {
+        let (offset, len) = directory.entry_range(entry);
         let file = SourceFile { object: Rc::clone(&zip_object), offset, len, entry: Some(entry.clone()) };
         if entry.link {
             // The content of a link is a path.
@@ -212,6 +215,7 @@ async fn tree_of_objects(
     Ok(tree)
 }
 
+/// Fails if the assembly has more files than cdkd accepts.
 fn check_count(tree: &FileTree<SourceFile>) -> Result<()> {
     if tree.len() as u64 <= MAX_ENTRIES {
         return Ok(());

@@ -18,6 +18,7 @@ pub(crate) struct Transcoder {
     left: u64,
     /// The checksum of the file.
     crc: Crc,
+    /// How many bytes of the file's content have been seen.
     size: u64,
     /// How many bytes have been written.
     compressed: u64,
@@ -110,6 +111,8 @@ impl Transcoder {
         };
 
         self.compressed += rest.len() as u64;
+
+        // The file leaves a zip, so the last bytes are content that has not been counted yet.
         if source.entry.is_some() && self.entry.is_none() {
             self.crc.update(&rest);
             self.size += rest.len() as u64;

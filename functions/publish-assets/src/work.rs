@@ -2,6 +2,9 @@
 //!
 //! A file that is already an S3 object of its own is copied by S3. A small asset is built in memory, and several of
 //! them share one read of the uploaded zip. A large asset is streamed, so that memory stays bounded.
+//!
+//! A `Job` is one object to write. Its `Body` is a single file, or the files of a zip to build. A `Span` is one
+//! range request that covers several neighbouring files, and `WINDOW` is its largest size.
 
 use cdkd_aws::clients::failure::Refusal;
 use cdkd_aws::tasks::concurrently;
@@ -48,7 +51,7 @@ impl<'a> Publishing<'a> {
             // An extent is the offset and the length of the asset's files in the zip.
             match (as_single_object(&job.body), extent(&job.body)) {
                 (Some(source), _) if source.len <= MAX_COPY => copies.push((job, source)),
-                (_, Some(extent)) if extent.1 <= WINDOW && job.max_size <= WINDOW => {
+                (_, Some(extent @ (_, len))) if len <= WINDOW && job.max_size <= WINDOW => {
                     small.push((extent, job));
                 }
                 _ => large.push(job),
@@ -87,7 +90,7 @@ impl<'a> Publishing<'a> {
                 self.published.set(self.published.get() + 1);
                 self.index.insert(&file.bucket, &file.key, &etag, &job.wanted).await;
             }
-            Err(refusal) => self.refuse(address(file), file.destination(), refusal),
+            Err(refusal) => self.note_refusal(address(file), file.destination(), refusal),
         }
     }
 
@@ -122,7 +125,9 @@ impl<'a> Publishing<'a> {
         }
         let bytes = match self.source.fetch(self.invocation, source, span.offset, span.len).await {
             Ok(bytes) => bytes,
-            Err(error) => return jobs.iter().for_each(|job| self.fail(address(job.file), error.clone())),
+            Err(error) => {
+                return jobs.iter().for_each(|job| self.note_failure(address(job.file), error.clone()));
+            }
         };
 
         let bytes = &bytes;
@@ -141,12 +146,15 @@ impl<'a> Publishing<'a> {
                     let written = self.invocation.aws.store.write(bucket, key, &job.content_type, body);
                     self.note_outcome(job, written.await).await;
                 }
-                Err(error) => self.fail(address(job.file), error.detail("asset", job.file.name.as_str())),
+                Err(error) => {
+                    self.note_failure(address(job.file), error.detail("asset", job.file.name.as_str()));
+                }
             }
         });
         concurrently(WRITES_PER_GROUP, writes).await;
     }
 
+    /// Streams one large object, and records the outcome.
     async fn write_streamed(&self, job: &Job<'a>) {
         if self.must_not_start(&job.file.name, &address(job.file)) {
             return;
@@ -192,6 +200,7 @@ impl<'a> Publishing<'a> {
         });
         let mut reads = stream::iter(reads).buffered(AHEAD);
 
+        // A transcoder converts one file from its form in the upload to its form in the published object.
         let mut current_file: Option<Transcoder> = None;
         let refused = |refusal| Stop::from(self.explain(job.file.destination(), refusal));
         while let Some(read) = reads.next().await {
@@ -230,6 +239,7 @@ impl<'a> Publishing<'a> {
                     tokio::task::yield_now().await;
                 }
 
+                // The file ends. In an archive, a trailer follows it.
                 if range.last
                     && let Some(transcoder) = current_file.take()
                 {
@@ -301,6 +311,8 @@ fn build_in_memory(job: &Job<'_>, span: &Span, bytes: &[u8]) -> Result<Vec<u8>> 
                 if let Some(zip_entry) = &item.source.entry {
                     body.extend_from_slice(raw(zip_entry, bytes_from(item.source))?);
                 }
+
+                // The size and checksum arguments matter only for a file that is compressed while it is written.
                 body.extend_from_slice(&archive.trailer(&entry, 0, 0));
             }
             body.extend_from_slice(&archive.finish());
@@ -329,7 +341,7 @@ fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
         return files
             .iter()
             .enumerate()
-            .flat_map(|(file_index, source)| piecemeal(file_index, source))
+            .flat_map(|(file_index, source)| split_into_reads(file_index, source))
             .collect();
     }
 
@@ -338,7 +350,7 @@ fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
     for span in spans(&ranges) {
         let Some(file) = files.get(span.items.start).copied() else { continue };
         if span.len > WINDOW {
-            ranges_to_read.extend(piecemeal(span.items.start, file));
+            ranges_to_read.extend(split_into_reads(span.items.start, file));
         } else {
             let offset = span.offset;
             let len = span.len;
@@ -349,7 +361,7 @@ fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
 }
 
 /// Splits one file into reads. `file_index` is its index among the files of the asset.
-pub(crate) fn piecemeal(file_index: usize, file: &SourceFile) -> Vec<StreamRead<'_>> {
+pub(crate) fn split_into_reads(file_index: usize, file: &SourceFile) -> Vec<StreamRead<'_>> {
     let end = file.offset + file.len;
     let pieces = file.len.div_ceil(READ).max(1);
     let piece = |number: u64| {

@@ -58,16 +58,18 @@ pub(crate) async fn read_stacks(
 
     let mut stacks = BTreeMap::new();
     let mut adoption = Adoption::default();
-    let mut found = Vec::new();
+    let mut found_stacks = Vec::new();
     for result in concurrently(UNLIMITED, read).await {
-        found.extend(adoption.note_obstacle(result)?);
+        found_stacks.extend(adoption.note_obstacle(result)?);
     }
 
     // The adopted stacks leave CloudFormation in this run, so their own imports and output reads are no reason to keep
     // an output.
-    let all_ids: Vec<String> = found.iter().flat_map(|(_, found)| found.ids()).collect();
+    let all_ids: Vec<String> = found_stacks.iter().flat_map(|(_, found)| found.ids()).collect();
     let adopted: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
-    let search = if found.iter().any(|(_, found)| found.has_outputs()) {
+
+    // Search for the stacks that read these outputs with `Fn::GetStackOutput`.
+    let search = if found_stacks.iter().any(|(_, found)| found.has_outputs()) {
         // The other half of the time is for the rest of this step.
         let limit = invocation.time_left(Duration::ZERO) / 2;
         invocation.cloudformation.search_readers(region, &all_ids, limit).await
@@ -75,17 +77,24 @@ pub(crate) async fn read_stacks(
         ReaderSearch::default()
     };
 
-    for (key, found) in found {
+    for (key, found) in found_stacks {
         let ids = found.ids();
         let (last_update, kept_outputs) = match found {
             Found::ToAdopt(mut stack) => {
+                // CloudFormation returns a template without its non-ASCII characters. The input has the original
+                // texts.
                 stack.restore_texts(&input.texts);
+
+                // The input may call a stack by its name, display name or artifact id. An adopted stack has only
+                // its name.
                 let given = input.parameters.for_stack([key.stack.as_str(); 3]);
                 adoption
                     .note_obstacle(check_parameters(&mut stack, &key, |name| given.contains_key(name)))?;
                 let in_use =
                     adoption.note_obstacle(outputs_in_use(invocation, &key, &stack, &adopted).await)?;
                 let kept_outputs = adoption.add(&key, &mut stack, &in_use.unwrap_or_default(), &search)?;
+
+                // The time lets a later step notice that somebody has updated the stack since.
                 let last_update = stack.last_update;
                 stacks.insert(key, *stack);
                 (Some(last_update), kept_outputs)
@@ -149,6 +158,7 @@ impl Adoption {
         let read_outputs = self.note_obstacle(search.outputs_of(key, stack))?.unwrap_or_default();
         stack.note_cloudformation();
         if !read_outputs.names.is_empty() || stack.exports.values().any(|output| in_use.contains(output)) {
+            // This makes the plan keep a proxy stack with the exports.
             stack.template["Metadata"][proxy::REQUEST] = json!({ "exports": true });
         }
         self.warnings.extend(proxy_warning(key, in_use));
@@ -277,6 +287,8 @@ fn check_parameters(
 
 /// Returns the outputs that have to stay in CloudFormation, because stacks that are not `adopted` import them, or because other
 /// accounts read them. Refuses the stack if it is a nested stack that exports one, because exports cannot move.
+///
+/// `adopted` are the names of all stacks that this run adopts.
 async fn outputs_in_use(
     invocation: &Invocation,
     key: &RecordKey,

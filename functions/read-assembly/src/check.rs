@@ -72,6 +72,9 @@ async fn check_stack(
 ) -> Result<Assets> {
     stack.check_synthesizer()?;
     let target = DeployTarget { account: &stack.account, region: &stack.region };
+
+    // Collecting the assets validates their manifests. They are not redirected yet, so the declared destinations
+    // apply.
     let declared = AssetRedirections::new(&stack.asset_manifests, &Keys::default(), target, None);
     let address = |bucket: &str, key: &str, region: Option<&str>| declared.address(bucket, key, region);
     let files = collect(stack.name.as_str(), &stack.asset_manifests, &stack.template_paths(), address)?;
@@ -86,10 +89,12 @@ async fn check_stack(
         {
             template::bind(&template, &sources)
                 .map(drop)
-                .or_else(|error| ignore(Code::MissingParameter, error))?;
+                .or_else(|error| ignore_only(Code::MissingParameter, error))?;
         }
     } else {
         let template = template?;
+
+        // A stack with dependencies may look up parameters that those stacks have not created yet.
         let lookups =
             if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
         let check = || check_template(stack, &template, &sources, &lookups);
@@ -131,7 +136,7 @@ fn check_template(
         Ok(parameters) => parameters,
         // The record may have the missing value.
         Err(error) => {
-            ignore(Code::MissingParameter, error)?;
+            ignore_only(Code::MissingParameter, error)?;
 
             // Without all parameters, no condition can be evaluated. So only resources without a condition are checked.
             let conditions = std::iter::empty().collect();
@@ -154,6 +159,7 @@ fn check_template(
         lookups,
     };
 
+    // Build the tree of nested stacks. Each gets a stack id that is derived from that of the root.
     let tree = StackTree::unread(root, |path| {
         let nested = format!("/{}-{}/", stack.name, flatten(path));
         pseudo.stack_id.replace(&format!("/{}/", stack.name), &nested)
@@ -161,7 +167,7 @@ fn check_template(
     match tree.check(ValueSources::nothing()) {
         // The record may have another value than the default. The plan checks the rules again with that one.
         Err(error) if parameters.sources.values().any(|origin| *origin == ParameterOrigin::Default) => {
-            ignore(Code::RuleViolation, error)?;
+            ignore_only(Code::RuleViolation, error)?;
         }
         checked => checked?,
     }
@@ -173,7 +179,7 @@ fn check_template(
 }
 
 /// Succeeds if the error, and every error combined in it, has this code. Otherwise returns the error.
-fn ignore(code: Code, error: Error) -> Result<()> {
+fn ignore_only(code: Code, error: Error) -> Result<()> {
     let all = error.details().get("errors").and_then(Value::as_array);
     let has_only_code =
         error.code() == code && all.is_none_or(|all| all.iter().all(|one| one["code"] == code.name()));

@@ -34,10 +34,14 @@ use crate::{check, owners};
 /// The results of the checks, from which the documents of the run are written.
 pub(crate) struct Findings<'f> {
     pub templates: Templates<'f>,
+    /// Identifies the uploaded assembly, so that later steps notice if it has changed.
     pub upload: Upload,
+    /// What the input asks of the run as a whole.
     pub task: DeployTask,
+    /// The construct paths of the resources, with which errors name their place in the app.
     pub constructs: Constructs,
     pub adoption: Adoption,
+    /// What the expansion of macros has produced.
     pub macros: Expanded,
     /// The execution whose expansions of macros the run uses.
     pub expanded_by: String,
@@ -94,12 +98,13 @@ pub(crate) async fn read<'i>(
     input.existing.check(&selection, Code::InvalidInput, "existing resources")?;
     let emptied =
         if will_deploy { check::leave_out_empty(invocation, &mut selection).await? } else { Vec::new() };
-    let checked = check::check(invocation, &mut selection, input).await;
-    let assets_to_publish = checked.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
+    let outcome_of_checks = check::check(invocation, &mut selection, input).await;
+    let assets_to_publish =
+        outcome_of_checks.map_err(|error| adoption.with_obstacles(constructs.locate(error)))?;
 
     // Nobody else may own the stacks or their resources. A rollback has checked that in `rollback::read_stacks`.
     let records = if deploys_app { owners::records(invocation, &selection).await? } else { Vec::new() };
-    let task = task(invocation, &records, input, &adoption).await?;
+    let task = deploy_task(invocation, &records, input, &adoption).await?;
     if rollback.is_none() {
         owners::check_owners(invocation, &selection, input).await?;
     }
@@ -118,7 +123,7 @@ pub(crate) async fn read<'i>(
 }
 
 /// Returns what the input asks of the run as a whole. Refuses stacks that CloudFormation has deployed.
-async fn task(
+async fn deploy_task(
     invocation: &Invocation,
     records: &Records,
     input: &DeployInput,

@@ -63,6 +63,8 @@ pub(crate) async fn write(
 
     let selection = &stacks.selection;
     let keys: Vec<_> = selection.stacks.iter().map(SelectedStack::key).collect();
+
+    // The administrator's rules travel with the run, if they cover any of its stacks.
     if rules.apply_to(&keys) {
         task.guards.rules = rules.clone();
     }

@@ -34,13 +34,15 @@ impl EarlierSelection {
 
         match &input.source {
             AssemblySource::History(_) => Ok(false),
-            AssemblySource::Upload(zip @ Location::Zip { .. }) => match StoredAssembly::open(invocation, zip)
-                .await
-            {
-                Ok(source) => Ok(source.upload(&[].into()).await?.0.version != self.document.upload.version),
-                Err(error) if error.code() == Code::AssemblyNotFound => Ok(true),
-                Err(error) => Err(error),
-            },
+            AssemblySource::Upload(zip @ Location::Zip { .. }) => {
+                match StoredAssembly::open(invocation, zip).await {
+                    Ok(source) => {
+                        Ok(source.current_upload(&[].into()).await?.0.version != self.document.upload.version)
+                    }
+                    Err(error) if error.code() == Code::AssemblyNotFound => Ok(true),
+                    Err(error) => Err(error),
+                }
+            }
             _ => Ok(true),
         }
     }

@@ -79,6 +79,7 @@ pub(crate) async fn expand(
         expanded.producers.extend(stack_result.producers);
     }
 
+    // Warn where the templates were made from something that this very deploy may change.
     for stack in selection.stacks.iter().filter(|stack| expanded.producers.contains(&stack.key())) {
         selection.warnings.push(format!(
             "the `TemplateURL` of a nested stack uses an output of `{}`. cdkd reads nested templates first, so it used the value \
@@ -141,6 +142,7 @@ async fn expand_stack(
             return Ok(Expanded { parameters: BTreeMap::from([(key, bound)]), ..expanded });
         }
 
+        // Supply what is missing: the results of macros, nested templates, included files, and imported values.
         let expansions = missing
             .expansions
             .iter()

@@ -72,6 +72,8 @@ pub(crate) async fn read<'i>(
     Ok(Found::Templates(Box::new(origin)))
 }
 
+/// Reads the stacks of an adoption. There are no templates if the stacks only have to be converted, or removed from
+/// CloudFormation.
 async fn read_adopted_stacks(
     invocation: &Invocation,
     run: &Run,

@@ -4,6 +4,10 @@
 //! It finds that point in the log of deploys, and then reads each stack's history and its *revision* (the stored
 //! templates and settings) of that time. A stack that did not exist then is destroyed, and a stack that was removed
 //! since is created again.
+//!
+//! `read_stacks` is the entry point. A `RollbackScope` has the point and the log, and makes the decisions.
+//! `Descriptions` are the templates to deploy, and `Members` the settings with which each stack takes part in the
+//! run.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +100,7 @@ pub(crate) async fn read_stacks(
     };
 
     // The histories of the stacks say which of them have changed since.
-    let (mut stacks, warnings) = Box::pin(select(invocation, &scope)).await?;
+    let (mut stacks, warnings) = Box::pin(select_stacks(invocation, &scope)).await?;
     scope.check_app(&stacks)?;
     let stack_names = stacks.keys().map(|key| key.stack.to_string()).collect();
     Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
@@ -119,7 +123,7 @@ pub(crate) async fn read_stacks(
         notices,
         warnings,
     };
-    let (descriptions, members) = describe(&scope, stacks, &mut rollback);
+    let (descriptions, members) = describe_stacks(&scope, stacks, &mut rollback);
     let point = scope.point;
 
     // These are exactly the stacks to deploy, so the patterns of the input must not be applied again.
@@ -128,7 +132,7 @@ pub(crate) async fn read_stacks(
 }
 
 /// Describes the stacks that existed at the rollback point. The others are added to `rollback` as stacks to destroy.
-fn describe(
+fn describe_stacks(
     scope: &RollbackScope<'_>,
     stacks: BTreeMap<RecordKey, StackToRestore>,
     rollback: &mut RollbackStacks,
@@ -159,7 +163,7 @@ fn describe(
 
         // Revisions do not store a stack's alarms and expiry date. The history entry of the run that removed the stack
         // does.
-        let mut member = member(scope, &key, &record, revision);
+        let mut member = member_settings(scope, &key, &record, revision);
         if comes_back
             && let Some((_, removal)) =
                 rolled_back.into_iter().find(|(_, stored)| stored.entry.revision.is_none())
@@ -174,15 +178,16 @@ fn describe(
 }
 
 /// Returns the stacks to roll back, and a warning for each stack of the target deploy that is left out.
-async fn select(
+async fn select_stacks(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
 ) -> Result<(BTreeMap<RecordKey, StackToRestore>, Vec<String>)> {
-    let joining = scope.creators().into_iter().map(|(key, run)| async move {
+    // Some stacks were created by other runs. The summaries of those runs say which of them take part.
+    let join_checks = scope.creators().into_iter().map(|(key, run)| async move {
         let has_joined = scope.has_joined(key, &invocation.state.summary(run).await?);
         Ok::<_, Error>(has_joined.then(|| key.clone()))
     });
-    let joined = try_concurrently(IN_FLIGHT, joining).await?.into_iter().flatten().collect();
+    let joined = try_concurrently(IN_FLIGHT, join_checks).await?.into_iter().flatten().collect();
     let reads = scope.candidates(&joined).into_iter().map(|(key, history)| async move {
         Ok::<_, Error>((key, role_of_stack(invocation, scope, key, history).await?))
     });
@@ -222,8 +227,10 @@ async fn role_of_stack(
     history: &History,
 ) -> Result<StackRole> {
     let revisions = invocation.state.revisions(key);
-    let keys = scope.rolled_back(key, history)?;
-    let Some(first_undone) = keys.first() else { return Ok(StackRole::Unchanged) };
+
+    // The entries of the stack's history that the rollback undoes, the oldest first.
+    let undone_entries = scope.rolled_back(key, history)?;
+    let Some(first_undone) = undone_entries.first() else { return Ok(StackRole::Unchanged) };
     let revision = async {
         let Some(digest) = RollbackScope::revision(key, first_undone)? else { return Ok(None) };
         let Some(revision) = revisions.read_earlier(digest).await? else {
@@ -235,8 +242,9 @@ async fn role_of_stack(
         let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
         Ok::<_, Error>(exists.then_some(revision))
     };
-    let reads =
-        keys.iter().map(|key| async move { Ok::<_, Error>((key.clone(), revisions.read_entry(key).await?)) });
+    let reads = undone_entries
+        .iter()
+        .map(|key| async move { Ok::<_, Error>((key.clone(), revisions.read_entry(key).await?)) });
     let (revision, rolled_back, tree) = futures::join!(
         revision,
         try_concurrently(IN_FLIGHT, reads),
@@ -357,7 +365,12 @@ async fn check_owners(
 }
 
 /// Returns the settings with which a stack takes part in the rollback.
-fn member(scope: &RollbackScope<'_>, key: &RecordKey, record: &Record, revision: Revision) -> Member {
+fn member_settings(
+    scope: &RollbackScope<'_>,
+    key: &RecordKey,
+    record: &Record,
+    revision: Revision,
+) -> Member {
     let mut member = Member {
         assets: revision.assets,
         expected_revision: Some(named_revision(Some(record))),

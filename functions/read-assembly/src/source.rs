@@ -44,7 +44,7 @@ impl<'a> StoredAssembly<'a> {
 
     /// Returns the current version of the upload, covering the assets at the given paths, and a warning for each
     /// missing asset.
-    pub async fn upload(&self, assets: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
+    pub async fn current_upload(&self, assets: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
         let (found, missing) = if let Some(zip) = &self.zip {
             let files =
                 zip.directory.entries().chain(zip.directory.folders()).map(|entry| entry.path.as_str());
@@ -77,7 +77,7 @@ impl<'a> StoredAssembly<'a> {
         });
 
         let is_read = option.is_none() && has_assets_there;
-        let cdk_json = if is_read { self.document(CDK_JSON).await? } else { None };
+        let cdk_json = if is_read { self.read_file(CDK_JSON).await? } else { None };
         opted_out(option, cdk_json.as_deref())
     }
 
@@ -87,7 +87,7 @@ impl<'a> StoredAssembly<'a> {
         let mut missing = BTreeSet::new();
         loop {
             let exporters = Exporters::OfMissing(missing.clone());
-            let selection = self.read(Request { exporters, ..request.clone() }).await?;
+            let selection = self.read_selection(Request { exporters, ..request.clone() }).await?;
 
             let missing_before = missing.len();
             for export in &selection.expected_exports {
@@ -103,7 +103,7 @@ impl<'a> StoredAssembly<'a> {
     }
 
     /// Fetches the files that the core's reader asks for, until it can make the selection.
-    async fn read(&self, request: Request) -> Result<Selection> {
+    async fn read_selection(&self, request: Request) -> Result<Selection> {
         let mut reader = AssemblyReader::new(request);
         let mut first = true;
         loop {
@@ -112,7 +112,7 @@ impl<'a> StoredAssembly<'a> {
                 return reader.finish();
             }
 
-            let documents = concurrently(IN_FLIGHT, needed.iter().map(|path| self.document(path))).await;
+            let documents = concurrently(IN_FLIGHT, needed.iter().map(|path| self.read_file(path))).await;
             for (path, document) in needed.iter().zip(documents) {
                 // If there is nothing at all below the prefix, the error is about the address, not about a
                 // missing manifest.
@@ -126,7 +126,7 @@ impl<'a> StoredAssembly<'a> {
     }
 
     /// Returns a file of the assembly, or `None` if it does not exist.
-    async fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
+    async fn read_file(&self, path: &str) -> Result<Option<Vec<u8>>> {
         if let Some(part) = self.parts.containing(path) {
             return UploadedZip::open(self.invocation, self.location.bucket(), part.clone())
                 .await?

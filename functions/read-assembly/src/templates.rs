@@ -42,7 +42,7 @@ impl Templates<'_> {
         assets: &BTreeSet<String>,
     ) -> Result<(Upload, Vec<String>)> {
         if let Self::Uploaded(assembly) = self {
-            return assembly.upload(assets).await;
+            return assembly.current_upload(assets).await;
         }
 
         // There is no upload, but `assembly.json` needs an address. No step reads from this placeholder.

@@ -6,6 +6,9 @@
 //! now, so events may come twice, late, in any order, or because cdkd itself wrote the record (requirement F4). For
 //! a whole batch it reads and writes the documents of each region only once. The requests `{"region": …}` and
 //! `{"all": true}` create both documents anew.
+//!
+//! A `Read` is the key of a record, its `ETag`, and its extract or the error of reading it. A record that does not
+//! exist has no `Read`.
 
 mod events;
 
@@ -47,28 +50,28 @@ pub async fn handle(event: Value, invocation: Invocation) -> Result<Value> {
 /// Updates the documents for the records that the events name. Returns the messages whose record or index
 /// could not be read, so that the queue delivers them again.
 async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> {
-    let named = events::records(event, &invocation.settings.prefix);
+    let messages_by_record = events::records(event, &invocation.settings.prefix);
     let mut failed_messages: BTreeSet<String> = BTreeSet::new();
     let mut first_error = None;
 
     let mut by_region: BTreeMap<Region, Vec<RecordKey>> = BTreeMap::new();
-    for key in named.keys() {
+    for key in messages_by_record.keys() {
         by_region.entry(key.region.clone()).or_default().push(key.clone());
     }
 
     for (region, keys) in by_region {
-        let (read, updated) = update_region(&region, &keys, invocation).await;
+        let (read, write_outcome) = update_region(&region, &keys, invocation).await;
         report_lost(&keys, &read, invocation).await;
         let unreadable: BTreeMap<RecordKey, Error> =
             read.into_iter().filter_map(|(key, _, record)| Some((key, record.err()?))).collect();
 
         // If a document could not be written, all messages of the region have to come again.
         for key in &keys {
-            if updated.is_err() || unreadable.contains_key(key) {
-                failed_messages.extend(named.get(key).into_iter().flatten().cloned());
+            if write_outcome.is_err() || unreadable.contains_key(key) {
+                failed_messages.extend(messages_by_record.get(key).into_iter().flatten().cloned());
             }
         }
-        first_error = first_error.or(unreadable.into_values().next()).or(updated.err());
+        first_error = first_error.or(unreadable.into_values().next()).or(write_outcome.err());
     }
 
     let mut response = SqsBatchResponse::default();
@@ -84,8 +87,10 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
 /// the notice, so a failure is only logged.
 async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation) {
     let Some(topic) = &invocation.settings.notice_topic else { return };
+
+    // A readable record without an `ETag` may have been overwritten by somebody else.
     let replaced = read.iter().filter(|(_, etag, extract)| etag.is_none() && extract.is_ok());
-    let possibly_lost = gone(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
+    let possibly_lost = deleted_keys(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
 
     for root in possibly_lost.map(|key| root_stack_of(&key)).collect::<BTreeSet<_>>() {
         let sent = match invocation.state.lost_records().in_stack(&root).await.as_deref() {
@@ -115,9 +120,11 @@ async fn update_region(
     let (read, indexed) = update_index(region, keys, invocation).await;
 
     // The other document is updated even if the index cannot be written.
-    let deleted = gone(keys, &read);
+    let deleted = deleted_keys(keys, &read);
     let references =
         invocation.catalog.change_references(region, &read, DeletedRecords::These(&deleted)).await;
+
+    // These records have exports that the index lacks.
     let lacking = match (indexed, references) {
         (Ok(indexed), Ok(references)) => references.unindexed(region, &indexed),
         (Err(error), _) | (_, Err(error)) => return (read, Err(error)),
@@ -151,6 +158,7 @@ async fn update_index(
         })
         .await;
 
+    // If the index could not be read, the closure has never run.
     let read = match read {
         Some(read) => read,
         None => invocation.catalog.read_extracts(keys.to_vec()).await,
@@ -168,6 +176,7 @@ async fn complete_index(region: &Region, lacking: &[UnindexedRecord], invocation
     let mut deleted = BTreeSet::new();
 
     let complete = async |index: &mut Index| {
+        // The closure runs again if another writer was faster.
         changed.clear();
         deleted.clear();
 
@@ -176,7 +185,7 @@ async fn complete_index(region: &Region, lacking: &[UnindexedRecord], invocation
             let etags: BTreeMap<_, _> = records.iter().map(|record| (&record.key, &record.etag)).collect();
             let mut read = read_into(index, &keys, invocation).await;
 
-            deleted.extend(gone(&keys, &read));
+            deleted.extend(deleted_keys(&keys, &read));
             read.retain(|(key, etag, _)| etag.is_some() && etag.as_ref() != etags.get(key).copied());
             changed.extend(read);
         }
@@ -193,7 +202,7 @@ async fn complete_index(region: &Region, lacking: &[UnindexedRecord], invocation
 /// Reads records, updates their entries in `index`, and returns the records.
 async fn read_into(index: &mut Index, keys: &[RecordKey], invocation: &Invocation) -> Vec<Read> {
     let read = invocation.catalog.read_extracts(keys.to_vec()).await;
-    let gone = gone(keys, &read);
+    let gone = deleted_keys(keys, &read);
 
     // Nobody knows what an unreadable record exports, so its entries stay as they are.
     let readable = read.iter().filter_map(|(key, _, record)| Some((key, Some(record.as_ref().ok()?))));
@@ -203,7 +212,7 @@ async fn read_into(index: &mut Index, keys: &[RecordKey], invocation: &Invocatio
 }
 
 /// Returns the keys whose records do not exist.
-fn gone(keys: &[RecordKey], read: &[Read]) -> BTreeSet<RecordKey> {
+fn deleted_keys(keys: &[RecordKey], read: &[Read]) -> BTreeSet<RecordKey> {
     let existing: BTreeSet<&RecordKey> = read.iter().map(|(key, ..)| key).collect();
     keys.iter().filter(|key| !existing.contains(key)).cloned().collect()
 }

@@ -49,6 +49,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     with_wave_queue(payload, invocation, |payload, invocation| Box::pin(step(payload, invocation))).await
 }
 
+/// Decides the storage of each region, and writes the rewritten templates and the lists of assets.
 async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let Payload { run } = parse_payload(payload, "rewrite-template")?;
     let settings = &invocation.settings;
@@ -206,6 +207,7 @@ struct RewrittenStack {
     warnings: Vec<String>,
 }
 
+/// Rewrites each stack of the deploy. Fails with the errors of all stacks together.
 async fn rewrite_all(
     invocation: &Invocation,
     run: &Run,
@@ -254,6 +256,9 @@ async fn rewrite_stack(
     let record = stored.map_or_else(|| Record::new(&key), |stored| stored.record);
     let stack_id = placeholder_stack_id(&invocation.settings.account, &key);
     let lookups = assembly.config.early_lookups(&key);
+
+    // Give the parameters their values. `evaluate` then repeats the rewrite until it has all values that it looks
+    // up.
     let bound = invocation.lookups.bind(inputs, &record, &stack_id, lookups).await?;
 
     let rewritten =

@@ -4,8 +4,6 @@
 //! A stack may also contain secrets of its *producers*, the stacks from which it imports, so their documents are read
 //! too, even from another batch. A *unit* is all objects of one stack or run, and an object is *known* if an earlier
 //! scrub found it clean.
-//!
-//! A stack may have the secrets of stacks from which it imports. So these are read first, also if they belong to another batch.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,7 +108,9 @@ pub(crate) struct Documents<'d> {
     run: &'d Run,
     /// The units of the batch by their stacks.
     units: BTreeMap<&'d RecordKey, &'d Unit>,
+    /// What has been read of each stack. The cell lets concurrent readers share one read.
     stacks: RefCell<BTreeMap<RecordKey, Rc<OnceCell<Rc<ReadStack>>>>>,
+    /// How many bytes of producers have been cached so far. See `BYTES_AHEAD`.
     bytes_ahead: Cell<u64>,
 }
 
@@ -130,10 +130,12 @@ impl<'d> Documents<'d> {
         }
     }
 
-    /// Returns the recent objects of a unit that no earlier search has found clean, and what all of its known objects mention.
+    /// Returns the recent objects of a unit that no earlier search has found clean, and what they and the unit's
+    /// known objects mention.
     pub async fn new_objects(&self, unit: &Unit, region: &Region) -> Result<(Vec<Body>, Mentions)> {
         if let Owner::Stack(key) = &unit.owner {
-            let stack = Rc::clone(self.cell(key).get_or_try_init(|| self.read_stack(unit, region)).await?);
+            let stack =
+                Rc::clone(self.cache_cell(key).get_or_try_init(|| self.read_stack(unit, region)).await?);
             if let Some(bodies) = stack.bodies.take() {
                 return Ok((bodies, stack.mentions.clone()));
             }
@@ -142,6 +144,7 @@ impl<'d> Documents<'d> {
         self.read_unit(unit, region).await
     }
 
+    /// Like [`Self::read_unit`], and also repairs the credentials that the stack has exposed.
     async fn read_stack(&self, unit: &Unit, region: &Region) -> Result<Rc<ReadStack>> {
         let (bodies, mut mentions) = self.read_unit(unit, region).await?;
         if let Owner::Stack(key) = &unit.owner
@@ -155,6 +158,7 @@ impl<'d> Documents<'d> {
         Ok(Rc::new(ReadStack { bodies: RefCell::new(Some(bodies)), mentions, exists: true }))
     }
 
+    /// Reads the unit's recent objects that are not known. Returns them, and what the unit mentions.
     async fn read_unit(&self, unit: &Unit, region: &Region) -> Result<(Vec<Body>, Mentions)> {
         let mut mentions = Mentions::default();
         // An earlier scrub has stored which secrets the known objects mention.
@@ -203,7 +207,7 @@ impl<'d> Documents<'d> {
     /// Whether a stack has documents, or could not be read. A name without documents must not be reported, because it
     /// may contain a secret.
     pub async fn exist_for(&self, key: &RecordKey) -> bool {
-        self.producer(key).await.map_or(true, |stack| stack.exists)
+        self.read_producer(key).await.map_or(true, |stack| stack.exists)
     }
 
     /// Adds the secrets that other stacks may have passed on, also through further stacks.
@@ -211,7 +215,7 @@ impl<'d> Documents<'d> {
         let mut seen = BTreeSet::new();
 
         while let Some(key) = mentions.producers.difference(&seen).next().cloned() {
-            let producer = self.producer(&key).await.map_err(|error| {
+            let producer = self.read_producer(&key).await.map_err(|error| {
                 let message = format!(
                     "this stack uses outputs of {key}, which may contain secrets, and {key} could not be scanned: {}",
                     error.message()
@@ -232,7 +236,7 @@ impl<'d> Documents<'d> {
 
     /// Reads a producer, at most once. If it belongs to this batch and the cache has room, it is read in full, so that
     /// its own examination can reuse the result.
-    async fn producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
+    async fn read_producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
         let read = || async {
             if let Some(unit) = self.units.get(key) {
                 let size: u64 = new_and_recent(unit).iter().map(|object| object.size).sum();
@@ -244,10 +248,10 @@ impl<'d> Documents<'d> {
             self.read_deployed(key).await
         };
 
-        self.cell(key).get_or_try_init(read).await.cloned()
+        self.cache_cell(key).get_or_try_init(read).await.cloned()
     }
 
-    fn cell(&self, key: &RecordKey) -> Rc<OnceCell<Rc<ReadStack>>> {
+    fn cache_cell(&self, key: &RecordKey) -> Rc<OnceCell<Rc<ReadStack>>> {
         Rc::clone(self.stacks.borrow_mut().entry(key.clone()).or_default())
     }
 
@@ -289,6 +293,7 @@ impl<'d> Documents<'d> {
     }
 }
 
+/// Returns the objects that are neither known nor in the backlog of old objects.
 fn new_and_recent(unit: &Unit) -> Vec<&StoredObject> {
     let mut objects = Division::new(unit).recent;
     objects.retain(|object| !object.known);

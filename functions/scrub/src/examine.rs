@@ -28,6 +28,7 @@ const KILOBYTES: u32 = 25_000;
 /// An invocation starts no further work when less than this time is left.
 const MARGIN: Duration = Duration::from_secs(20);
 
+/// Examines as many of the batch's remaining units as the time allows, and stores the results.
 pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
     let documents = invocation.runs.documents(&batch.run);
     let part = batch.batch.to_string();
@@ -51,9 +52,11 @@ pub(crate) struct Examiner<'e> {
     pub run: &'e Run,
     pub documents: Documents<'e>,
     pub values: SecretValues,
+    /// The number of the batch.
     batch: usize,
     /// The position of the first unit of this invocation.
     first: usize,
+    /// One permit for each kilobyte that may be in memory.
     memory: Semaphore,
     /// The keys of the documents in which earlier tries saved their findings before they removed the secrets.
     found_before: BTreeSet<String>,
@@ -126,10 +129,11 @@ impl<'e> Examiner<'e> {
         Ok(())
     }
 
-    /// Returns `None` if the time has run out. A failure is a part of the result, because the other units are examined all the same
-    /// (requirement S12).
+    /// Examines the unit at a position in the batch. Returns `None` if the time has run out. A failure is a part of
+    /// the result, because the other units are examined all the same (requirement S12).
     ///
-    /// Fails only with `EarlierInvocationAlive`. Then Step Functions repeats the call, and the unit is examined again.
+    /// Fails only with `EarlierInvocationAlive`. Then Step Functions repeats the call, and the unit is examined
+    /// again.
     async fn examine_unit(
         &self,
         position: usize,

@@ -26,7 +26,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
     let mut warnings = plan.warnings.clone();
     if !plan.dry_run {
         let uncorrected = correct_indexes(invocation, &plan, &examined, &mut warnings).await;
-        remember(invocation, &plan, &examined, &uncorrected).await?;
+        remember_clean_stacks(invocation, &plan, &examined, &uncorrected).await?;
     }
     examined.iter_mut().for_each(Examined::drop_notes);
     let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
@@ -102,7 +102,9 @@ async fn correct_indexes(
 }
 
 /// Remembers which stacks were clean, so that the next run reads only what has changed.
-async fn remember(
+///
+/// `uncorrected` are the regions whose export indexes may still contain secrets.
+async fn remember_clean_stacks(
     invocation: &Invocation,
     plan: &SearchPlan,
     examined: &[Examined],
@@ -131,6 +133,7 @@ async fn remember(
     }
 
     for (region, examined) in by_region {
+        // Remember the versions of the index that are clean. An uncorrected index has none.
         let index = if uncorrected.contains(region) {
             BTreeSet::new()
         } else {

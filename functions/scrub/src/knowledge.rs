@@ -27,7 +27,7 @@ pub(crate) struct Knowledge {
     pub secrets: SearchedSecrets,
     /// The facts that tell a real leak from a value that equals a secret by chance.
     pub evidence: Evidence,
-    /// What the templates say about each record.
+    /// For each record, the values that its template gives to the properties, with their dynamic references.
     wanted: BTreeMap<RecordKey, Wanted>,
 }
 
@@ -71,6 +71,8 @@ impl Knowledge {
                     secrets.insert(Secret::own(token));
                 }
             }
+
+            // This read only fills the cache from which `looked_up` answers.
             values.read_all(&secrets, region, &[]).await?;
 
             let found = values.looked_up(&asked, region);

@@ -20,6 +20,7 @@ use cdkd_core::scrub::steps::{Batch, SearchPlan};
 /// How many secrets are asked for new versions at the same time.
 const AT_ONCE: usize = 16;
 
+/// Writes a document for each batch and the plan of the scrub, and returns the batches for the state machine.
 pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Result<Listed> {
     let input = ScrubInput::parse(&payload.input)?;
     let run =

@@ -52,7 +52,7 @@ pub(crate) async fn remove(
     // Nobody reads old versions, so they can be deleted while a run works on the stack.
     let (current, old): (Vec<&StoredObject>, Vec<_>) =
         in_state_bucket.into_iter().partition(|object| object.current);
-    let mut to_delete: BTreeSet<(String, String)> = old.into_iter().filter_map(version).collect();
+    let mut to_delete: BTreeSet<(String, String)> = old.into_iter().filter_map(key_and_version).collect();
     if let Owner::Stack(key) = &examined.owner
         && !current.is_empty()
     {
@@ -65,7 +65,7 @@ pub(crate) async fn remove(
     let mut current_versions = BTreeSet::new();
     for key in keys {
         let note_if_current = |object: StoredObject| {
-            current_versions.extend(if object.current { version(&object) } else { None });
+            current_versions.extend(if object.current { key_and_version(&object) } else { None });
         };
         store.all_versions(&settings.state_bucket, key, note_if_current).await?;
     }
@@ -77,7 +77,7 @@ pub(crate) async fn remove(
 }
 
 /// Returns the key and the version id of an object.
-fn version(object: &StoredObject) -> Option<(String, String)> {
+fn key_and_version(object: &StoredObject) -> Option<(String, String)> {
     Some((object.key.clone(), object.version.clone()?))
 }
 
@@ -100,7 +100,7 @@ async fn rewrite_locked(
             // The version that was listed may be an older one by now.
             let written = rewrite(invocation, &invocation.settings.state_bucket, object, knowledge).await?;
             replaced.extend(written.map(|version| (object.key.clone(), version)));
-            replaced.extend(version(object));
+            replaced.extend(key_and_version(object));
         }
         Ok(replaced)
     })
@@ -149,7 +149,7 @@ async fn remove_revision(
     revisions.delete(revisions.list().await?.iter().filter(|listed| listed.key == object.key)).await
 }
 
-/// Replaces an object that was just read. Returns the id of its version, if it has one.
+/// Replaces the object `read`, unless it has changed since. Returns the id of the replaced version, if it has one.
 async fn overwrite(
     invocation: &Invocation,
     bucket: &str,
@@ -170,7 +170,7 @@ async fn overwrite(
     }
 }
 
-/// Whether a deploy or a destroy with this name is running. `own` is the scrub, from whose ARN theirs are derived.
+/// Whether a deploy or a destroy with this name is running. Their ARNs are derived from that of the `scrub`.
 async fn is_in_progress(invocation: &Invocation, scrub: &Run, name: &str) -> Result<bool> {
     // A name with `~` belongs to a dry run and not to an execution. Nothing is lost if rewriting its documents makes it
     // fail.

@@ -39,6 +39,8 @@ pub(crate) async fn repair_exposed_credentials(
     }
 
     let reader = SecretReader::new(invocation, run, &key.region, &Record::new(key));
+
+    // Check without the lock first, because few stacks need the repair.
     let mut has_to_change = false;
     for (object, body) in bodies.iter().filter(|(object, body)| object.current && has_custom_resources(body))
     {
@@ -86,6 +88,7 @@ async fn exposing_resources(
             reader.try_read([secret]).await?;
         }
 
+        // The attributes repeat a secret if masking changes them.
         let attributes = state.attributes().into();
         let repeats = reader.redactor_for(&flow(key, record, state)).value(&attributes, None) != attributes;
         if repeats || !state.exposed_credentials().is_empty() {
@@ -103,6 +106,8 @@ async fn move_locked(session: &Session, reader: &SecretReader) -> Result<Vec<Sec
     let mut moved = Vec::new();
     for address in exposing_resources(key, &records.record, reader).await? {
         let Some(state) = records.record.resource(&address) else { continue };
+
+        // The references to the store replace the credentials, in this resource and in those that use them.
         let new_store =
             attribute_store::name(&format!("{key} {} {}", state.id(), state.response().unwrap_or(&address)));
         let response = Response {

@@ -31,15 +31,19 @@ pub(crate) enum Status {
     OutOfTime,
 }
 
+/// The search of one unit. [`Self::run`] carries it out, and [`Self::into_result`] returns the findings.
 pub(crate) struct UnitSearch<'s> {
     examiner: &'s Examiner<'s>,
     unit: &'s Unit,
+    /// The unit's objects, divided into recent ones and the backlog.
     division: Division<'s>,
     region: Region,
     /// The name of the unit in the documents of the search.
     part: String,
+    /// What the search of the stacks has found. It is evidence for the documents of a run.
     in_stacks: &'s StackVerdicts,
     mentions: Mentions,
+    /// How far the backlog has been read and searched, and the findings so far.
     progress: BacklogProgress,
 }
 
@@ -99,6 +103,7 @@ impl<'s> UnitSearch<'s> {
             documents.add_passed_on(&mut self.mentions).await?;
         }
 
+        // `Knowledge` has the values of the mentioned secrets, which the search looks for.
         let mut knowledge =
             Knowledge::read(&bodies, &self.mentions, &self.region, values, &invocation.settings).await?;
         if self.search_backlog(&mut knowledge, searches_known).await? == Status::OutOfTime {
@@ -106,10 +111,11 @@ impl<'s> UnitSearch<'s> {
         }
 
         self.progress.examined.warnings.extend(knowledge.warnings());
-        let findings = self.search(bodies, &mut knowledge).await?;
+        let findings = self.search_and_remove(bodies, &mut knowledge).await?;
         let examined = &mut self.progress.examined;
         examined.warnings.extend(findings.warning(&self.unit.owner));
 
+        // Remember a clean stack, so that the next scrub can skip its known objects.
         let is_stack = matches!(self.unit.owner, Owner::Stack(_));
         let stays_clean = !examined.depends_on_app && !self.progress.has_other_secrets;
         if is_stack && examined.outcome == Outcome::Clean && stays_clean {
@@ -190,7 +196,7 @@ impl<'s> UnitSearch<'s> {
             }
 
             let bodies = self.examiner.documents.read(&objects).await?;
-            self.search(bodies, knowledge).await?;
+            self.search_and_remove(bodies, knowledge).await?;
             self.progress.searched = end;
             self.save_progress().await?;
             if !self.examiner.has_time() {
@@ -201,7 +207,7 @@ impl<'s> UnitSearch<'s> {
     }
 
     /// Searches some objects, adds the findings to the result, and removes the secrets unless this is a dry run.
-    async fn search(&mut self, bodies: Vec<Body>, knowledge: &mut Knowledge) -> Result<Findings> {
+    async fn search_and_remove(&mut self, bodies: Vec<Body>, knowledge: &mut Knowledge) -> Result<Findings> {
         let Examiner { invocation, run, .. } = self.examiner;
         let mut stacks: BTreeSet<RecordKey> = self.mentions.producers.clone();
 

@@ -87,7 +87,8 @@ async fn check_holders(
     root: &Record,
     tree: &RecordTree,
 ) -> Result<()> {
-    // The records by the paths of their nested stacks. The path of the stack itself is empty.
+    // The records by the paths of their nested stacks. `root` also has the resources of the nested stacks, so
+    // `extract` reduces it to its own.
     let mut records = BTreeMap::from([(StackPath::ROOT, extract(root, &StackPath::ROOT, root.clone()))]);
     for (path, record) in tree.nested() {
         records.insert(path.to_owned(), record.clone());

@@ -26,12 +26,14 @@ enum Payload {
     Scan { stack: String, region: String, exports: Option<Vec<ExportName>> },
 }
 
+/// Accepts only `"action": "graph"`, so that the untagged [`Payload`] can tell the actions apart.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Graph {
     Graph,
 }
 
+/// Accepts only `"action": "lost"`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Lost {

@@ -40,6 +40,7 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
     }
 }
 
+/// Runs the three checks: for imports, for outputs that other stacks read, and for later stacks of the run.
 async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
@@ -98,6 +99,8 @@ async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<
 async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let key = &plan.key;
+
+    // Only a resource whose value other stacks can see (an *exposed* one) can be held.
     if !plan.steps().any(|step| step.is_exposed) {
         return Ok(());
     }

@@ -20,7 +20,7 @@ impl CloudControlProvider<'_> {
         let Intent { operation, type_name, client_token, .. } = intent;
         let cloud = &self.0.cloud;
         let identifier = intent.target();
-        let body = self.0.secrets.live(intent)?;
+        let body = self.0.secrets.body_with_plaintexts(intent)?;
 
         let request = async {
             match operation {
@@ -53,7 +53,8 @@ impl CloudControlProvider<'_> {
         })
     }
 
-    async fn progress(
+    /// Asks Cloud Control for the status of a request. The response has a model only if `call` is given.
+    async fn poll_progress(
         &self,
         call: Option<Sent<'_>>,
         request_token: &str,
@@ -81,11 +82,11 @@ impl Provider for CloudControlProvider<'_> {
         call: Sent<'a>,
         request_token: &'a str,
     ) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(self.progress(Some(call), request_token))
+        Box::pin(self.poll_progress(Some(call), request_token))
     }
 
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(self.progress(None, request_token))
+        Box::pin(self.poll_progress(None, request_token))
     }
 
     fn cancel<'a>(&'a self, request_token: &'a str) -> Pending<'a, ()> {
@@ -117,7 +118,7 @@ impl Provider for CloudControlProvider<'_> {
         Box::pin(async move {
             let Context { cloud, secrets, .. } = self.0;
             let response = cloud.delete_since(address.type_name, address.identifier, since).await;
-            secrets.gated(response, |found| found.map(|found| self.0.masked(found, None)))
+            secrets.mask_response(response, |found| found.map(|found| self.0.masked(found, None)))
         })
     }
 }

@@ -37,7 +37,7 @@ impl<'s> CustomProvider<'s> {
 
     /// Masks the secrets in a handler's response. Also remembers the S3 key of a final response, so that `forget` can
     /// delete it.
-    async fn masked(
+    async fn mask_handler_response(
         &self,
         call: Option<Sent<'_>>,
         response: ProviderResult<Progress>,
@@ -47,7 +47,7 @@ impl<'s> CustomProvider<'s> {
             self.read_secrets_of_functions(call).await?;
         }
 
-        let mut progress = match secrets.gated(response, |progress| secrets.status(progress)) {
+        let mut progress = match secrets.mask_response(response, |progress| secrets.mask_status(progress)) {
             Ok(progress) => progress,
             refused => return Ok(refused),
         };
@@ -59,6 +59,7 @@ impl<'s> CustomProvider<'s> {
             self.responses.borrow_mut().insert(client_token.to_owned(), key.to_owned());
         }
 
+        // The model is the `Data` of the response. Its secrets move to the resource's attribute store.
         if let Some(data) = progress.model.take()
             && let Some(call) = call.filter(|call| call.intent.operation != Operation::Delete)
             && let Some(state) = call.intent.new_state()
@@ -71,7 +72,7 @@ impl<'s> CustomProvider<'s> {
                 kept_response: KeptResponse { call: &call.intent.client_token, store: &store },
                 execution: &self.context.session.run.execution,
             };
-            progress.model = Some(secrets.data(data, &self.context.flow(address), &response).await?);
+            progress.model = Some(secrets.conceal_data(data, &self.context.flow(address), &response).await?);
         }
         Ok(Ok(progress))
     }
@@ -82,10 +83,12 @@ impl<'s> CustomProvider<'s> {
     async fn read_secrets_of_functions(&self, call: Option<Sent<'_>>) -> Result<()> {
         let service_token =
             call.and_then(|call| call.intent.new_state()?.properties()["ServiceToken"].as_str());
-        let (mut functions, producers) = {
+        let (mut functions, producer_keys) = {
             let record = self.context.record.borrow();
             let is_handler_in_stack = service_token.is_none()
                 || record.resource_states().any(|(_, state)| state.arn() == service_token);
+
+            // The producers are found in the record's JSON. With no fields, there are none.
             let fields = (!is_handler_in_stack)
                 .then(|| record.content().as_object().cloned())
                 .flatten()
@@ -93,7 +96,7 @@ impl<'s> CustomProvider<'s> {
             (with_environment(&record), producers(&fields, self.context.region()))
         };
 
-        for key in producers.iter().filter(|key| key.region == *self.context.region()) {
+        for key in producer_keys.iter().filter(|key| key.region == *self.context.region()) {
             let found = self.context.session.invocation.state.records().read(key).await;
             match found {
                 Err(error) if error.kind() == Kind::Retryable => return Err(error),
@@ -109,13 +112,14 @@ impl<'s> CustomProvider<'s> {
         Ok(())
     }
 
-    async fn progress(
+    /// Checks whether the handler has responded.
+    async fn poll_progress(
         &self,
         call: Option<Sent<'_>>,
         request_token: &str,
     ) -> Result<ProviderResult<Progress>> {
         let response = self.handlers.handler_response(request_token).await?;
-        self.masked(call, response).await
+        self.mask_handler_response(call, response).await
     }
 
     /// Returns the `AWS::StackId` of the stack that contains a resource.
@@ -136,7 +140,7 @@ impl Provider for CustomProvider<'_> {
                 .handlers
                 .ask(&secrets.reader, call.intent, &session.run, &stack_id, &session.key.region)
                 .await?;
-            self.masked(Some(call), response).await
+            self.mask_handler_response(Some(call), response).await
         })
     }
 
@@ -145,11 +149,11 @@ impl Provider for CustomProvider<'_> {
         call: Sent<'a>,
         request_token: &'a str,
     ) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(self.progress(Some(call), request_token))
+        Box::pin(self.poll_progress(Some(call), request_token))
     }
 
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(self.progress(None, request_token))
+        Box::pin(self.poll_progress(None, request_token))
     }
 
     fn diagnose<'a>(&'a self, intent: &'a Intent, failure: &'a Progress) -> Pending<'a, Vec<String>> {

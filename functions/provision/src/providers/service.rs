@@ -2,7 +2,7 @@
 //! handles badly or not at all. Besides those, it covers deletes with options (such as a final snapshot) and
 //! EventBridge Scheduler schedules in a group.
 //!
-//! `self.0` is the shared context. `secrets.gated` masks secrets in a response before the engine sees it.
+//! `self.0` is the shared context. `secrets.mask_response` masks secrets in a response before the engine sees it.
 
 use cdkd_core::Result;
 use cdkd_core::direct_calls::{Checkpoint, Operation, ServiceRequest, Task, deletes, dynamodb_indexes};
@@ -36,8 +36,11 @@ impl Provider for ServiceProvider<'_> {
 
             let schedule = schedule(Address::from_call(call, Some(identifier)));
             let is_update_of_schedule = schedule.is_some() && task.operation == Operation::Update;
-            let patch = if is_update_of_schedule { Some(secrets.live(call.intent)?) } else { None };
+            let patch =
+                if is_update_of_schedule { Some(secrets.body_with_plaintexts(call.intent)?) } else { None };
 
+            // Choose the request: a delete with options, an update or delete of a schedule, or any other direct
+            // call.
             let request = async {
                 services.check_may_change(type_name)?;
                 if body[WITH_OPTIONS].is_object() {
@@ -85,7 +88,7 @@ impl Provider for ServiceProvider<'_> {
                 ..call.task(&states, self.0.account(), self.0.region())
             };
             let response = services.carry_out(&task).await;
-            Ok(secrets.gated(response, |progress| self.0.masked(progress, Some(call))))
+            Ok(secrets.mask_response(response, |progress| self.0.masked(progress, Some(call))))
         })
     }
 
@@ -94,7 +97,7 @@ impl Provider for ServiceProvider<'_> {
         Box::pin(async move {
             let Context { session, services, secrets, .. } = self.0;
             let response = services.follow_delete(&session.key.region, request_token).await;
-            Ok(secrets.gated(response, |progress| self.0.masked(progress, None)))
+            Ok(secrets.mask_response(response, |progress| self.0.masked(progress, None)))
         })
     }
 
@@ -115,7 +118,7 @@ impl Provider for ServiceProvider<'_> {
 
             let response =
                 services.find_delete(&session.key.region, address.type_name, address.identifier).await;
-            secrets.gated(response, |found| found)
+            secrets.mask_response(response, |found| found)
         })
     }
 
@@ -149,7 +152,7 @@ impl Provider for ServiceProvider<'_> {
         Box::pin(async move {
             let response =
                 self.0.services.find_existing(self.0.account(), self.0.region(), type_name, desired).await;
-            self.0.secrets.gated(response, |found| found)
+            self.0.secrets.mask_response(response, |found| found)
         })
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! It also handles *unadopted* resources, which stayed in their original CloudFormation stack when cdkd took that stack
 //! over, and wait conditions, which must stop waiting for signals when the deploy fails.
+//!
+//! The engine calls `send`, and then `follow` until the operation ends. An `Intent` describes the create, update or
+//! delete, and a *model* is a resource's properties as AWS returns them.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -54,7 +57,7 @@ impl Provider for StackProvider<'_> {
             if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
                 self.note_wait(type_name, &desired, request_token).await;
             }
-            Ok(self.complete(Some(call), response).await)
+            Ok(self.finish_response(Some(call), response).await)
         })
     }
 
@@ -63,11 +66,11 @@ impl Provider for StackProvider<'_> {
         call: Sent<'a>,
         request_token: &'a str,
     ) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(self.progress(Some(call), request_token))
+        Box::pin(self.poll_progress(Some(call), request_token))
     }
 
     fn poll<'a>(&'a self, request_token: &'a str) -> Pending<'a, Result<ProviderResult<Progress>>> {
-        Box::pin(self.progress(None, request_token))
+        Box::pin(self.poll_progress(None, request_token))
     }
 
     fn read<'a>(&'a self, address: Address<'a>) -> Pending<'a, ProviderResult<Option<Value>>> {
@@ -78,7 +81,7 @@ impl Provider for StackProvider<'_> {
                 }
                 None => self.context.stacks().read(address.type_name, address.identifier).await,
             };
-            self.context.secrets.gated(response, |model| model)
+            self.context.secrets.mask_response(response, |model| model)
         })
     }
 
@@ -92,13 +95,15 @@ impl Provider for StackProvider<'_> {
             // The delete of an unadopted resource can safely be sent again, so there is no need to find it. But no
             // delete is sent for a resource that is already gone, so its empty stack has to be deleted here.
             if let Some(unadopted_address) = unadopted::Address::parse(address.identifier) {
-                secrets
-                    .gated(self.unadopted_resource(unadopted_address).delete_empty_stack().await, |()| ())?;
+                secrets.mask_response(
+                    self.unadopted_resource(unadopted_address).delete_empty_stack().await,
+                    |()| (),
+                )?;
                 return Ok(None);
             }
-            secrets.gated(
+            secrets.mask_response(
                 self.context.stacks().find_delete(address.type_name, address.identifier).await,
-                |found| found.map(|status| secrets.status(status)),
+                |found| found.map(|status| secrets.mask_status(status)),
             )
         })
     }
@@ -145,7 +150,8 @@ impl<'s> StackProvider<'s> {
         UnadoptedResource { stacks: self.context.stacks(), address, turn: &self.turn }
     }
 
-    async fn progress(
+    /// Polls the operation that a request token names. The resource's attributes are read only if `call` is given.
+    async fn poll_progress(
         &self,
         call: Option<Sent<'_>>,
         request_token: &str,
@@ -166,7 +172,7 @@ impl<'s> StackProvider<'s> {
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
             self.waiting.borrow_mut().remove(request_token);
         }
-        Ok(self.complete(call, response).await)
+        Ok(self.finish_response(call, response).await)
     }
 
     /// Returns the attributes of an unadopted custom resource after its update, with secrets concealed for the record.
@@ -196,7 +202,7 @@ impl<'s> StackProvider<'s> {
 
     /// Adds the resource's attributes to a response, and masks the secrets in its message. CloudFormation itself never
     /// shows the secrets that a template refers to.
-    async fn complete(
+    async fn finish_response(
         &self,
         call: Option<Sent<'_>>,
         response: ProviderResult<Progress>,
@@ -205,10 +211,13 @@ impl<'s> StackProvider<'s> {
             (Ok(progress), Some(call)) => self.with_attributes(call, progress).await,
             (response, _) => response,
         };
-        self.context.secrets.gated(response, |progress| self.context.secrets.status(progress))
+        self.context.secrets.mask_response(response, |progress| self.context.secrets.mask_status(progress))
     }
 
     /// Starts an operation. Before an update, a resource that has no stack yet is imported into one.
+    ///
+    /// The outer error means that cdkd itself failed, for example to write the journal. The inner one is a refusal
+    /// by AWS.
     async fn begin(&self, mut intent: Intent, desired: &Value) -> Result<ProviderResult<Progress>> {
         let Context { record, session, .. } = self.context;
         // A wait condition shares the stack of its handle, so look for the handle's resource.
@@ -249,12 +258,12 @@ impl<'s> StackProvider<'s> {
             && intent.operation != Operation::Create
         {
             let custom = intent.new_state().filter(|_| schema::is_custom(&intent.type_name));
-            let for_handler = custom.and_then(|state| {
+            let handler_properties = custom.and_then(|state| {
                 unadopted::handler_properties(&state.lifted(), address.stack, &record.borrow())
             });
             return Ok(self
                 .unadopted_resource(address)
-                .send(&intent, for_handler.as_ref().unwrap_or(desired))
+                .send(&intent, handler_properties.as_ref().unwrap_or(desired))
                 .await);
         }
 
@@ -313,17 +322,19 @@ impl<'s> StackProvider<'s> {
         if body.as_array().is_some_and(Vec::is_empty) {
             return Ok(Ok(progress));
         }
-        let live = self.context.secrets.live(&Intent { body, ..intent.clone() })?;
+        let plaintext = self.context.secrets.body_with_plaintexts(&Intent { body, ..intent.clone() })?;
         let token = &intent.client_token;
         let sent = match live_model {
-            Some(_) => self.context.cloud.update(type_name, identifier, &live, token).await,
-            None => self.context.cloud.create(type_name, &live, token).await,
+            Some(_) => self.context.cloud.update(type_name, identifier, &plaintext, token).await,
+            None => self.context.cloud.create(type_name, &plaintext, token).await,
         };
 
         let status = match sent {
             Ok(sent) => self.context.stacks().wait(&self.context.cloud, sent).await,
             Err(refused) => Err(refused),
         };
+
+        // If CloudFormation's own update is still running, the caller goes on polling that.
         Ok(status.map(|status| match status {
             Status::Success if !has_ended => progress,
             status => Progress { status, ..progress },
@@ -405,15 +416,15 @@ impl<'s> StackProvider<'s> {
             let model = self
                 .context
                 .masked_model(model, Address::from_call(call, Some(PhysicalId::borrowed(&reference))));
-            let mut read = attributes(&schema, &model);
+            let mut read_attributes = attributes(&schema, &model);
             // The resource is not read again when a template later asks for one of these attributes, so store them now.
             let more = schema.more_attributes.iter();
-            read.extend(more.filter_map(|name| Some((name.clone(), model.get(name)?.clone()))));
+            read_attributes.extend(more.filter_map(|name| Some((name.clone(), model.get(name)?.clone()))));
             if !schema::is_listed(type_name) {
                 // The type is not in cdkd's table, so nobody has reviewed which of its attributes are secrets.
-                read.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
+                read_attributes.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
             }
-            reported.extend(read);
+            reported.extend(read_attributes);
         }
         Ok(progress)
     }

@@ -29,7 +29,8 @@ fn progress(stage: &Stage, status: Status) -> Progress {
 }
 
 impl TemporaryStackProvider<'_> {
-    fn update<'a>(&'a self, call: Sent<'a>) -> Result<StackUpdate<'a>> {
+    /// Returns the object that sends the requests for a call. It sends nothing yet.
+    fn stack_update<'a>(&'a self, call: Sent<'a>) -> Result<StackUpdate<'a>> {
         let stack = TemporaryStack::new(&self.0.session.key.stack, call.intent)?;
         Ok(StackUpdate { stacks: self.0.stacks(), stack, client_token: &call.intent.client_token })
     }
@@ -40,7 +41,7 @@ impl Provider for TemporaryStackProvider<'_> {
     /// stage.
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let access = self.update(call)?.check_access().await;
+            let access = self.stack_update(call)?.check_access().await;
             let first =
                 if call.intent.operation == Operation::Delete { Stage::Importing } else { Stage::Changing };
             Ok(access.map(|()| progress(&first, Status::InProgress)))
@@ -61,9 +62,9 @@ impl Provider for TemporaryStackProvider<'_> {
                 secrets.recognize(state).await;
             }
 
-            let response = self.update(call)?.advance(&stage).await;
+            let response = self.stack_update(call)?.advance(&stage).await;
             // Mask the message of a failure that has just occurred.
-            let response = secrets.gated(response, |mut next| {
+            let response = secrets.mask_response(response, |mut next| {
                 if let (
                     Stage::Changing | Stage::Importing | Stage::Deleting,
                     Some(Stage::Failed { message, .. }),

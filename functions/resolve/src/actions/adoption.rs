@@ -46,6 +46,8 @@ pub(crate) async fn survey(
     let (config, earlier) = futures::try_join!(reader.config(run), reader.adoption_survey_so_far(run))?;
     let readings = earlier.map(|earlier| earlier.readings).unwrap_or_default();
     let mut survey = Survey { execution: run.execution.clone(), readings, ..Survey::default() };
+
+    // A quarter of the remaining time is kept free.
     let resources = AdoptedResources::new(reader, reader.time_left() / 4);
 
     let unlocked = Run { dry_run: true, ..run.clone() };
@@ -62,18 +64,20 @@ pub(crate) async fn survey(
 
     for deployment in plan.iter().flat_map(RunPlan::deployments) {
         if !Box::pin(survey_stack(&resources, deployment, &mut survey, &mut obstacles)).await? {
-            return Ok(SurveyResponse { done: false, run: writer.document(run, &survey).await? });
+            return Ok(SurveyResponse { done: false, run: writer.write_document(run, &survey).await? });
         }
     }
 
     let adopted = config.deploy()?.stacks.iter().filter_map(|stack| stack.adopted.as_ref());
     survey.texts = adopted.flat_map(|stack| stack.texts.iter().cloned()).collect();
     survey.obstacles = obstacles.iter().flat_map(Error::each).map(Cause::from).collect();
-    Ok(SurveyResponse { done: true, run: writer.document(run, &survey).await? })
+    Ok(SurveyResponse { done: true, run: writer.write_document(run, &survey).await? })
 }
 
 /// Reads the resources of a stack in rounds, because one may be needed to find another. Returns
 /// `false` if the next invocation has to go on.
+///
+/// What it finds is added to `survey` and `obstacles`.
 async fn survey_stack(
     resources: &AdoptedResources<'_>,
     deployment: &Deployment,

@@ -58,7 +58,7 @@ async fn try_check(
         return Ok(view.keep_foreign_exports(run.clone()).await?.into());
     }
 
-    let run = writer.document(run, &unchanged).await?;
+    let run = writer.write_document(run, &unchanged).await?;
     Ok(PrepareResponse {
         unchanged: unchanged.stacks.into_iter().map(|(summary, _)| summary).collect(),
         ..run.into()

@@ -11,7 +11,7 @@ use cdkd_core::run::plan::{StackPlan, Timing};
 use cdkd_core::run::{Run, StackRef, id_in_run};
 use cdkd_core::{Error, Result};
 
-use super::findings::{Findings, Report, no_changes};
+use super::findings::{Findings, Report, require_no_changes};
 use crate::read::Reader;
 use crate::rounds;
 use crate::rounds::verdict::judge_with_review;
@@ -44,7 +44,7 @@ pub(crate) async fn deploy(
     if let Some(mut saved) = task.to_save.clone() {
         let bases = plan.bases(&survey.external_state());
         saved.stacks = bases.into_iter().map(|(key, basis)| (id_in_run(&key), basis)).collect();
-        plan_id = Some(writer.saved_plan(&saved).await?);
+        plan_id = Some(writer.save_plan(&saved).await?);
     }
 
     let shown = plan.views(&survey.external_state());
@@ -61,10 +61,10 @@ pub(crate) async fn deploy(
         plan_id,
     };
     let Report { response, result, text } = findings.into_report(run, &config, None);
-    writer.dry_run(run, &result, text).await?;
+    writer.write_dry_run(run, &result, text).await?;
 
     if task.options.fail {
-        no_changes(
+        require_no_changes(
             &response.stacks,
             &reader.settings().runs_bucket,
             &run.document(PLAN_TEXT),
@@ -95,6 +95,6 @@ pub(crate) async fn destroy(reader: &Reader, writer: &Writer, run: &Run) -> Resu
     };
     let Report { response, result, text } = findings.into_report(run, &config, Some(outlook));
 
-    writer.dry_run(run, &result, text).await?;
+    writer.write_dry_run(run, &result, text).await?;
     Ok(response)
 }

@@ -20,6 +20,8 @@ pub(crate) struct EarlyResponse {
     stack: StackRef,
 }
 
+/// Plans the resources that the stack can create with the values that its producers offer now, and writes that
+/// plan.
 pub(crate) async fn plan_round(
     reader: &Reader,
     writer: &Writer,
@@ -43,6 +45,7 @@ pub(crate) async fn plan_round(
         return Ok(EarlyResponse { planned: false, stack });
     }
 
+    // `ready` are the resources whose values exist. If there are none, the round only waits for the producers.
     let ready = start.ready(&producers);
     let mut plan = None;
     if !ready.is_empty() {
@@ -64,12 +67,12 @@ pub(crate) async fn plan_round(
         (_, stack) =
             Box::pin(writer.deploy_handshake(run, &stack, intent, config.stacks(), dropped, &pending))
                 .await?;
-        writer.history_entry(&key, entry.as_ref()).await?;
+        writer.write_history_entry(&key, entry.as_ref()).await?;
         plan = Some(PlanDocument::new(&run.execution, planned.into_plan(), None));
     }
 
     let round = EarlyPlan::count(&stack);
     let document = EarlyPlan { execution: run.execution.clone(), round, start, ready, plan };
-    let stack = writer.early_plan(run, &stack, &document).await?;
+    let stack = writer.write_early_plan(run, &stack, &document).await?;
     Ok(EarlyResponse { planned: true, stack })
 }

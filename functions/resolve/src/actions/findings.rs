@@ -41,7 +41,7 @@ pub(super) struct Report {
 }
 
 impl Findings {
-    /// `destroy` is given only for the dry run of a destroy.
+    /// Builds the three outputs. `destroy` is given only for the dry run of a destroy.
     pub fn into_report(self, run: &Run, config: &RunConfig, destroy: Option<DestroyOutlook>) -> Report {
         let Self { plans, shown, warnings, notices: plan_notices, refusals, plan_id } = self;
 
@@ -109,7 +109,7 @@ impl Findings {
 }
 
 /// Fails if a plan has changes. Pipelines use this to check that the deployed stacks are as the app says.
-pub(super) fn no_changes(
+pub(super) fn require_no_changes(
     summaries: &[StackSummary],
     runs_bucket: &str,
     plan: &str,

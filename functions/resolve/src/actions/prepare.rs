@@ -40,7 +40,7 @@ pub(crate) async fn deploy(
     let judged = JudgedDeploy { plan, verdict, unchanged, watched_since, may_start_early };
     let mut preparation = Preparation::new(run, stacks, judged)?;
 
-    let run = writer.preparation(run, &view, &mut preparation).await?;
+    let run = writer.write_preparation(run, &view, &mut preparation).await?;
     Ok(preparation.into_response(run, &config))
 }
 
@@ -71,6 +71,6 @@ pub(crate) async fn destroy(
         ..Prepared::new(&run.execution, &DroppedExports::new(), prepared_stacks)
     };
 
-    let run = writer.document(run, &prepared).await?;
+    let run = writer.write_document(run, &prepared).await?;
     Ok(PrepareResponse { moves: Some(prepared.moves.len()).filter(|count| *count > 0), ..run.into() })
 }

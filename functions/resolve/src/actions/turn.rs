@@ -3,6 +3,9 @@
 //!
 //! `prepare` has usually planned and checked the whole run before. In that case, the new plan must stay within what was
 //! checked then.
+//!
+//! A `Deployment` is a stack with its plan. The *history* is the list of a stack's deploys from which a rollback
+//! chooses.
 
 use cdkd_aws::settings;
 use cdkd_core::run::documents::deploy_summary::DeploySummary;
@@ -42,13 +45,14 @@ pub(crate) async fn deploy(
     let mut deployment =
         Box::pin(plan_alone(reader, run, stack, &config, &prepared_stack, &staged, &dropped)).await?;
 
+    // A stack that has waited long for its turn checks whether the run was cancelled in the meantime.
     let has_waited = settings::now().since(deployment.stack.begun_at) > cancellation::INTERVAL;
     if has_waited && reader.is_cancelled(run).await {
         return Err(cancellation::error().detail("outcome", UnfinishedState::NotStarted.name()));
     }
 
-    // `prepare` has checked the run and added it to the log of deploys. If the run has skipped that step, both happen
-    // here.
+    // `prepare` has checked the run and added it to the log of deploys, and `enforce` fails if the new plan goes
+    // beyond what was checked. If the run has skipped that step, both happen here.
     let mut summary = None;
     if prepared.is_some() {
         prepared_stack.enforce(&mut deployment)?;
@@ -80,8 +84,8 @@ pub(crate) async fn deploy(
     let entry = StoredEntry::for_turn(&config, &unplanned, planned.plan())?;
     let document = planned.document(&run.execution).with_deleted_paths(&unplanned);
     let (resolved, (), ()) = futures::try_join!(
-        writer.plan_once(run, &stack, document),
-        writer.history_entry(unplanned.key(), entry.as_ref()),
+        writer.write_plan_once(run, &stack, document),
+        writer.write_history_entry(unplanned.key(), entry.as_ref()),
         writer.log_deploy(summary.as_ref())
     )?;
     Ok(Resolved { watched: watches_alarms, ..resolved })
@@ -116,5 +120,5 @@ pub(crate) async fn destroy(
     let routing = reader.settings().routing(&key, Some(&config));
     let plan = plan_destroy(&key, found, &config, prepared.for_stack(&key), &routing)?;
 
-    writer.plan_once(run, stack, PlanDocument::new(&run.execution, plan, None)).await
+    writer.write_plan_once(run, stack, PlanDocument::new(&run.execution, plan, None)).await
 }

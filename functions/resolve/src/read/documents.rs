@@ -83,6 +83,7 @@ impl Reader {
         Ok(Some(Error::from_cause(&unpublished.error)))
     }
 
+    /// Reads the documents that are needed to plan a stack in its turn.
     pub async fn turn_documents(&self, run: &Run, stack: &StackRef) -> Result<TurnDocuments> {
         let documents = self.documents(run);
         let (config, prepared) =
@@ -98,6 +99,7 @@ impl Reader {
         Ok(TurnDocuments { config, prepared, watches_alarms, staged })
     }
 
+    /// Reads the outputs that the stacks before this one have shown only to this run.
     async fn staged_outputs(&self, run: &Run, config: &RunConfig, stack: &StackRef) -> Result<PlannedStacks> {
         let documents = self.documents(run);
         let earlier_stacks = config.before(&stack.key());

@@ -31,6 +31,7 @@ pub(super) struct FoundHotfixes {
 }
 
 impl Reader {
+    /// Reads the resources that the plan updates, and finds their hotfixes. `reads` says which updates to look at.
     pub(super) async fn hotfixes(&self, plan: &RunPlan<'_>, reads: UpdateReads) -> FoundHotfixes {
         let mut updates = Vec::new();
         let mut secrets = BTreeMap::new();

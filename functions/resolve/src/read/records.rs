@@ -52,6 +52,7 @@ impl Reader {
             read_traces,
         )?;
 
+        // The stack had a record when the run locked it, so a missing one may be lost.
         if begun.as_ref().is_some_and(|begun| begun.revision.is_some()) && stored.root().is_none() {
             lost_records.refuse(&key).await?;
         }
@@ -128,7 +129,7 @@ impl Reader {
         Ok(with_changes(key, &stored, changes))
     }
 
-    /// Does the same as [`records_with`], and also returns the construct paths of the last deploy.
+    /// Does the same as [`Self::records_with`], and also returns the construct paths of the last deploy.
     pub(super) async fn records_and_paths(
         &self,
         key: &RecordKey,

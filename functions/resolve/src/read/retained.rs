@@ -85,7 +85,8 @@ impl Reader {
         Ok(RetainedInAws { unused: search.unused, ..found })
     }
 
-    /// Refuses to use resources that a failed deploy has retained, if CloudFormation has imported them since.
+    /// Refuses to use resources that a failed deploy has created and retained, if CloudFormation has imported them
+    /// since.
     async fn check_still_own(&self, key: &RecordKey, unused: &RetainedResources) -> Result<()> {
         let wanted: Vec<Wanted> =
             unused.iter().map(|(address, state)| Wanted::retained(key, address, state)).collect();

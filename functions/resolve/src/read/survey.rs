@@ -137,6 +137,7 @@ impl Reader {
             }
         }
 
+        // Predict which creates would fail because their names are taken.
         if required.predictions {
             let all_names = names_to_check(plan, &self.settings().account);
             for (deployment, names) in plan.deployments().zip(all_names) {
@@ -145,6 +146,7 @@ impl Reader {
             }
         }
 
+        // Find the changes made by hand that the updates would overwrite.
         if required.updates != UpdateReads::Nothing {
             survey.hotfixes = Box::pin(self.hotfixes(plan, required.updates)).await;
         }

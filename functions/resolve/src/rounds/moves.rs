@@ -48,6 +48,8 @@ pub(super) async fn search(
 
     mover.move_listed()?;
     move_equal(reader, view, stacks, &mut mover).await?;
+
+    // `unmade` are the moves in the input that were not made.
     let unmade = mover.account_for_entries(account)?;
 
     // If automatic moves are off, find the moves that they would make, to suggest them to the user.
@@ -68,6 +70,7 @@ pub(super) async fn search(
         ambiguities = trial.ambiguities;
     }
 
+    // Give the stacks their records as they are after the moves.
     take_records(stacks, &mover);
     Ok(Moves { refusals: mover.refusals(allowed), decided: mover.moves, offered, ambiguities, unmade })
 }
@@ -81,7 +84,10 @@ async fn move_equal(
     mover: &mut Mover,
 ) -> Result<()> {
     while mover.has_candidates() {
-        let newcomers = newcomers(reader, view, stacks, mover).await?;
+        let newcomers = find_newcomers(reader, view, stacks, mover).await?;
+
+        // First compare the evaluated templates. If that moves nothing, compare with the help of full plans. Both
+        // calls return whether they have moved a resource.
         if mover.move_equal(&newcomers) {
             continue;
         }
@@ -90,7 +96,7 @@ async fn move_equal(
             break;
         }
         take_records(stacks, mover);
-        if !mover.move_after_plans(&newcomers, &Box::pin(plans(reader, view, stacks)).await?) {
+        if !mover.move_after_plans(&newcomers, &Box::pin(trial_plans(reader, view, stacks)).await?) {
             break;
         }
     }
@@ -114,7 +120,7 @@ async fn import(
 }
 
 /// Returns what the stacks would create after the moves so far.
-async fn newcomers(
+async fn find_newcomers(
     reader: &Reader,
     view: &View<'_>,
     stacks: &[UnplannedStack],
@@ -137,7 +143,7 @@ async fn newcomers(
 }
 
 /// Returns the plans of the stacks that can be planned. The final plans report what is wrong with the others.
-async fn plans(reader: &Reader, view: &View<'_>, stacks: &[UnplannedStack]) -> Result<Vec<Plan>> {
+async fn trial_plans(reader: &Reader, view: &View<'_>, stacks: &[UnplannedStack]) -> Result<Vec<Plan>> {
     let mut planned_stacks = planned_stacks(stacks)?;
     let dropped = dropped_during_search(&planned_stacks);
     let mut plans = Vec::new();

@@ -1,6 +1,9 @@
 //! Plans all stacks of a run before any of them is deployed, for the actions `check` and `prepare` and for dry runs.
 //! Each stack is planned as if the stacks before it were already deployed. A later stack's plan can affect an earlier
 //! one, so the whole pass repeats until the plans agree.
+//!
+//! An `UnplannedStack` has everything from which a stack's plan is made. `PlanFeedback` is what one pass has
+//! learned for the next. A *leftover* is an old resource that still has to be deleted.
 
 use std::collections::BTreeMap;
 
@@ -92,6 +95,8 @@ async fn plan_stacks<'c>(
 ) -> Result<RunPlan<'c>> {
     let task = config.deploy()?;
     let mut digests = BTreeMap::new();
+
+    // A saved plan is valid only for these records, so take their digests before the moves change them.
     if task.guards.approved.is_some() || task.to_save.is_some() {
         digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
     }
@@ -99,7 +104,7 @@ async fn plan_stacks<'c>(
     // Before planning, resolve the construct paths by which the input names resources, and apply resource moves to the
     // records.
     let needs_paths = run.dry_run || task.needs_preparing();
-    let paths = if needs_paths { paths(reader, run, &stacks).await? } else { Vec::new() };
+    let paths = if needs_paths { construct_paths(reader, run, &stacks).await? } else { Vec::new() };
     let allowed = qualified_names(&task.guards.data.allowed, &stacks, &paths);
     let moves = Box::pin(moves::search(reader, run, view, task, &allowed, &mut stacks)).await?;
     expiring_stacks::inherit(&mut stacks, &moves.decided);
@@ -109,7 +114,7 @@ async fn plan_stacks<'c>(
     let paths = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
 
     let planned_stacks = planned_stacks(&stacks)?;
-    let retired = Box::pin(retire(reader, view, task, &planned_stacks, &mut stacks)).await?;
+    let retired = Box::pin(find_retired_exports(reader, view, task, &planned_stacks, &mut stacks)).await?;
 
     // The stacks are planned one after another, because each imports what the earlier plans export.
     let mut planner = RunPlanner::new(config, moves, planned_stacks, retired);
@@ -135,7 +140,7 @@ async fn plan_stacks<'c>(
 }
 
 /// Finds the *retired* exports: those that have left their templates, but stay because other stacks still import them.
-async fn retire(
+async fn find_retired_exports(
     reader: &Reader,
     view: &View<'_>,
     task: &DeployTask,
@@ -152,7 +157,7 @@ async fn retire(
 }
 
 /// Returns the construct paths for each stack. A resource that has left the app keeps its path from the last deploy.
-async fn paths(reader: &Reader, run: &Run, stacks: &[UnplannedStack]) -> Result<Vec<Paths>> {
+async fn construct_paths(reader: &Reader, run: &Run, stacks: &[UnplannedStack]) -> Result<Vec<Paths>> {
     let constructs = reader.constructs(run).await?;
     Ok(stacks
         .iter()

@@ -35,6 +35,8 @@ pub(super) async fn unplanned(
     // First, read the templates and everything that is stored about the stack.
     let (mut inputs, stored) = Box::pin(reader.stored_stack(run, stack, config)).await?;
     stored.check(&inputs)?;
+
+    // If the record's parameter values need a repair, take the original ones from the revision.
     let repaired = match (&stored.records.root, &stored.revision) {
         (Some(record), Some(revision)) => with_original_parameters(record, revision, &inputs)?,
         _ => None,
@@ -54,6 +56,7 @@ pub(super) async fn unplanned(
     let bound = reader.bind(inputs, previous, &baseline.stack_id, lookups).await?;
     let mut stack = baseline.into_unplanned(bound, run, task, settings.routing(&key, Some(config)))?;
 
+    // Attributes that the record has only masked are read from AWS again.
     let models = Box::pin(reader.models_of_masked(&key.region, &stack.record)).await?;
     repair_attributes(&mut stack, &models);
 

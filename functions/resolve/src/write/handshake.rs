@@ -46,6 +46,9 @@ pub(crate) struct DeployIntent<'a> {
 impl Writer {
     /// Writes the intent of a deploy, checks other stacks, and undoes the intent if they conflict. `stacks_of_run` are
     /// not treated as other stacks. Returns the result, and the stack reference for the next step.
+    ///
+    /// `dropped` are the exports that stacks of this run remove. `staged` has the producers whose new outputs only
+    /// this run can see so far.
     pub async fn deploy_handshake(
         &self,
         run: &Run,
@@ -114,6 +117,7 @@ struct Participant<'a> {
 }
 
 impl<'a> Participant<'a> {
+    /// Reads the stack's records, and remembers them so that the intent can be undone.
     async fn open(
         session: &'a Session,
         stack: &'a StackRef,
@@ -130,7 +134,7 @@ impl<'a> Participant<'a> {
     }
 
     /// Writes the intent into the records.
-    async fn write(&self) -> Result<Reply> {
+    async fn write_intent(&self) -> Result<Reply> {
         let mut records = self.records.lock().await;
         if let Some(DeployIntent { planned, config }) = self.deploy {
             let nested = begin_nested(planned.plan(), &records.record);
@@ -166,7 +170,7 @@ impl<'a> Participant<'a> {
     }
 
     /// Updates the index of exports.
-    async fn index(&self) {
+    async fn update_index(&self) {
         // A stack that this run has created is not in the index yet.
         if !self.found.is_empty() {
             self.records.lock().await.index().await;
@@ -179,6 +183,7 @@ impl<'a> Participant<'a> {
 struct HandshakeEffects<'a> {
     participants: Vec<Participant<'a>>,
     others: CatalogEffects<'a>,
+    /// Whether writing a participant's records has failed.
     has_failed_save: Cell<bool>,
 }
 
@@ -207,13 +212,13 @@ impl EffectHandler for HandshakeEffects<'_> {
                 Effect::Save { key, draft } => {
                     let participant = self.participant(&key)?;
                     let saved = match draft {
-                        Draft::Intent => participant.write().await,
+                        Draft::Intent => participant.write_intent().await,
                         Draft::Found => participant.roll_back().await,
                     };
                     saved.inspect_err(|_| self.has_failed_save.set(true))
                 }
                 Effect::Index(key) => {
-                    self.participant(&key)?.index().await;
+                    self.participant(&key)?.update_index().await;
                     Ok(Reply::Done)
                 }
                 other => self.others.carry_out(other).await,

@@ -39,12 +39,12 @@ impl Writer {
     }
 
     /// Writes a document of the run, and returns the run with its digest.
-    pub async fn document<D: Document>(&self, run: &Run, document: &D) -> Result<Run> {
+    pub async fn write_document<D: Document>(&self, run: &Run, document: &D) -> Result<Run> {
         self.invocation.runs.documents(run).write(document).await
     }
 
     /// Writes all that `prepare` has decided about a deploy, and returns the run with the digests of its new documents.
-    pub async fn preparation(
+    pub async fn write_preparation(
         &self,
         run: &Run,
         view: &View<'_>,
@@ -54,6 +54,7 @@ impl Writer {
         let Preparation { prepared, unchanged, summary, entries_of_moves, failures_to_clear, .. } =
             preparation;
 
+        // Update the histories: add an entry for each stack with moves, and clear the marks of failed deploys.
         let written = each(entries_of_moves, |moved| {
             state.revisions(&moved.stack).write_entry(&moved.key, &moved.entry)
         });
@@ -85,7 +86,7 @@ impl Writer {
 
     /// Writes the history entry of a stack, if it needs one. The entry has to be there before the first change, so that a rollback
     /// finds a run that was stopped.
-    pub async fn history_entry(
+    pub async fn write_history_entry(
         &self,
         stack: &RecordKey,
         entry: Option<&(EntryKey, StoredEntry)>,
@@ -94,13 +95,19 @@ impl Writer {
         self.invocation.state.revisions(stack).write_entry(key, entry).await
     }
 
+    /// Adds the summary of the run to the log of deploys, if there is one.
     pub async fn log_deploy(&self, summary: Option<&(LogKey, DeploySummary)>) -> Result<()> {
         self.invocation.state.log_deploy(summary).await
     }
 
     /// Writes the plan, unless an earlier try of this step has done so. A later plan would start from what the
     /// run has already changed, but a rollback needs the resource states from before the run.
-    pub async fn plan_once(&self, run: &Run, stack: &StackRef, document: PlanDocument) -> Result<Resolved> {
+    pub async fn write_plan_once(
+        &self,
+        run: &Run,
+        stack: &StackRef,
+        document: PlanDocument,
+    ) -> Result<Resolved> {
         let keep_earlier = |earlier: PlanDocument, _| (earlier, false);
         let (document, stack) = self
             .invocation
@@ -113,12 +120,12 @@ impl Writer {
     }
 
     /// Writes a round of early creates, and returns the stack with its digest.
-    pub async fn early_plan(&self, run: &Run, stack: &StackRef, plan: &EarlyPlan) -> Result<StackRef> {
+    pub async fn write_early_plan(&self, run: &Run, stack: &StackRef, plan: &EarlyPlan) -> Result<StackRef> {
         self.invocation.runs.documents(run).write_named(stack, &EarlyPlan::name(plan.round), plan).await
     }
 
     /// Saves the plan of a dry run, and returns the id by which it can be deployed.
-    pub async fn saved_plan(&self, plan: &SavedPlan) -> Result<String> {
+    pub async fn save_plan(&self, plan: &SavedPlan) -> Result<String> {
         let (id, objects) = plan.objects();
         Error::collect(
             each(&objects, |(key, text)| self.invocation.runs.write_text(key, text.clone())).await,
@@ -127,7 +134,7 @@ impl Writer {
     }
 
     /// Writes the plans of a dry run, their text and its result.
-    pub async fn dry_run(&self, run: &Run, result: &RunResult, text: String) -> Result<()> {
+    pub async fn write_dry_run(&self, run: &Run, result: &RunResult, text: String) -> Result<()> {
         let documents = self.invocation.runs.documents(run);
         for plan in result.plans.iter().flatten() {
             let key = RecordKey::new(plan.stack.clone(), plan.region.clone());

@@ -46,6 +46,7 @@ pub(crate) struct Payload {
     error: CaughtError,
 }
 
+/// The payload of the action `release`.
 #[derive(Deserialize)]
 pub(crate) struct UnlockUnused {
     run: Run,
@@ -162,10 +163,11 @@ pub(crate) async fn abort_all(
         .unwrap_or_default();
 
     // This must not depend on locks, because a retry does not find those that the first try has removed.
-    let found = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
+    let progress_reads = each(stacks, |stack| read_progress(invocation, run, stack, &unchanged)).await;
     let (progress, reports): (Vec<StackProgress>, Vec<Option<StackReport>>) =
-        found.into_iter().collect::<Result<Vec<_>>>()?.into_iter().unzip();
+        progress_reads.into_iter().collect::<Result<Vec<_>>>()?.into_iter().unzip();
 
+    // The core decides the outcome of each stack, and what its record keeps of this run.
     let (summaries, keep): (Vec<StackSummary>, Vec<Keep>) =
         abort::abort_all(&progress, error).into_iter().unzip();
     let work: Vec<(&StackRef, Keep)> = stacks.iter().zip(keep).collect();
@@ -230,15 +232,16 @@ pub(crate) async fn close_unfinished(
 ) -> Result<()> {
     let key = stack.key();
     let Some(nonce) = held_by(invocation, run, &key).await? else {
-        // The run does not hold the lock. An earlier try may have removed it, but died before it removed the
-        // old versions of the lock.
+        // The run does not hold the lock, so there is no nonce. An earlier try may have removed the lock, but died
+        // before it removed its old versions.
         return unlock_stack(invocation, &key, &run.execution, "").await;
     };
 
     // The nonce comes from the lock itself, because the payload has none if `begin` has failed.
     let held = StackRef { nonce: Some(nonce.clone()), ..stack.clone() };
-    let kept =
-        Session::work_and_close(invocation, run, &held, async |session| save(session, stack, keep).await);
+    let kept = Session::work_and_close(invocation, run, &held, async |session| {
+        save_actual_state(session, stack, keep).await
+    });
     match kept.await {
         // Another run holds the lock by now.
         Err(error) if error.code() == Code::LockLostError => Ok(()),
@@ -251,7 +254,7 @@ pub(crate) async fn close_unfinished(
 }
 
 /// Writes the actual state of the stack to its records.
-async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
+async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
     let state = match keep {
         Keep::Journal if session.found.changes.is_empty() => return Ok(()),
         Keep::Journal => return session.record_of_any_run().await?.save().await.map(drop),
@@ -259,10 +262,12 @@ async fn save(session: &Session, stack: &StackRef, keep: Keep) -> Result<()> {
         Keep::Attempt(state) => Some(state),
     };
 
+    // Remove the nested stacks that this run has added but left empty.
     let mut records = session.record_of_any_run().await?;
     let nested = remove_empty_nested(&records.record, &session.found.open);
     session.change(&mut records, nested).await?;
 
+    // `Begun` has what the run found when it locked the stack. A rollback returns to that.
     let begun = match state {
         Some(UnfinishedState::RolledBack) => {
             let documents = session.invocation.runs.documents(&session.run);

@@ -52,6 +52,7 @@ struct StackEnd {
     may_have_called_handlers: bool,
 }
 
+/// Writes the result of the run, and returns the output or the error of the execution.
 pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<FinishResponse> {
     let Payload { run, stacks, summaries, error } = payload;
     let documents = invocation.runs.documents(&run);

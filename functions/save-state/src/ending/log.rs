@@ -61,9 +61,11 @@ pub(crate) async fn with_way_back(
     summaries: &[StackSummary],
     mut error: Error,
 ) -> Error {
-    let cancelled =
+    let finished_before_cancel =
         if cancellation::is_cause_of(&error) { cancellation::to_roll_back(summaries) } else { Vec::new() };
-    if cancelled.is_empty() && summaries.iter().all(|summary| summary.outcome != Outcome::RolledBack) {
+    if finished_before_cancel.is_empty()
+        && summaries.iter().all(|summary| summary.outcome != Outcome::RolledBack)
+    {
         return error;
     }
 
@@ -82,15 +84,16 @@ pub(crate) async fn with_way_back(
             "the earlier deploy `{name}` did not finish, and some of its changes are still live"
         ));
         error = error.detail("incompleteRun", name);
-    } else if cancelled.is_empty() {
+    } else if finished_before_cancel.is_empty() {
         return error;
     } else {
         clauses.push("some stacks had already finished".to_owned());
     }
 
     let before = run.name.clone();
-    let way_back =
-        found.way_back.unwrap_or(WayBack::Rollback { stacks: cancelled.into_iter().collect(), before });
+    let way_back = found
+        .way_back
+        .unwrap_or(WayBack::Rollback { stacks: finished_before_cancel.into_iter().collect(), before });
     clauses.push(way_back.advice());
     error.hint(clauses.join("; ")).detail(WayBack::DETAIL, json!(way_back))
 }
@@ -102,6 +105,7 @@ struct FoundInLog {
     way_back: Option<WayBack>,
 }
 
+/// Looks in the log for the earlier attempts that lead up to this run, and for the way back from them.
 async fn read_attempts(invocation: &Invocation, run: &Run) -> Result<FoundInLog> {
     let state = &invocation.state;
     let log = state.log().await?;

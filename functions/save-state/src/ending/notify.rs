@@ -28,6 +28,7 @@ pub(crate) struct Notified {
     notified: usize,
 }
 
+/// Sends the notice about an ended execution to all topics.
 pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<Notified> {
     let execution = &payload.execution;
     // A large run deploys its stacks in waves, each a child execution. The end of a wave is not the end of the run.
@@ -66,6 +67,8 @@ pub(crate) async fn notify(payload: Payload, invocation: &Invocation) -> Result<
         // A CloudWatch metric with an alarm counts these log lines.
         tracing::warn!(execution, failed_run = 1, "a run has failed");
     }
+
+    // Whether there is a notice does not depend on the stacks, so find that out before reading the configuration.
     if Notice::for_run(&run, &ended, &[]).is_none() {
         return Ok(Notified { notified: 0 });
     }

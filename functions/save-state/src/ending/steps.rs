@@ -27,7 +27,7 @@ pub(crate) async fn steps(documents: RunDocuments<'_>, stack: &StackRef) -> Resu
 pub(crate) async fn steps_to_report(documents: RunDocuments<'_>, key: &RecordKey) -> Result<StackReport> {
     let mut report = StackReport::default();
     for number in 0.. {
-        let Some(done) = documents.own_named::<Done>(key, &Done::name(number)).await? else { break };
+        let Some(done) = documents.read_own_named::<Done>(key, &Done::name(number)).await? else { break };
         report.steps.extend(done.steps);
         report.failed.extend(done.failed);
     }

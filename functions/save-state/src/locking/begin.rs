@@ -3,6 +3,9 @@
 //!
 //! If other runs hold the locks, the response tells the state machine how long to wait before it tries again. The dry
 //! run of a destroy only finds its stacks, and locks nothing.
+//!
+//! `begin` leads to `begin_deploy` or `begin_destroy`. Both call `begin_all`, which takes the locks and then
+//! `load`s each stack. The *line* is the queue of runs that wait for locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,6 +104,7 @@ pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<B
     Ok(BeginResponse { capacity: quota.and_then(stacks_at_once), ..response? })
 }
 
+/// Begins the deploy or the destroy that the payload describes.
 async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginResponse> {
     match payload {
         Payload::Deploy { run, stacks, started, has_waited } => {
@@ -113,6 +117,7 @@ async fn lock_stacks(payload: Payload, invocation: &Invocation) -> Result<BeginR
     }
 }
 
+/// Locks the stacks of a deploy, and works out the order of their clean-up (the deletes after the apply).
 async fn begin_deploy(
     invocation: &Invocation,
     run: Run,
@@ -142,7 +147,7 @@ async fn begin_deploy(
     };
 
     // The clean-up of a stack comes after that of the stacks which use it.
-    let order = uses(invocation, &locked).await.and(task.emptied_stacks(config.order()));
+    let order = imports_among_stacks(invocation, &locked).await.and(task.emptied_stacks(config.order()));
     let order = order.and(shortcuts(&View::new(invocation), &task.leaving_stacks()).await);
 
     let recover = locked.iter().any(|stack| stack.recover);
@@ -286,13 +291,13 @@ async fn begin_all(
             .await;
 
     let mut locked = Vec::new();
-    let mut alive_error = None;
+    let mut earlier_invocation_error = None;
     let mut first_error = None;
     for load in loads {
         match load {
             Ok(stack) => locked.push(stack),
             Err(error) if error.code() == Code::EarlierInvocationAlive => {
-                alive_error = alive_error.or(Some(error));
+                earlier_invocation_error = earlier_invocation_error.or(Some(error));
             }
             Err(error) => first_error = first_error.or(Some(error)),
         }
@@ -301,12 +306,12 @@ async fn begin_all(
     if let Some(error) = first_error {
         // The changes in these journals are on record by now.
         let on_record: Vec<&LockedStack> = locked.iter().filter(|loaded| !loaded.recover).collect();
-        let _cleared = each(&on_record, |loaded| clear(invocation, loaded.stack.key())).await;
+        let _cleared = each(&on_record, |loaded| remove_journal(invocation, loaded.stack.key())).await;
         give_back(invocation, run, &held).await;
         return Err(error);
     }
 
-    if let Some(error) = alive_error {
+    if let Some(error) = earlier_invocation_error {
         // The locks stay, because a retry of this `begin` finds them again.
         return Err(error);
     }
@@ -316,13 +321,16 @@ async fn begin_all(
 }
 
 /// Removes a journal that nobody needs any more.
-async fn clear(invocation: &Invocation, key: RecordKey) -> Result<()> {
+async fn remove_journal(invocation: &Invocation, key: RecordKey) -> Result<()> {
     let settings = &invocation.settings;
     invocation.aws.store.purge(&settings.state_bucket, &key.journal(&settings.prefix), false).await
 }
 
 /// Stores a fence, reads the record under the lock (requirement L7), and applies the changes in the journal of an
 /// earlier run.
+///
+/// `taken` is the lock that the run has just taken. `config` is `None` in a destroy. This also writes `Begun`, the
+/// document in which later steps find the stack's state at the time `at`.
 async fn load(
     invocation: &Invocation,
     run: &Run,
@@ -331,6 +339,7 @@ async fn load(
     at: Timestamp,
     config: Option<&StackConfig>,
 ) -> Result<LockedStack> {
+    // The id is used only if the stack has none yet.
     let new_id = match config.and_then(|config| config.adopted.as_ref()) {
         Some(adopted) => adopted.stack_id.clone(),
         None => new_stack_id(&invocation.settings.account, key, settings::random()?),
@@ -380,7 +389,7 @@ async fn load(
 /// Finds out from the records, including nested ones, which stacks of the run import from each other. This only decides
 /// the order of the clean-up. An unreadable nested record is ignored, because the scan before a delete refuses in that
 /// case.
-async fn uses(invocation: &Invocation, locked: &[LockedStack]) -> Uses {
+async fn imports_among_stacks(invocation: &Invocation, locked: &[LockedStack]) -> Uses {
     let keys: Vec<RecordKey> = locked.iter().map(|loaded| loaded.stack.key()).collect();
     if locked.len() < 2 {
         return Uses::on_record(keys, [], RunOperation::Deploy);
@@ -400,7 +409,7 @@ async fn uses(invocation: &Invocation, locked: &[LockedStack]) -> Uses {
 }
 
 /// Returns the indirect dependencies among the stacks that are being removed: A imports from a stack that stays, which
-/// imports from B. Like [`uses`], it ignores unreadable records.
+/// imports from B. Like [`imports_among_stacks`], it ignores unreadable records.
 pub(super) async fn shortcuts(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edge> {
     if leaving.len() < 2 {
         return Vec::new();

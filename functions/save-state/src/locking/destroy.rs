@@ -48,8 +48,8 @@ pub(super) async fn write_run_documents(
     }
 
     let catalog = invocation.catalog.list().await?;
-    let (keys, notices) = find_all(invocation, &catalog, &input, awaited).await?;
-    let records = read_own(invocation, &catalog, &keys).await;
+    let (keys, notices) = find_stacks(invocation, &catalog, &input, awaited).await?;
+    let records = read_records(invocation, &catalog, &keys).await;
     check_retain(invocation, &keys, &records, &input.retain).await?;
 
     let mut refusals = Vec::new();
@@ -60,6 +60,7 @@ pub(super) async fn write_run_documents(
         warnings.extend(Box::pin(check_other_stacks(invocation, &view, &input, &keys, &records)).await?);
     }
 
+    // A dry run takes no locks, so it reports the locks that a real destroy would meet.
     if run.dry_run {
         let locks = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
         for locked in locks.into_iter().flatten() {
@@ -72,6 +73,7 @@ pub(super) async fn write_run_documents(
         }
     }
 
+    // Order the stacks in levels, so that a stack is destroyed before those from which it imports.
     let readable = records.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
     let uses = Uses::on_record(keys.iter().cloned(), readable, RunOperation::Destroy);
     let uses = uses.and(shortcuts(&view, &keys).await);
@@ -112,14 +114,14 @@ fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
 /// Returns the stacks that a destroy names, each once, and notices about those that an earlier destroy has
 /// removed. So a destroy that ended half way can be started again with the same input. The error combines
 /// everything that is wrong with the names.
-async fn find_all(
+async fn find_stacks(
     invocation: &Invocation,
     catalog: &StackCatalog,
     input: &DestroyInput,
     awaited: &[RecordKey],
 ) -> Result<(Vec<RecordKey>, Vec<String>)> {
     let names: Vec<&StackName> = input.stacks.iter().collect::<BTreeSet<_>>().into_iter().collect();
-    let found = each(&names, |name| find(invocation, catalog, name, input.region.as_ref())).await;
+    let found = each(&names, |name| find_stack(invocation, catalog, name, input.region.as_ref())).await;
 
     let mut keys = Vec::new();
     let mut missing = Vec::new();
@@ -168,7 +170,7 @@ async fn was_destroyed(invocation: &Invocation, name: &StackName, asked: Option<
 }
 
 /// Finds the region in which a stack is on record. Two regions are ambiguous (requirement E34).
-async fn find(
+async fn find_stack(
     invocation: &Invocation,
     catalog: &StackCatalog,
     name: &StackName,
@@ -206,6 +208,8 @@ async fn find(
     if let Some(region) = asked_region {
         regions.retain(|known| known == region);
     }
+
+    // If the stack's record is lost, say so instead of reporting that there is no such stack.
     if regions.is_empty() {
         let lost_records = invocation.state.lost_records();
         for region in lost_records.regions_with_traces(name).await? {
@@ -250,7 +254,7 @@ fn not_found(catalog: &StackCatalog, name: &StackName, region: Option<&Region>) 
 }
 
 /// Reads the records of the run's stacks and nested stacks, including records at the keys of format version 1.
-async fn read_own(
+async fn read_records(
     invocation: &Invocation,
     catalog: &StackCatalog,
     keys: &[RecordKey],
@@ -271,9 +275,11 @@ async fn check_other_stacks(
     records: &BTreeMap<RecordKey, Result<Record>>,
 ) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
+
+    // With `hand_over`, CloudFormation has imported the stacks, so their consumers do not stop the destroy.
     if !input.hand_over {
         let retained = Retained { listed: &input.retain, all: input.retain_all };
-        let producers = producers(keys, records, &retained)?;
+        let producers = intents_of_producers(keys, records, &retained)?;
         let has_outputs = records.values().flatten().any(|record| !record.outputs().is_empty());
         let locks = if producers.is_empty() { Vec::new() } else { view.locks().await? };
         let regions =
@@ -298,7 +304,7 @@ async fn check_other_stacks(
 }
 
 /// Returns what the destroy would remove from each stack whose exports or resources other stacks may use.
-fn producers(
+fn intents_of_producers(
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,
     retained: &Retained<'_>,

@@ -28,7 +28,8 @@ pub(crate) struct Payload {
 /// consumers that started early have ended.
 pub(crate) async fn await_consumers(payload: Payload, invocation: &Invocation) -> Result<()> {
     let Payload { run, stack, turn, token } = payload;
-    turn.signal(invocation, &run, &stack, false).await?;
+    let succeeded = false;
+    turn.signal(invocation, &run, &stack, succeeded).await?;
     let documents = invocation.runs.documents(&run);
     let config = documents.read::<RunConfig>().await?;
     let mut consumers = config.stacks();

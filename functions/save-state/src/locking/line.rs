@@ -20,16 +20,15 @@ use cdkd_core::{Code, Error, Result, format};
 
 use crate::{all_of, each};
 
-/// The stacks that a run has locked.
+/// The stacks that a run has locked, each with its lock.
 pub(crate) type Held = Vec<(RecordKey, Taken)>;
 
 /// What came of an attempt to lock the stacks of a run.
 pub(crate) enum Attempt<T> {
+    /// The run holds all locks.
     Locked(T),
     /// The run holds no lock, and stands in line. It tries again after so many seconds.
-    Waits {
-        seconds: u32,
-    },
+    Waits { seconds: u32 },
     /// It is the run's turn, but the runs before it may have changed which stacks it needs. It holds no lock, and keeps its place.
     SelectsAgain,
 }
@@ -40,6 +39,7 @@ pub(crate) struct Line {
     position: Position,
     /// The document of this run, if it is in line.
     own: Option<WaitingRun>,
+    /// The `ETag` of that document.
     own_etag: Option<String>,
     /// The documents of the runs that were started before it, with their `ETag`s.
     before: Vec<(String, WaitingRun)>,
@@ -53,7 +53,7 @@ impl Line {
     pub async fn read(invocation: &Invocation, position: Position) -> Result<Self> {
         let store = &invocation.aws.store;
         let settings = &invocation.settings;
-        let mut positions = positions(invocation).await?;
+        let mut positions = list_positions(invocation).await?;
         // Runs that were started later cannot delay this one, so their documents are not read.
         positions.retain(|other| *other <= position);
         let read = each(&positions, |other| async move {
@@ -82,7 +82,7 @@ impl Line {
         let now = settings::now();
         let this_run = WaitingRun::while_publishing(self.position.clone(), stacks, now);
         if self.own.as_ref().is_none_or(WaitingRun::is_reading) {
-            write(invocation, &this_run, Condition::Always).await?;
+            write_waiting_run(invocation, &this_run, Condition::Always).await?;
         }
 
         if self.before.iter().any(|(_, other)| this_run.is_behind(other, now)) {
@@ -132,10 +132,12 @@ impl Line {
                 Turn::Ask(other) => {
                     let liveness = invocation.aws.executions.liveness(&other.execution).await?;
                     if liveness == Liveness::Ended {
-                        remove(invocation, &other).await?;
+                        remove_position(invocation, &other).await?;
                     }
                     liveness_by_run.insert(other, liveness);
                 }
+
+                // With an outdated selection, only check that the locks are free. The run then selects again.
                 Turn::TakeLocks if self.has_stale_selection => {
                     refusal = first_lock_refusal(invocation, run, &this_run.stacks).await?;
                     if refusal.is_none() {
@@ -155,7 +157,7 @@ impl Line {
                     }
                 },
                 Turn::Wait { seconds, reason } => {
-                    self.wait(invocation, run, this_run, reason).await?;
+                    self.stay_in_line(invocation, run, this_run, reason).await?;
                     return Ok(Attempt::Waits { seconds });
                 }
                 Turn::End(error) => return Err(with_person(invocation, error).await),
@@ -164,7 +166,7 @@ impl Line {
     }
 
     /// Keeps the run in line. Whenever the reason for waiting changes, writes it for the user to see.
-    async fn wait(
+    async fn stay_in_line(
         &self,
         invocation: &Invocation,
         run: &Run,
@@ -176,7 +178,7 @@ impl Line {
         if self.own.as_ref() != Some(&this_run) {
             // A newer run may just have noted in the document that it replaces this one. That must not be overwritten.
             let condition = self.own_etag.as_deref().map_or(Condition::Always, Condition::Matches);
-            write(invocation, &this_run, condition).await?;
+            write_waiting_run(invocation, &this_run, condition).await?;
 
             let reason = with_person(invocation, reason).await.message().to_owned();
             invocation
@@ -200,14 +202,15 @@ impl Line {
 
     /// Removes this run from the line, if it is there.
     pub async fn leave(&self, invocation: &Invocation) -> Result<()> {
-        if self.own.is_some() { remove(invocation, &self.position).await } else { Ok(()) }
+        if self.own.is_some() { remove_position(invocation, &self.position).await } else { Ok(()) }
     }
 }
 
 /// Gives a deploy its position before it reads its assembly, so that a later deploy with less to read or publish cannot
 /// overtake it.
 pub(crate) async fn reserve_position(invocation: &Invocation, position: Position) -> Result<()> {
-    write(invocation, &WaitingRun::while_reading(position, settings::now()), Condition::Always).await
+    write_waiting_run(invocation, &WaitingRun::while_reading(position, settings::now()), Condition::Always)
+        .await
 }
 
 /// Notes in the document of a waiting run that a newer one replaces it, unless it has left the line.
@@ -224,7 +227,7 @@ async fn mark_superseded(
     // The run may have written its document anew, so the mark counts only once it has been read back.
     while waiting.superseded_by.is_none() {
         waiting.superseded_by = Some(by.execution.clone());
-        write(invocation, &waiting, Condition::Matches(&etag)).await?;
+        write_waiting_run(invocation, &waiting, Condition::Matches(&etag)).await?;
 
         let Some(object) = store.get(&settings.state_bucket, &key).await? else { break };
         let Ok(found) = format::read(&object.body) else { break };
@@ -234,7 +237,7 @@ async fn mark_superseded(
     Ok(())
 }
 
-/// Returns the execution or the tool that a `StackLocked` names.
+/// Returns the execution or the tool that holds the lock, according to a `StackLocked` error.
 fn holder(refusal: &Error) -> Option<&str> {
     refusal.details().get("holder")?.as_str()
 }
@@ -249,7 +252,7 @@ pub(crate) async fn with_person(invocation: &Invocation, refusal: Error) -> Erro
 }
 
 /// Returns the places of all waiting runs, in their order.
-async fn positions(invocation: &Invocation) -> Result<Vec<Position>> {
+async fn list_positions(invocation: &Invocation) -> Result<Vec<Position>> {
     let settings = &invocation.settings;
     let listed =
         invocation.aws.store.list(&settings.state_bucket, &Position::folder(&settings.prefix)).await?;
@@ -258,29 +261,33 @@ async fn positions(invocation: &Invocation) -> Result<Vec<Position>> {
 
 /// Removes an execution from the line, if it is there.
 pub(crate) async fn remove_execution(invocation: &Invocation, execution: &str) -> Result<()> {
-    let mut positions = positions(invocation).await?;
+    let mut positions = list_positions(invocation).await?;
     positions.retain(|position| position.execution == execution);
-    all_of(each(&positions, |position| remove(invocation, position)).await)
+    all_of(each(&positions, |position| remove_position(invocation, position)).await)
 }
 
 /// Removes all executions from the line that have ended.
 pub(crate) async fn remove_ended(invocation: &Invocation) -> Result<()> {
-    let positions = positions(invocation).await?;
+    let positions = list_positions(invocation).await?;
     let removals = each(&positions, |position| async move {
         match invocation.aws.executions.ended(&position.execution).await? {
-            Some(_) => remove(invocation, position).await,
+            Some(_) => remove_position(invocation, position).await,
             None => Ok(()),
         }
     });
     all_of(removals.await)
 }
 
-async fn remove(invocation: &Invocation, position: &Position) -> Result<()> {
+async fn remove_position(invocation: &Invocation, position: &Position) -> Result<()> {
     let settings = &invocation.settings;
     invocation.aws.store.purge(&settings.state_bucket, &position.key(&settings.prefix), false).await
 }
 
-async fn write(invocation: &Invocation, run: &WaitingRun, condition: Condition<'_>) -> Result<()> {
+async fn write_waiting_run(
+    invocation: &Invocation,
+    run: &WaitingRun,
+    condition: Condition<'_>,
+) -> Result<()> {
     let settings = &invocation.settings;
     let body = format::write(run);
     let key = run.position.key(&settings.prefix);
@@ -317,6 +324,7 @@ pub(crate) async fn lock_refusal(
     })
 }
 
+/// Returns the refusal for the first of these stacks whose lock the run could not take now.
 async fn first_lock_refusal(
     invocation: &Invocation,
     run: &Run,

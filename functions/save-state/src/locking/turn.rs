@@ -99,6 +99,8 @@ async fn wake(
     });
 
     let outcomes = Error::collect(signals.await)?;
+
+    // `None` means that the wait goes on. `go` tells the resumed stack whether it may start.
     let Some(go) = may_go(&outcomes) else { return Ok(()) };
     invocation.aws.executions.resume(&invocation.settings.region, &waiter.token, &json!({ "go": go })).await
 }
@@ -106,5 +108,5 @@ async fn wake(
 /// Reads the waiter or the signal of the stack with this id, which has the form `STACK/REGION`.
 async fn read<D: Document>(documents: RunDocuments<'_>, id: &str, phase: Phase) -> Result<Option<D>> {
     let (stack, region) = id.split_once('/').unwrap_or((id, ""));
-    documents.own_named(&RecordKey::parse(stack, region)?, &phase.name::<D>()).await
+    documents.read_own_named(&RecordKey::parse(stack, region)?, &phase.name::<D>()).await
 }

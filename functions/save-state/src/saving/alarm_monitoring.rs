@@ -36,6 +36,7 @@ pub(crate) struct Watched {
     undo: bool,
 }
 
+/// Polls once. Says how long to wait for the next poll, or that the run has failed and whether to roll it back.
 pub(crate) async fn watch(
     Payload { run, until, error }: Payload,
     invocation: &Invocation,

@@ -4,6 +4,9 @@
 //!
 //! Both may store a *revision*: the templates and settings from which the stack was deployed. Either may be invoked
 //! twice, so `commit` looks for the result of an earlier try.
+//!
+//! `Ended` is the document with the result of a stack, and `Begun` has its state from when the run locked it. The
+//! *index* maps export names to their stacks.
 
 use cdkd_aws::Invocation;
 use cdkd_aws::references::View;
@@ -88,8 +91,8 @@ pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()
     }
 
     publish::publish(&mut records, &plan, &evaluation);
-    let before = importable(&records);
-    if records.save().await? && before != importable(&records) {
+    let exports_before = importable(&records);
+    if records.save().await? && exports_before != importable(&records) {
         records.index().await;
     }
     Ok(())
@@ -192,6 +195,8 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
 
     let is_needed = |document: &str| document != StackAssets::NAME;
     let committed = documents.while_reading_ahead(&stack, is_needed, Box::pin(save_and_unlock));
+
+    // The three futures above run only now, side by side.
     let (committed, (), ()) = futures::join!(committed, wake_waiting_stacks, start_listing);
 
     let (ended, stack) = match committed {
@@ -219,6 +224,8 @@ async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef)
 
 /// Saves the records after a deploy. Returns how the stack has ended, and the revisions and templates that it no longer needs.
 /// `listing` gives those that are stored for the stack itself, without its nested stacks.
+///
+/// `cleaned` says whether the clean-up has taken place or was not needed.
 async fn commit_deploy(
     session: &Session,
     documents: RunDocuments<'_>,
@@ -239,6 +246,8 @@ async fn commit_deploy(
     let (planned, evaluation) = evaluate(session, &config, stack, &records).await?;
     let plan = &planned.plan;
     let mut warnings = commit::warnings(plan, &planned.stack, &evaluation, &records.record, &steps);
+
+    // `left_over` says whether resources still wait to be deleted.
     let left_over = commit::commit(&mut records, plan, &evaluation, cleaned);
     let without_handlers = !begun.may_call_handlers(plan);
 
@@ -282,6 +291,8 @@ async fn commit_deploy(
 
 /// Saves the records, and updates the index of exports. Returns whether anything has changed besides the revision and
 /// the provenance (where values came from).
+///
+/// `is_migrated` says that the run found the record in an older format.
 async fn save(
     session: &Session,
     records: &mut StackRecordStore,

@@ -23,7 +23,7 @@ use crate::locking::line::held_by;
 /// Makes the moves that `prepare` has decided. A retry continues where this try has stopped.
 pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
-    carry_out(invocation, run, &prepared, &involved(stacks, &prepared.moves), &prepared.moves).await
+    carry_out(invocation, run, &prepared, &involved_stacks(stacks, &prepared.moves), &prepared.moves).await
 }
 
 /// Takes the moves of the run back if each of their stacks is rolled back or was never started. Otherwise the
@@ -31,7 +31,7 @@ pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]
 pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
     let moves: &Vec<Move> = &prepared.moves.iter().map(Move::reversed).collect();
-    let involved = involved(stacks, moves);
+    let involved = involved_stacks(stacks, moves);
 
     let may_move = Error::collect(each(&involved, |stack| may_move_back(invocation, run, stack)).await)?;
     if may_move.contains(&false) {
@@ -57,10 +57,12 @@ pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[Stac
     Error::collect(returns.await).map(drop)
 }
 
+/// Whether the stack's deploy has been planned in this run.
 fn is_started(stack: &StackRef) -> bool {
     stack.documents.contains_key(PlanDocument::NAME)
 }
 
+/// Whether a stack is rolled back or was never started, and the run still holds its lock.
 async fn may_move_back(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<bool> {
     if is_started(stack) && !stack.documents.contains_key(RolledBackStack::NAME) {
         return Ok(false);
@@ -71,7 +73,8 @@ async fn may_move_back(invocation: &Invocation, run: &Run, stack: &StackRef) -> 
     Ok(!begun.is_moving && held_by(invocation, run, &stack.key()).await?.is_some())
 }
 
-fn involved<'s>(stacks: &'s [StackRef], moves: &[Move]) -> Vec<&'s StackRef> {
+/// Returns the stacks that a move leaves or enters.
+fn involved_stacks<'s>(stacks: &'s [StackRef], moves: &[Move]) -> Vec<&'s StackRef> {
     let is_involved = |key: &RecordKey| moves.iter().any(|moved| moved.leaves(key) || moved.enters(key));
     stacks.iter().filter(|stack| is_involved(&stack.key())).collect()
 }
@@ -127,6 +130,7 @@ async fn carry_out(
     Error::collect(arrivals.await).map(drop)
 }
 
+/// Saves the records. A stack that has a record only because of a move gets its stack id first.
 async fn save(session: &Session, records: &mut StackRecordStore) -> Result<()> {
     note_first_deploy(records, &session.stack_id);
     records.save().await.map(drop)

@@ -37,10 +37,11 @@ pub(crate) struct Restored {
     records: Vec<RestoreReport>,
 }
 
+/// Restores the lost records of a stack under its lock, or in a dry run only reports what would be restored.
 pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result<Restored> {
-    let key = find(invocation, &payload.stack.root(), payload.region).await?;
+    let key = find_stack(invocation, &payload.stack.root(), payload.region).await?;
     if payload.dry_run {
-        let planned = plan(invocation, &key, payload.accept).await?;
+        let planned = plan_restore(invocation, &key, payload.accept).await?;
         return Ok(Restored { key, records: planned.into_iter().map(|(_, new)| new.report).collect() });
     }
 
@@ -48,13 +49,13 @@ pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result
     let execution = format!("restore-{}", invocation.request_id);
     let owner = LockOwner { execution, operation: "restore".to_owned(), nonce: settings::nonce()? };
     let taken = take_lock(invocation, &key, &owner).await?;
-    let written = Box::pin(write(invocation, &key, payload.accept)).await;
+    let written = Box::pin(write_restored(invocation, &key, payload.accept)).await;
     unlock_stack(invocation, &key, &owner.execution, &taken.nonce).await?;
     Ok(Restored { key, records: written? })
 }
 
 /// Finds the region of a stack, which may have no record.
-async fn find(invocation: &Invocation, name: &StackName, asked: Option<Region>) -> Result<RecordKey> {
+async fn find_stack(invocation: &Invocation, name: &StackName, asked: Option<Region>) -> Result<RecordKey> {
     let (mut regions, catalog) = futures::try_join!(
         invocation.state.lost_records().regions_with_traces(name),
         invocation.catalog.list()
@@ -84,7 +85,7 @@ async fn find(invocation: &Invocation, name: &StackName, asked: Option<Region>) 
 }
 
 /// Returns each lost record with its replacement. Parents come before their nested stacks.
-async fn plan(
+async fn plan_restore(
     invocation: &Invocation,
     root: &RecordKey,
     accept: bool,
@@ -93,6 +94,8 @@ async fn plan(
     let records_to_keep = lost
         .iter()
         .filter_map(|lost| if accept { lost.current_record() } else { lost.last_written.as_ref() });
+
+    // With `accept`, the other stacks are searched even if their own records are lost.
     let shared_resources = in_other_stacks(invocation, root, records_to_keep.collect(), accept).await?;
     let is_in_other_stack =
         |state: &ResourceState| shared_resources.iter().any(|other| is_same(other, state));
@@ -169,13 +172,17 @@ async fn is_lost(invocation: &Invocation, key: &RecordKey) -> Result<bool> {
 }
 
 /// Writes the records, those of nested stacks first.
-async fn write(invocation: &Invocation, root: &RecordKey, accept: bool) -> Result<Vec<RestoreReport>> {
+async fn write_restored(
+    invocation: &Invocation,
+    root: &RecordKey,
+    accept: bool,
+) -> Result<Vec<RestoreReport>> {
     let mut reports = Vec::new();
 
     // Repeat until nothing new is lost, because an accepted record may name other nested stacks than the record that
     // cdkd wrote last.
     loop {
-        let planned = plan(invocation, root, accept).await?;
+        let planned = plan_restore(invocation, root, accept).await?;
         let is_new = |(lost, _): &(LostRecord, RestoredRecord)| {
             reports.iter().all(|report: &RestoreReport| report.loss.key != lost.key)
         };

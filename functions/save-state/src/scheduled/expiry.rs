@@ -25,23 +25,26 @@ pub(crate) async fn sweep(invocation: &Invocation) -> Result<()> {
     let regions = View::new(invocation).all_extracts().await?;
     let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
     let now = settings::now();
+
+    // These stacks expire soon or have expired.
     let ending = ending(&records, now);
     let found = each(&ending, |key| warn(invocation, key, now)).await;
 
-    let mut ends = BTreeMap::new();
+    let mut expiry_times = BTreeMap::new();
     let mut results = Vec::new();
     for (key, outcome) in ending.into_iter().zip(found) {
         match outcome {
             Ok(Some(expires_at)) => {
-                ends.insert(key.clone(), expires_at);
+                expiry_times.insert(key.clone(), expires_at);
             }
             Ok(None) => {}
             Err(error) => results.push(Err(error)),
         }
     }
 
-    let groups = Vec::from_iter(unused(&ends.keys().cloned().collect(), &records));
-    results.extend(each(&groups, |group| start_destroy(invocation, group, &ends, now)).await);
+    // Of the expired stacks, keep those that no other stack uses. Each group gets one destroy.
+    let groups = Vec::from_iter(unused(&expiry_times.keys().cloned().collect(), &records));
+    results.extend(each(&groups, |group| start_destroy(invocation, group, &expiry_times, now)).await);
     all_of(results)
 }
 
@@ -79,10 +82,10 @@ async fn warn(invocation: &Invocation, key: &RecordKey, now: Timestamp) -> Resul
 async fn start_destroy(
     invocation: &Invocation,
     group: &BTreeSet<RecordKey>,
-    ends: &BTreeMap<RecordKey, Timestamp>,
+    expiry_times: &BTreeMap<RecordKey, Timestamp>,
     now: Timestamp,
 ) -> Result<()> {
-    let end = group.iter().filter_map(|key| ends.get(key)).max().copied().unwrap_or(now);
+    let end = group.iter().filter_map(|key| expiry_times.get(key)).max().copied().unwrap_or(now);
     let (name, input) = destroy_of(group, end, now);
     let region = &invocation.settings.region;
     let account = &invocation.settings.account;

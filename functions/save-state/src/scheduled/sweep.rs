@@ -31,8 +31,8 @@ use crate::scheduled::expiry;
 use crate::scheduled::log;
 use crate::{all_of, each, ignore_if_changed};
 
-/// How often Step Functions is asked about an execution that has ended according to an event. Its responses may
-/// be some seconds old (AWS Step Functions API Reference, `DescribeExecution`).
+/// How many times Step Functions is asked about an execution that has ended according to an event. Its responses
+/// may be some seconds old (AWS Step Functions API Reference, `DescribeExecution`).
 const MAX_POLLS: u32 = 4;
 /// The pause before the second poll. Each further one is twice as long.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -52,11 +52,14 @@ pub(crate) struct Swept {
     status: Option<String>,
 }
 
+/// Sweeps after the execution in the payload, or does the scheduled pass if there is none.
 pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<Swept> {
     let Some(execution) = payload.execution else { return sweep_catalog(invocation).await };
     if let Some(ended) = wait_for_end(invocation, &execution).await? {
         line::remove_execution(invocation, &execution).await?;
         let (held, errors) = held_by_executions(invocation, Some(&execution)).await?;
+
+        // The map has at most one entry, for this execution.
         let keys = held.into_values().next().unwrap_or_default();
         let swept = match Run::from_execution(&execution) {
             Some(run) => sweep_run(invocation, &run, &ended.status, &keys).await,

@@ -115,6 +115,7 @@ impl GarbageStore {
             }
         };
 
+        // Read the documents of the state bucket that have changed since the cache was written.
         let earlier = store.get(bucket, documents::READ).await?;
         let mut cache = earlier.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
         let is_document =
@@ -127,14 +128,15 @@ impl GarbageStore {
             .collect();
 
         // The cache is saved even after an error, so that the progress is not lost.
-        let outcome = self.read_documents(bucket, &unread, &mut cache, margin).await;
+        let had_time = self.read_documents(bucket, &unread, &mut cache, margin).await;
         if !unread.is_empty() {
             self.state.change_derived(documents::READ, async |_| Ok(Some(cache.to_bytes()))).await?;
         }
-        if !outcome? {
+        if !had_time? {
             return Ok(None);
         }
 
+        // Add the documents of the runs in progress. They are not cached.
         let mut used = cache.hashes();
         for RunFolder { bucket, folder } in runs {
             let listed = store.list(&bucket, &folder).await?;
@@ -177,6 +179,7 @@ impl GarbageStore {
         Ok(Some(folders.collect()))
     }
 
+    /// Reads a listed lock, and says who holds it.
     async fn lock_holder(&self, object_key: &str, key: &RecordKey) -> Result<LockHolder> {
         let Some(object) = self.aws.store.get(&self.settings.state_bucket, object_key).await? else {
             return Ok(LockHolder::Gone);

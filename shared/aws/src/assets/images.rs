@@ -142,7 +142,7 @@ impl ImageRegistry {
     }
 
     /// Returns the digests of those layers that the repository already has.
-    pub async fn layers(&self, repository: &str, digests: &[&str]) -> Result<BTreeSet<String>> {
+    pub async fn existing_layers(&self, repository: &str, digests: &[&str]) -> Result<BTreeSet<String>> {
         let mut found = BTreeSet::new();
         for digests in digests.chunks(PAGE) {
             let response = self
@@ -169,7 +169,7 @@ impl ImageRegistry {
         if !self.shares_layers.get() {
             return Ok(false);
         }
-        let (endpoint, authorization) = self.access.get_or_try_init(|| self.access()).await?;
+        let (endpoint, authorization) = self.access.get_or_try_init(|| self.log_in()).await?;
         let query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("mount", digest), ("from", from)])
             .finish();
@@ -195,7 +195,7 @@ impl ImageRegistry {
     }
 
     /// Logs in to the registry. Returns its endpoint and the value for the header `Authorization`.
-    async fn access(&self) -> Result<(String, String)> {
+    async fn log_in(&self) -> Result<(String, String)> {
         let response = self.ecr.get_authorization_token().send().await.map_err(|error| {
             Refusal::Other(
                 Failure::from_sdk(&error)
@@ -217,7 +217,7 @@ impl ImageRegistry {
     }
 
     /// Starts to upload a layer or a configuration. `size` is the largest size that it may have, in bytes.
-    pub async fn upload<'a>(&'a self, repository: &'a str, size: u64) -> Result<LayerUpload<'a>> {
+    pub async fn begin_upload<'a>(&'a self, repository: &'a str, size: u64) -> Result<LayerUpload<'a>> {
         let request = self.ecr.initiate_layer_upload().registry_id(&self.account).repository_name(repository);
         let response =
             check(request.send().await, "ecr:InitiateLayerUpload", "upload a layer to", repository)?;
@@ -238,7 +238,7 @@ impl ImageRegistry {
     ///
     /// If the tag is immutable and another publisher was faster, its image stays, because the tag of an image asset is a hash
     /// of its source (requirement A20).
-    pub async fn put(
+    pub async fn put_manifest(
         &self,
         repository: &str,
         tag: Option<&str>,
@@ -306,6 +306,7 @@ pub struct LayerUpload<'a> {
 }
 
 impl LayerUpload<'_> {
+    /// Adds bytes to the layer. Each full part is uploaded in the background.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         self.digest.update(bytes);
         while !bytes.is_empty() {
@@ -314,7 +315,7 @@ impl LayerUpload<'_> {
             self.size += fitting.len() as u64;
             bytes = rest;
             if self.buffer.len() == self.part_size {
-                self.send().await?;
+                self.send_buffer().await?;
             }
         }
         Ok(())
@@ -323,9 +324,9 @@ impl LayerUpload<'_> {
     /// Completes the layer.
     pub async fn finish(mut self) -> Result<Published> {
         if !self.buffer.is_empty() {
-            self.send().await?;
+            self.send_buffer().await?;
         }
-        self.wait().await?;
+        self.wait_for_part().await?;
         let digest = format!("sha256:{}", Digest::from(self.digest));
         let completed = self
             .registry
@@ -347,8 +348,8 @@ impl LayerUpload<'_> {
     }
 
     /// Waits for the previous part, and starts to upload the buffer in the background.
-    async fn send(&mut self) -> Result<()> {
-        self.wait().await?;
+    async fn send_buffer(&mut self) -> Result<()> {
+        self.wait_for_part().await?;
         let full = std::mem::take(&mut self.buffer);
         let last = i64::try_from(self.size).unwrap_or(i64::MAX) - 1;
         let first = last + 1 - i64::try_from(full.len()).unwrap_or(0);
@@ -377,7 +378,7 @@ impl LayerUpload<'_> {
     }
 
     /// Waits until the part in flight is uploaded.
-    async fn wait(&mut self) -> Result<()> {
+    async fn wait_for_part(&mut self) -> Result<()> {
         match self.in_flight.take() {
             None => Ok(()),
             Some(part) => part.await.unwrap_or_else(|error| {
@@ -404,6 +405,8 @@ fn check<T>(
     response.map_err(|error| refusal(Failure::from_sdk(&error), permission, doing, repository))
 }
 
+/// Tells a missing repository and a missing permission from other failures. `doing` completes the message "could
+/// not … the repository".
 fn refusal(failure: Failure, permission: &'static str, doing: &str, repository: &str) -> Refusal {
     match failure.code.as_str() {
         "RepositoryNotFoundException" => Refusal::NoStorage,
@@ -448,7 +451,7 @@ mod tests {
         for (responses, expected) in table {
             let (config, script) = scripted(responses.clone());
             let registry = ImageRegistry::with_config(config, &"eu-west-1".parse().unwrap(), "123456789012");
-            let found = registry.put("images", Some("t"), MANIFEST_TYPES[0], manifest).await;
+            let found = registry.put_manifest("images", Some("t"), MANIFEST_TYPES[0], manifest).await;
             assert_eq!(found.ok().as_deref(), Some(expected));
             assert_eq!(script.asked.lock().unwrap().len(), responses.len());
         }

@@ -47,17 +47,18 @@ impl<'a> Repository<'a> {
         Self { ecr: Client::from_conf(config.build()), name, account, arn, partition, region: region.clone() }
     }
 
-    fn failed(&self, failure: Failure, doing: &str) -> Error {
+    /// Returns an error that names the repository. `doing` completes the message "could not …".
+    fn error_for(&self, failure: Failure, doing: &str) -> Error {
         failure.into_error(&format!("{doing} the repository `{}`", self.name)).detail("repository", self.name)
     }
 
     /// Returns the response to a request, or an error that names the repository.
     fn check<T>(&self, response: SdkResult<T, impl ProvideErrorMetadata>, doing: &str) -> Result<T> {
-        response.map_err(|error| self.failed(Failure::from_sdk(&error), doing))
+        response.map_err(|error| self.error_for(Failure::from_sdk(&error), doing))
     }
 
     /// Like [`Self::check`], but returns `None` if the request has failed with this code.
-    fn optional<T>(
+    fn none_if_code<T>(
         &self,
         response: SdkResult<T, impl ProvideErrorMetadata>,
         code: &str,
@@ -71,14 +72,14 @@ impl<'a> Repository<'a> {
 
     pub async fn exists(&self) -> Result<bool> {
         let request = self.ecr.describe_repositories().registry_id(self.account).repository_names(self.name);
-        let found = self.optional(request.send().await, NOT_FOUND, "look for")?;
+        let found = self.none_if_code(request.send().await, NOT_FOUND, "look for")?;
         Ok(found.is_some_and(|found| !found.repositories().is_empty()))
     }
 
     /// Whether the repository has the tag that says that cdkd has created it.
     pub(crate) async fn is_tagged(&self) -> Result<bool> {
         let response = self.ecr.list_tags_for_resource().resource_arn(&self.arn).send().await;
-        let tags = self.optional(response, NOT_FOUND, "read the tags of")?.and_then(|found| found.tags);
+        let tags = self.none_if_code(response, NOT_FOUND, "read the tags of")?.and_then(|found| found.tags);
         Ok(tags.iter().flatten().any(|tag| (tag.key(), tag.value()) == MADE_BY))
     }
 
@@ -115,7 +116,7 @@ impl<'a> Repository<'a> {
                 .tags(tag)
                 .send()
                 .await;
-            if self.optional(made, "RepositoryAlreadyExistsException", "make")?.is_none() {
+            if self.none_if_code(made, "RepositoryAlreadyExistsException", "make")?.is_none() {
                 // Another bootstrap has created it at the same time.
                 return Ok(false);
             }
@@ -138,7 +139,7 @@ impl<'a> Repository<'a> {
     async fn let_services_pull(&self) -> Result<()> {
         let existing = self.ecr.get_repository_policy().registry_id(self.account).repository_name(self.name);
         let existing = existing.send().await;
-        if self.optional(existing, "RepositoryPolicyNotFoundException", "read the policy of")?.is_some() {
+        if self.none_if_code(existing, "RepositoryPolicyNotFoundException", "read the policy of")?.is_some() {
             return Ok(());
         }
 
@@ -169,7 +170,7 @@ impl<'a> Repository<'a> {
     /// Deletes the repository with its images. It is no error if it does not exist.
     pub async fn delete(&self) -> Result<()> {
         let request = self.ecr.delete_repository().registry_id(self.account).repository_name(self.name);
-        self.optional(request.force(true).send().await, NOT_FOUND, "delete").map(drop)
+        self.none_if_code(request.force(true).send().await, NOT_FOUND, "delete").map(drop)
     }
 
     /// Lists all images. For a multi-platform image (an *index*), this includes the digests of the images that it lists.
@@ -232,7 +233,7 @@ impl<'a> Repository<'a> {
             .set_accepted_media_types(Some(INDEX_TYPES.map(str::to_owned).into()))
             .send()
             .await
-            .map_err(|error| self.failed(Failure::from_sdk(&error), "read the image indexes of"))?;
+            .map_err(|error| self.error_for(Failure::from_sdk(&error), "read the image indexes of"))?;
         for image in response.images.unwrap_or_default() {
             let digest = image.image_id.and_then(|id| id.image_digest).unwrap_or_default();
             contents.insert(digest, parts(&image.image_manifest.unwrap_or_default())?);
@@ -276,7 +277,7 @@ impl<'a> Repository<'a> {
                     code => {
                         let code = code.as_ref().map_or("", ImageFailureCode::as_str);
                         let failure = Failure::new(400, code, failure.failure_reason.unwrap_or_default());
-                        return Err(self.failed(failure, "delete an image of"));
+                        return Err(self.error_for(failure, "delete an image of"));
                     }
                 }
             }

@@ -38,6 +38,8 @@ pub async fn with_wave_queue(
     }
 
     let mut response = handler(payload, invocation.clone()).await?;
+
+    // Move the lists of the response into the queue. The first response that is too large creates the queue.
     let Some(run) = Run::deserialize(&response["run"]).ok().or(run_of_payload) else { return Ok(response) };
 
     let queue = match &stored_queue {
@@ -74,6 +76,8 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
     queue.note(results)?;
 
     let per_wave = invocation.settings.stacks_per_wave;
+
+    // With `watch`, stay in the current phase, so that the alarms are watched before the next one begins.
     let (phase, mut items) =
         if watch { (phase, queue.next_wave_of(phase, per_wave)) } else { queue.next_wave(phase, per_wave) };
 

@@ -63,6 +63,7 @@ pub(super) async fn send(
     }
 }
 
+/// Builds the HTTP request. Parameters go into the path, and the remaining ones into the query string or the body.
 fn serialize(request: &ServiceRequest, endpoint: String) -> Result<Request, Failure> {
     let invalid = |message: String| Failure::new(400, "BadRequestException", message);
     let Some((_, method, path_template)) = ACTIONS.iter().find(|(action, ..)| *action == request.action)

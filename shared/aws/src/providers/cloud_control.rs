@@ -29,7 +29,9 @@ use crate::system::from_sdk;
 pub struct CloudControl {
     /// The client without retries.
     once: Client,
+    /// The client with the SDK's retries, for requests that are safe to repeat.
     pub(super) retrying: Client,
+    /// The role with which Cloud Control acts.
     pub(super) role: Option<String>,
     pub(crate) config: SdkConfig,
 }
@@ -74,6 +76,7 @@ impl CloudControl {
         patch: &Plaintext,
         client_token: &str,
     ) -> ProviderResult<Progress> {
+        // The record conceals an identifier that contains a secret. The request needs the real one.
         let identifier = &self.revealed(type_name, identifier).await?;
         let response = self
             .once
@@ -198,6 +201,8 @@ impl CloudControl {
     }
 }
 
+/// Converts a progress event of Cloud Control. An identifier that contains a secret is concealed, also in the
+/// message.
 fn progress(event: Option<ProgressEvent>) -> Progress {
     let Some(event) = event else {
         // A response without an event says only that the request was accepted.

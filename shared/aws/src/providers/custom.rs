@@ -9,6 +9,9 @@
 //!
 //! Sources: AWS CloudFormation User Guide, "Custom resource request objects", "Custom resource response
 //! objects"; AWS Lambda API Reference, `Invoke`; Amazon SNS API Reference, `Publish`.
+//!
+//! `Handlers::ask` sends the request, `Handlers::handler_response` polls for the response, and
+//! `Handlers::forget_response` deletes it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -71,7 +74,7 @@ impl Ticket {
     }
 
     /// Returns the client token of the call.
-    fn call(&self) -> &str {
+    fn client_token(&self) -> &str {
         self.key.rsplit('/').next().unwrap_or_default()
     }
 }
@@ -170,7 +173,8 @@ impl<'i> Handlers<'i> {
         let url = response_url(&self.invocation.aws.store.client(&bucket).await?, &bucket, object).await?;
 
         let (_, logical_id) = intent.address.parts();
-        // The `ServiceToken` and the timeout may come from secrets, so they are read while the secrets are resolved.
+        // The `ServiceToken` and the timeout may come from secrets, which are revealed only inside the closure. So
+        // the closure overwrites `handler` with both, and turns the body into the complete event.
         let mut handler = Err(Error::new(Code::InternalError, "a custom resource request has no properties"));
         let event = secrets.body(&node, &intent.versions, |body| {
             let properties = &body["ResourceProperties"];
@@ -257,7 +261,7 @@ impl<'i> Handlers<'i> {
 
         // A failed create may have left a resource without reporting its id. cdkd then sends the delete with a made-up physical id.
         let placeholder_id = || {
-            let name = ticket.call().get(..16).unwrap_or_default();
+            let name = ticket.client_token().get(..16).unwrap_or_default();
             (ticket.operation == Operation::Create).then(|| PhysicalId::from(format!("cdkd-{name}")))
         };
         let failed = |code: &str, message: String| Status::Failed { code: code.to_owned(), message };
@@ -299,6 +303,7 @@ impl<'i> Handlers<'i> {
 
     /// Lists the keys of the responses of a run that still exist. `regions` are those of its stacks.
     pub async fn responses(&self, run: &Run, regions: BTreeSet<&Region>) -> Result<Vec<String>> {
+        // The empty prefix stands for the runs bucket.
         let mut folders = vec![String::new()];
         let mut keys = Vec::new();
         for region in regions {

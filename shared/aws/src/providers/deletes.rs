@@ -66,8 +66,9 @@ impl ServiceApis {
         let request =
             if end(type_name, identifier).is_none() { poll_request(type_name, identifier, "") } else { None };
         let Some(request) = request else { return Ok(None) };
-        let description =
-            self.respond(&request, region, &format!("describe a resource of type {type_name}")).await?;
+        let description = self
+            .ask_or_refusal(&request, region, &format!("describe a resource of type {type_name}"))
+            .await?;
         let is_begun = state(type_name, &description) == State::UnderWay;
         Ok(is_begun.then(|| in_progress(type_name, "", identifier)))
     }
@@ -85,13 +86,13 @@ impl ServiceApis {
         let doing = format!("delete a resource of type {type_name}");
         let failed = |message: String| Status::Failed { code: "GeneralServiceException".to_owned(), message };
         let current = match poll_request(type_name, identifier, snapshot) {
-            Some(request) => state(type_name, &self.respond(&request, region, &doing).await?),
+            Some(request) => state(type_name, &self.ask_or_refusal(&request, region, &doing).await?),
             None => State::Done,
         };
 
         let status = match current {
             State::Done => match end(type_name, identifier) {
-                Some(request) => match self.respond(&request, region, &doing).await? {
+                Some(request) => match self.ask_or_refusal(&request, region, &doing).await? {
                     Err(refusal) if !is_missing(&refusal.code) => failed(refusal.message),
                     _ => Status::Success,
                 },
@@ -107,7 +108,7 @@ impl ServiceApis {
     }
 
     /// Sends a request. The outer error is a transient failure, and the inner error is a refusal by the service.
-    async fn respond(
+    async fn ask_or_refusal(
         &self,
         request: &ServiceRequest,
         region: &Region,
@@ -121,6 +122,7 @@ impl ServiceApis {
     }
 }
 
+/// Returns the progress of a running delete. `snapshot` is the id that EC2 gave the snapshot, or empty.
 fn in_progress(type_name: &ResourceType, snapshot: &str, identifier: &PhysicalId) -> Progress {
     let now = settings::now();
     Progress {

@@ -66,6 +66,7 @@ impl CloudFormation {
         listed.iter().filter_map(|region| region.get("regionName")).map(|name| name.parse()).collect()
     }
 
+    /// Searches the templates of all stacks in one region.
     async fn search_region(&self, region: &Region, home: &Region, ignored: &[String]) -> ReaderSearch {
         let client = &Client::new(&clients::retrying(&self.aws.config, region));
         let listed = client.describe_stacks().into_paginator().items().send().try_collect().await;

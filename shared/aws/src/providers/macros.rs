@@ -44,16 +44,17 @@ pub async fn expand(
     expansion: &Expansion,
 ) -> Result<Vec<u8>> {
     let runner = MacroRunner { invocation, run, key, form: Form::Deployable, margin: MARGIN };
-    let result = runner.run(planning_run, expansion);
+    let result = runner.expand_once(planning_run, expansion);
     let Some(counterpart) = expansion.counterpart() else { return result.await };
 
     // A second expansion with other placeholders shows whether a macro computes something from them. Both run to their end even if
     // one fails, because each has an empty stack to delete.
-    let (result, counterpart_result) = futures::join!(result, runner.run(planning_run, &counterpart));
+    let (result, counterpart_result) = futures::join!(result, runner.expand_once(planning_run, &counterpart));
     let result = result?;
     let counterpart_result = counterpart_result?;
     if expansion.differ(&result, &counterpart_result) {
-        let repeated = runner.run(&format!("{planning_run} again"), expansion).await?;
+        // Repeat the first expansion, to tell a macro with random results from one that uses the placeholders.
+        let repeated = runner.expand_once(&format!("{planning_run} again"), expansion).await?;
         expansion.check_independence(&result, &repeated, &counterpart_result)?;
     }
     Ok(result)
@@ -75,8 +76,8 @@ pub async fn confirm(
 
     let runner = MacroRunner { invocation, run, key, form: Form::Processed, margin };
     let (from_placeholders, from_values) = futures::join!(
-        runner.run(&run.execution, confirmation.with_placeholders),
-        runner.run(&run.execution, &confirmation.with_values),
+        runner.expand_once(&run.execution, confirmation.with_placeholders),
+        runner.expand_once(&run.execution, &confirmation.with_values),
     );
     let from_placeholders = from_placeholders?;
     let from_values = from_values?;
@@ -84,7 +85,8 @@ pub async fn confirm(
         return Ok(());
     }
 
-    let repeated = runner.run(&format!("{} again", run.execution), confirmation.with_placeholders).await?;
+    let repeated =
+        runner.expand_once(&format!("{} again", run.execution), confirmation.with_placeholders).await?;
     confirmation.check(&from_placeholders, &repeated, &from_values)
 }
 
@@ -107,8 +109,9 @@ struct MacroRunner<'a> {
 }
 
 impl MacroRunner<'_> {
-    /// Returns the stored result if the same expansion has run under this label before.
-    async fn run(&self, label: &str, expansion: &Expansion) -> Result<Vec<u8>> {
+    /// Expands a template through an empty stack, and caches the result. Returns the cached result if the same
+    /// expansion has run under this `label` before, so another label forces a new run.
+    async fn expand_once(&self, label: &str, expansion: &Expansion) -> Result<Vec<u8>> {
         let Self { invocation, run, key, form, margin } = *self;
         let file = match form {
             Form::Deployable => "expanded.json",
@@ -125,8 +128,8 @@ impl MacroRunner<'_> {
             };
             let source = run.stack_document(key, &format!("templates/{}.json", stack.name));
 
-            invocation.runs.write_text(&stack.marker(), run.execution.clone()).await?;
-            let processed = stack.process(expansion, &source, margin).await;
+            invocation.runs.write_text(&stack.marker_key(), run.execution.clone()).await?;
+            let processed = stack.process_template(expansion, &source, margin).await;
             // After a retryable error, the next invocation continues with the same stack.
             if !processed.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable)
                 && let Err(error) = stack.delete().await
@@ -184,7 +187,7 @@ struct EmptyStack<'a> {
 }
 
 impl EmptyStack<'_> {
-    fn marker(&self) -> String {
+    fn marker_key(&self) -> String {
         format!("{MARKERS}{}/{}", self.region, self.name)
     }
 
@@ -192,7 +195,8 @@ impl EmptyStack<'_> {
         self.invocation.aws.own_service_apis().stack(&self.region, &self.name)
     }
 
-    /// The name of the stack makes CloudFormation recognize a request that is repeated.
+    /// Sends a request about this stack. It may be retried, because CloudFormation recognizes a repetition by the
+    /// stack's name.
     async fn ask(&self, action: &'static str, mut input: Value) -> Result<Value, Failure> {
         input["StackName"] = json!(self.name);
         let request = Service::CloudFormation.idempotent(action).with(input);
@@ -200,7 +204,7 @@ impl EmptyStack<'_> {
     }
 
     /// Returns the processed template and the id of this stack. A long template is passed through the runs bucket, under the key `source`.
-    async fn process(
+    async fn process_template(
         &self,
         expansion: &Expansion,
         source: &str,
@@ -246,7 +250,7 @@ impl EmptyStack<'_> {
         self.invocation
             .aws
             .store
-            .remove_objects(&self.invocation.settings.runs_bucket, &[&self.marker()])
+            .remove_objects(&self.invocation.settings.runs_bucket, &[&self.marker_key()])
             .await
     }
 }

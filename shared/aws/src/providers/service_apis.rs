@@ -48,10 +48,12 @@ pub struct ServiceApis {
     pub(super) config: SdkConfig,
     /// The role of a stack, if cdkd cannot assume it because it trusts only CloudFormation. cdkd then only reads, with its own role.
     unassumable_role: Option<RoleArn>,
+    /// Lets concurrent calls share one API Gateway read.
     listings: SharedReads,
 }
 
 impl ServiceApis {
+    /// Returns the APIs with the credentials of `role`, which is assumed at the first request.
     pub fn new(config: &SdkConfig, role: String) -> Rc<Self> {
         let provider = SharedCredentialsProvider::new(AssumedRole { config: config.clone(), role });
         let config = config
@@ -103,7 +105,7 @@ impl ServiceApis {
     ///
     /// If a request gets no response, the progress of the task is unknown. The same task may then be carried out again.
     pub async fn carry_out(&self, task: &Task<'_>) -> ProviderResult<Progress> {
-        self.follow(task, next).await
+        self.send_requests(task, next).await
     }
 
     /// Looks for a resource that Cloud Control cannot read. Returns `None` if it does not exist.
@@ -114,8 +116,9 @@ impl ServiceApis {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Value>> {
-        let found =
-            self.follow(&reading(account, region, type_name, identifier, &Value::Null), next_to_find).await?;
+        let found = self
+            .send_requests(&reading(account, region, type_name, identifier, &Value::Null), next_to_find)
+            .await?;
         Ok(found.model.filter(|model| !model.is_null()))
     }
 
@@ -129,7 +132,7 @@ impl ServiceApis {
     ) -> ProviderResult<Option<PhysicalId>> {
         let region = region_of_existence_check(type_name, desired).unwrap_or_else(|| region.clone());
         let found = self
-            .follow(
+            .send_requests(
                 &reading(account, &region, type_name, PhysicalId::unknown(), desired),
                 next_of_existence_check,
             )
@@ -138,11 +141,13 @@ impl ServiceApis {
     }
 
     /// Sends the requests that `next` chooses one after another, based on the responses so far.
-    async fn follow(
+    async fn send_requests(
         &self,
         task: &Task<'_>,
         next: fn(&Task<'_>, &[ServiceResult]) -> Next,
     ) -> ProviderResult<Progress> {
+        // A refusal by the service is `Ok(Err(_))`, which `next` gets to see. An unknown outcome is `Err`, and ends
+        // the task.
         let ask = async |request: &ServiceRequest, waits_first: bool| {
             if waits_first {
                 system::sleep(NOT_KNOWN_YET).await;
@@ -201,31 +206,45 @@ impl ServiceApis {
                     }
                 }
                 Service::CloudFormation => {
-                    query(config, region, "cloudformation", "2010-05-15", request).await
+                    send_query(config, region, "cloudformation", "2010-05-15", request).await
                 }
-                Service::Ec2 => query(config, region, "ec2", "2016-11-15", request).await,
-                Service::ElastiCache => query(config, region, "elasticache", "2015-02-02", request).await,
-                Service::Iam => query(config, &http::home_of_iam(region), "iam", "2010-05-08", request).await,
-                Service::Rds => query(config, region, "rds", "2014-10-31", request).await,
-                Service::Redshift => query(config, region, "redshift", "2012-12-01", request).await,
-                Service::S3 => s3(config, region, request).await,
-                Service::Sns => query(config, region, "sns", "2010-03-31", request).await,
-                Service::CodeBuild => json(config, region, "codebuild", "CodeBuild_20161006", request).await,
-                Service::DynamoDb => json(config, region, "dynamodb", "DynamoDB_20120810", request).await,
+                Service::Ec2 => send_query(config, region, "ec2", "2016-11-15", request).await,
+                Service::ElastiCache => {
+                    send_query(config, region, "elasticache", "2015-02-02", request).await
+                }
+                Service::Iam => {
+                    send_query(config, &http::home_of_iam(region), "iam", "2010-05-08", request).await
+                }
+                Service::Rds => send_query(config, region, "rds", "2014-10-31", request).await,
+                Service::Redshift => send_query(config, region, "redshift", "2012-12-01", request).await,
+                Service::S3 => send_to_s3(config, region, request).await,
+                Service::Sns => send_query(config, region, "sns", "2010-03-31", request).await,
+                Service::CodeBuild => {
+                    send_json(config, region, "codebuild", "CodeBuild_20161006", request).await
+                }
+                Service::DynamoDb => {
+                    send_json(config, region, "dynamodb", "DynamoDB_20120810", request).await
+                }
                 Service::Ecr => {
-                    json(config, region, "ecr", "AmazonEC2ContainerRegistry_V20150921", request).await
+                    send_json(config, region, "ecr", "AmazonEC2ContainerRegistry_V20150921", request).await
                 }
                 Service::Ecs => {
-                    json(config, region, "ecs", "AmazonEC2ContainerServiceV20141113", request).await
+                    send_json(config, region, "ecs", "AmazonEC2ContainerServiceV20141113", request).await
                 }
-                Service::Emr => json(config, region, "elasticmapreduce", "ElasticMapReduce", request).await,
-                Service::Fsx => json(config, region, "fsx", "AWSSimbaAPIService_v20180301", request).await,
-                Service::Events => json(config, region, "events", "AWSEvents", request).await,
-                Service::Kms => json(config, region, "kms", "TrentService", request).await,
-                Service::Lambda => lambda(config, region, request).await,
-                Service::Logs => json(config, region, "logs", "Logs_20140328", request).await,
-                Service::Sqs => json(config, region, "sqs", "AmazonSQS", request).await,
-                Service::StepFunctions => json(config, region, "states", "AWSStepFunctions", request).await,
+                Service::Emr => {
+                    send_json(config, region, "elasticmapreduce", "ElasticMapReduce", request).await
+                }
+                Service::Fsx => {
+                    send_json(config, region, "fsx", "AWSSimbaAPIService_v20180301", request).await
+                }
+                Service::Events => send_json(config, region, "events", "AWSEvents", request).await,
+                Service::Kms => send_json(config, region, "kms", "TrentService", request).await,
+                Service::Lambda => send_to_lambda(config, region, request).await,
+                Service::Logs => send_json(config, region, "logs", "Logs_20140328", request).await,
+                Service::Sqs => send_json(config, region, "sqs", "AmazonSQS", request).await,
+                Service::StepFunctions => {
+                    send_json(config, region, "states", "AWSStepFunctions", request).await
+                }
             }
         })
     }
@@ -282,7 +301,8 @@ fn config_for(request: &ServiceRequest, config: &SdkConfig, region: &Region) -> 
     if request.is_idempotent() { clients::retrying(config, region) } else { clients::once(config, region) }
 }
 
-async fn json(
+/// Sends a request with the protocol AWS JSON. `target` is the service's prefix in the header `X-Amz-Target`.
+async fn send_json(
     config: &SdkConfig,
     region: &Region,
     service: &'static str,
@@ -294,7 +314,7 @@ async fn json(
 }
 
 /// Sends a request with the protocol AWS Query.
-async fn query(
+async fn send_query(
     config: &SdkConfig,
     region: &Region,
     service: &'static str,
@@ -381,7 +401,11 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, service: Service,
 
 /// Sends a request about a function, with the protocol REST-JSON. Only a few fields are passed on, because the response also has
 /// the environment variables, which may be secrets.
-async fn lambda(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
+async fn send_to_lambda(
+    config: &SdkConfig,
+    region: &Region,
+    request: &ServiceRequest,
+) -> Result<Value, Failure> {
     let mut input = request.input.as_object().cloned().unwrap_or_default();
     let mut take_encoded = |name: &str| -> String {
         let value = input.shift_remove(name).unwrap_or_default();
@@ -462,7 +486,7 @@ fn route_of_s3(action: &str) -> Result<(&'static str, &'static str), Failure> {
 }
 
 /// Sends a request about a bucket, with the protocol REST-XML.
-async fn s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
+async fn send_to_s3(config: &SdkConfig, region: &Region, request: &ServiceRequest) -> Result<Value, Failure> {
     let (method, query) = route_of_s3(request.action)?;
     let config = config_for(request, config, region);
     let bucket = request.input["Bucket"].as_str().unwrap_or_default();

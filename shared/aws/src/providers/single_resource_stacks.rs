@@ -3,6 +3,8 @@
 //!
 //! An [`Intent`] describes one create, update or delete. Its *mark* is a short value derived from its client token. The stack's
 //! description contains the mark, so a retry can recognize a stack that an earlier try has created.
+//!
+//! `send` begins an operation, and `follow` polls it. An update may need `import` and `check_update` first.
 
 use std::time::Duration;
 
@@ -126,7 +128,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the name of the stack in which a call creates or changes a resource.
-    fn name_of(&self, intent: &Intent, desired: &Value) -> String {
+    fn stack_name_for(&self, intent: &Intent, desired: &Value) -> String {
         let Intent { type_name, address: logical_id, client_token, .. } = intent;
         let existing_name = single_resource_stack::known_name(type_name, desired);
         let existing_name = existing_name.or(intent.identifier.as_deref());
@@ -158,8 +160,10 @@ impl SingleResourceStacks<'_> {
         };
         let has_time = || !self.invocation.time_left(self.margin).is_zero();
 
+        // Each round takes the next step that the stack's status calls for: create the change set, execute it, or
+        // wait. A stack that does not exist counts as deleted.
         while has_time() {
-            let description = self.find(name).await?;
+            let description = self.describe(name).await?;
             match description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
                 "DELETE_COMPLETE" => {
                     let Some(resource) = import_of(logical_id, state) else {
@@ -179,10 +183,10 @@ impl SingleResourceStacks<'_> {
                         );
                         return fail(400, message);
                     }
-                    let template = self.source(name, &template_of_import(logical_id, state)).await?;
+                    let template = self.template_source(name, &template_of_import(logical_id, state)).await?;
                     let kind = ChangeSetKind::Import(&[resource]);
                     let created = self
-                        .acting(name)
+                        .driver_with_role(name)
                         .create_change_set("import", kind, template, &StackSettings::default())
                         .await;
                     created.map_err(|failure| refused(&failure, &doing))?;
@@ -206,7 +210,7 @@ impl SingleResourceStacks<'_> {
                 }
                 "IMPORT_IN_PROGRESS" | "IMPORT_ROLLBACK_IN_PROGRESS" | "DELETE_IN_PROGRESS" => {}
                 "IMPORT_ROLLBACK_COMPLETE" | "ROLLBACK_COMPLETE" => {
-                    let reason = self.reason(name, Operation::Create).await;
+                    let reason = self.failure_reason(name, Operation::Create).await;
                     self.remove_stack(name).await;
                     return fail(400, reason);
                 }
@@ -281,10 +285,12 @@ impl SingleResourceStacks<'_> {
                 self.driver(stack).delete().await
             } else if is_updated || status == "DELETE_FAILED" {
                 let operation = if is_updated { Operation::Update } else { Operation::Delete };
-                Err(Failure::new(400, status, self.reason(stack, operation).await))
+                Err(Failure::new(400, status, self.failure_reason(stack, operation).await))
             } else {
                 is_updated = true;
-                self.acting(stack).update_template(self.source(stack, &retained(&template)).await?).await
+                self.driver_with_role(stack)
+                    .update_template(self.template_source(stack, &retained(&template)).await?)
+                    .await
             };
             sent.map_err(|failure| refused(&failure, &doing))?;
             system::sleep(settings::jitter(Duration::from_secs(1))).await;
@@ -292,12 +298,13 @@ impl SingleResourceStacks<'_> {
         Ok(false)
     }
 
+    /// Returns a client for one CloudFormation stack, with the function's own role.
     pub(super) fn driver(&self, stack: &str) -> StackDriver {
         self.invocation.aws.own_service_apis().stack(&self.key.region, stack)
     }
 
     /// Returns a client that passes the execution role of the cdkd stack to CloudFormation.
-    pub(super) fn acting(&self, stack: &str) -> StackDriver {
+    pub(super) fn driver_with_role(&self, stack: &str) -> StackDriver {
         self.driver(stack).with_role(self.invocation.settings.exec_role.clone())
     }
 
@@ -324,7 +331,7 @@ impl SingleResourceStacks<'_> {
     ) -> ProviderResult<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
         let stack_of_handle = handle.and_then(|(_, state)| state.stack());
-        let own_stack = self.name_of(intent, desired);
+        let own_stack = self.stack_name_for(intent, desired);
         let name = stack_of_handle.unwrap_or(&own_stack);
 
         let mut template = self.template(intent, desired);
@@ -343,7 +350,7 @@ impl SingleResourceStacks<'_> {
             operation
         };
 
-        let driver = self.acting(name).with_client_token(client_token);
+        let driver = self.driver_with_role(name).with_client_token(client_token);
         let default_settings = &StackSettings::default();
         let options = UpdateOptions {
             policy_during_update: intent.denies_replacement.then_some(NO_REPLACEMENT),
@@ -355,11 +362,17 @@ impl SingleResourceStacks<'_> {
             let begun = match operation {
                 Operation::Create => {
                     driver
-                        .create(self.source(name, &template).await?, default_settings, OnFailure::Delete)
+                        .create(
+                            self.template_source(name, &template).await?,
+                            default_settings,
+                            OnFailure::Delete,
+                        )
                         .await
                 }
                 Operation::Update => {
-                    driver.update(self.source(name, &template).await?, default_settings, options).await
+                    driver
+                        .update(self.template_source(name, &template).await?, default_settings, options)
+                        .await
                 }
                 Operation::Delete => driver.delete().await.map(|()| name.to_owned()),
             };
@@ -384,7 +397,7 @@ impl SingleResourceStacks<'_> {
             // An earlier try has begun the same update. Only cdkd changes these stacks.
             Err(failure) if failure.stack_message() == StackMessage::Busy => self.follow(&token(name)).await,
             Err(mut failure) if failure.code == "AlreadyExistsException" => {
-                let description = self.find(name).await?;
+                let description = self.describe(name).await?;
                 let stack_description = description["Description"].as_str().unwrap_or_default();
                 if stack_description.ends_with(&single_resource_stack::made_by(mark(client_token))) {
                     return self.follow(&token(name)).await;
@@ -422,7 +435,11 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns a template in the form for a request: inline, or as a URL in S3 if it is too long.
-    pub(super) async fn source(&self, name: &str, template: &Value) -> ProviderResult<TemplateSource> {
+    pub(super) async fn template_source(
+        &self,
+        name: &str,
+        template: &Value,
+    ) -> ProviderResult<TemplateSource> {
         let key = self.run.stack_document(self.key, &format!("templates/{name}.json"));
         match self.invocation.runs.template_source(&key, template).await {
             Ok(source) => Ok(source),
@@ -443,15 +460,20 @@ impl SingleResourceStacks<'_> {
         let stack = part();
         let operation = operation.unwrap_or(Operation::Create);
 
-        let description = self.find(stack).await?;
+        let description = self.describe(stack).await?;
         let id = description["StackId"].as_str().unwrap_or(stack);
-        let state = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
-        let has_failed = matches!(outcome(operation, state, String::new), Status::Failed { .. });
-        let reason = if has_failed { self.reason(id, operation).await } else { String::new() };
-        let status = outcome(operation, state, || reason);
+        let stack_status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
+
+        // Reading the reason takes requests, so first find out without it whether the operation has failed.
+        let has_failed = matches!(outcome(operation, stack_status, String::new), Status::Failed { .. });
+        let reason = if has_failed { self.failure_reason(id, operation).await } else { String::new() };
+        let status = outcome(operation, stack_status, || reason);
 
         // CloudFormation deletes what a create has left, unless that fails as well. A failed update leaves nothing new.
-        let has_resource = state != "DELETE_COMPLETE" && !(has_failed && operation == Operation::Update);
+        let has_resource =
+            stack_status != "DELETE_COMPLETE" && !(has_failed && operation == Operation::Update);
+
+        // The id is `arn:…:stack/{name}/{uuid}`. The stack's name serves as the identifier of the resource.
         let name = id.split('/').nth(1).unwrap_or(id).to_owned();
         Ok(Progress {
             request_token: format!("{TOKEN}{}|{type_name}|{id}", operation.name()),
@@ -470,25 +492,25 @@ impl SingleResourceStacks<'_> {
     ) -> ProviderResult<Option<Progress>> {
         let progress =
             self.follow(&format!("{TOKEN}{}|{type_name}|{stack}", Operation::Delete.name())).await?;
-        let description = self.find(stack).await?;
+        let description = self.describe(stack).await?;
         Ok((description["StackStatus"] == "DELETE_IN_PROGRESS").then_some(progress))
     }
 
     /// Returns the attributes of a resource, or `None` if its stack does not exist.
     pub async fn read(&self, type_name: &ResourceType, stack: &str) -> ProviderResult<Option<Value>> {
-        let description = self.find(stack).await?;
+        let description = self.describe(stack).await?;
         if !description["StackStatus"].is_string() {
             return Ok(None);
         }
         self.attributes(type_name, &description).await.map(Some)
     }
 
-    /// Returns the attributes of the resource in a stack that [`Self::find`] has described.
+    /// Returns the attributes of the resource in a stack that [`Self::describe`] has described.
     async fn attributes(&self, type_name: &ResourceType, stack: &Value) -> ProviderResult<Value> {
         let schema = schema::lookup(type_name).unwrap_or_default();
         let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &outputs(stack)));
         if let Some(nested) = single_resource_stack::nested_stack(type_name, &attributes) {
-            for (name, value) in outputs(&self.find(nested).await?) {
+            for (name, value) in outputs(&self.describe(nested).await?) {
                 attributes[format!("Outputs.{name}")] = value;
             }
         }
@@ -496,7 +518,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Describes a stack. The description is empty if there is no such stack.
-    pub(super) async fn find(&self, stack: &str) -> ProviderResult<Value> {
+    pub(super) async fn describe(&self, stack: &str) -> ProviderResult<Value> {
         self.driver(stack)
             .describe()
             .await
@@ -504,7 +526,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns why the last operation on a stack has failed. If a nested stack is the cause, returns the reason of that stack.
-    pub(super) async fn reason(&self, stack: &str, operation: Operation) -> String {
+    pub(super) async fn failure_reason(&self, stack: &str, operation: Operation) -> String {
         let operation =
             if operation == Operation::Delete { StackOperation::Delete } else { StackOperation::Change };
         let mut stack = stack.to_owned();

@@ -27,7 +27,7 @@ pub struct StackUpdate<'a> {
 impl StackUpdate<'_> {
     /// Refuses the call if cdkd may not describe the stack, because it could then not follow the progress.
     pub async fn check_access(&self) -> ProviderResult<()> {
-        match self.stacks.find(&self.stack.name).await {
+        match self.stacks.describe(&self.stack.name).await {
             Err(refused) if !refused.is_retryable() => Err(refusal(CANNOT_IMPORT, &refused.message)),
             result => result.map(drop),
         }
@@ -36,7 +36,7 @@ impl StackUpdate<'_> {
     /// Makes the next request. Returns the stage after it, or `None` if the call has ended.
     pub async fn advance(&self, stage: &Stage) -> ProviderResult<Option<Stage>> {
         let name = &self.stack.name;
-        let description = self.stacks.find(name).await?;
+        let description = self.stacks.describe(name).await?;
         let status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
 
         let sent = match stage.next(status) {
@@ -45,7 +45,7 @@ impl StackUpdate<'_> {
             Action::NoteSuccess => return Ok(Some(Stage::Changed)),
             Action::NoteFailure => {
                 let operation = if *stage == Stage::Deleting { Operation::Delete } else { Operation::Update };
-                return Ok(Some(Stage::failed(status, self.stacks.reason(name, operation).await)));
+                return Ok(Some(Stage::failed(status, self.stacks.failure_reason(name, operation).await)));
             }
             // If this fails, the call stays unfinished in the journal, so that the next run deletes the stack.
             Action::DeleteStack => return self.delete(status).await.map(|()| Some(stage.clone())),
@@ -63,7 +63,7 @@ impl StackUpdate<'_> {
             return Ok(Some(Stage::Changed));
         }
         // If the status has changed, an earlier try of the same request has probably arrived.
-        if self.stacks.find(name).await?["StackStatus"] != description["StackStatus"] {
+        if self.stacks.describe(name).await?["StackStatus"] != description["StackStatus"] {
             return Ok(Some(stage.clone()));
         }
         Ok(Some(Stage::failed(status, refused.message)))
@@ -71,12 +71,12 @@ impl StackUpdate<'_> {
 
     async fn create_change_set(&self) -> ProviderResult<()> {
         let TemporaryStack { name, resource, old_template, .. } = &self.stack;
-        let template = self.stacks.source(name, old_template).await?;
+        let template = self.stacks.template_source(name, old_template).await?;
         let kind = ChangeSetKind::Import(std::slice::from_ref(resource));
 
         let created = self
             .stacks
-            .acting(name)
+            .driver_with_role(name)
             .create_change_set(CHANGE_SET, kind, template, &StackSettings::default())
             .await;
         self.with_context(created, "create").map(drop)
@@ -100,14 +100,14 @@ impl StackUpdate<'_> {
 
     async fn update(&self) -> ProviderResult<()> {
         let TemporaryStack { name, new_template, may_roll_back, .. } = &self.stack;
-        let template = self.stacks.source(name, new_template).await?;
+        let template = self.stacks.template_source(name, new_template).await?;
         let options = UpdateOptions {
             policy_during_update: Some(ONLY_MODIFY),
             disables_rollback: !may_roll_back,
             ..UpdateOptions::default()
         };
 
-        let driver = self.stacks.acting(name).with_client_token(self.client_token);
+        let driver = self.stacks.driver_with_role(name).with_client_token(self.client_token);
         self.with_context(driver.update(template, &StackSettings::default(), options).await, "update")
             .map(drop)
     }

@@ -42,6 +42,7 @@ pub struct UnadoptedResource<'a> {
 struct HostStack {
     description: Value,
     template: Value,
+    /// The unadopted resources in `template`. Callers edit them, and then call `begin_update`.
     unadopted: UnadoptedResources,
 }
 
@@ -58,6 +59,7 @@ impl HostStack {
         has_failed_rollback(self.status())
     }
 
+    /// Whether this is a proxy stack with no unadopted resources, outputs or imports left.
     fn is_empty(&self) -> bool {
         proxy::is_proxy(&self.template)
             && self.unadopted.is_empty()
@@ -113,12 +115,15 @@ impl UnadoptedResource<'_> {
         Ok(call.progress(Status::InProgress, None))
     }
 
+    /// Begins the update of the stack that gives the resource the properties `desired`.
     async fn update(&self, intent: &Intent, desired: &Value) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
-        let call = mark(&intent.client_token);
+        let call_mark = mark(&intent.client_token);
         let mut resource_template = self.stacks.template(intent, desired);
         self.address.add_probes(&mut resource_template, &intent.used_attributes);
 
+        // If CloudFormation refuses an output because the type lacks that attribute, the update is repeated without
+        // it.
         loop {
             let Some(mut stack) =
                 self.wait_for_proxy().await?.filter(|stack| stack.unadopted.has(logical_id))
@@ -130,10 +135,10 @@ impl UnadoptedResource<'_> {
                  adopted, but somebody has removed the resource from that stack, or deleted the stack",
                 );
             };
-            if stack.unadopted.is_written_by(logical_id, call) {
+            if stack.unadopted.is_written_by(logical_id, call_mark) {
                 return Ok(());
             }
-            stack.unadopted.insert(logical_id, &resource_template, call);
+            stack.unadopted.insert(logical_id, &resource_template, call_mark);
             let Err(refusal) = self.begin_update(&stack, intent.denies_replacement).await else {
                 return Ok(());
             };
@@ -145,19 +150,21 @@ impl UnadoptedResource<'_> {
     /// Removes the resource from the template, which may take several updates. Returns when the last update has begun.
     async fn take_out(&self, deletion_policy: &str) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
-        let mut sent = None;
+        let mut last_sent = None;
         while let Some(mut stack) =
             self.wait_for_proxy().await?.filter(|stack| stack.unadopted.has(logical_id))
         {
             stack.unadopted.take_out(logical_id, deletion_policy);
-            if sent.as_ref() == Some(&stack.unadopted) {
-                return self.refuse(400, "GeneralServiceException", &self.reason().await);
+
+            // The same update is due again, so CloudFormation has rolled the last one back.
+            if last_sent.as_ref() == Some(&stack.unadopted) {
+                return self.refuse(400, "GeneralServiceException", &self.failure_reason().await);
             }
             self.begin_update(&stack, false).await?;
             if !stack.unadopted.has(logical_id) {
                 break;
             }
-            sent = Some(stack.unadopted);
+            last_sent = Some(stack.unadopted);
             system::sleep(Duration::from_secs(1)).await;
         }
         Ok(())
@@ -213,7 +220,7 @@ impl UnadoptedResource<'_> {
         };
         if !has_succeeded {
             let status = stack.as_ref().map_or("", HostStack::status);
-            return Ok(call.progress(failure_in(status, self.reason().await), None));
+            return Ok(call.progress(failure_in(status, self.failure_reason().await), None));
         }
 
         // The template was read after the status, so it may be that of an update that is still under way.
@@ -258,7 +265,7 @@ impl UnadoptedResource<'_> {
         Ok(attributes)
     }
 
-    /// The caller must hold `turn`.
+    /// Deletes the stack if nothing is left in it. The caller must hold `turn`.
     async fn delete_if_empty(&self) -> ProviderResult<()> {
         if self.wait_until_idle().await?.is_some_and(|stack| stack.is_empty()) {
             self.driver().delete().await.map_err(|failure| refused(&failure, &self.doing()))?;
@@ -270,7 +277,7 @@ impl UnadoptedResource<'_> {
     async fn begin_update(&self, stack: &HostStack, denies_replacement: bool) -> ProviderResult<()> {
         let prefix = &self.stacks.invocation.settings.prefix;
         let template = stack.unadopted.add_to(Proxy::from_template(&stack.template).template(prefix));
-        let source = self.stacks.source(self.address.stack, &template).await?;
+        let source = self.stacks.template_source(self.address.stack, &template).await?;
         let options = UpdateOptions {
             policy_during_update: denies_replacement.then_some(NO_REPLACEMENT),
             ..UpdateOptions::default()
@@ -331,6 +338,7 @@ impl UnadoptedResource<'_> {
         }
     }
 
+    /// Reads the stack without waiting for it. Returns `None` if it does not exist.
     async fn describe(&self) -> ProviderResult<Option<HostStack>> {
         let description =
             self.driver().describe().await.map_err(|failure| refused(&failure, &self.doing()))?;
@@ -340,6 +348,7 @@ impl UnadoptedResource<'_> {
         self.with_template(description).await
     }
 
+    /// Reads the template of a described stack. Returns `None` if the stack is gone.
     async fn with_template(&self, description: Value) -> ProviderResult<Option<HostStack>> {
         let response = match self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await {
             Ok(response) => response,
@@ -359,7 +368,7 @@ impl UnadoptedResource<'_> {
         Ok(events.filter(|event| event["LogicalResourceId"] == self.address.logical_id).cloned().collect())
     }
 
-    async fn reason(&self) -> String {
+    async fn failure_reason(&self) -> String {
         let Address { stack, logical_id } = self.address;
         let reason =
             last_failure(&self.stacks.invocation.aws, &self.stacks.key.region, stack, Some(logical_id)).await;

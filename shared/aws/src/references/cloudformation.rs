@@ -79,9 +79,8 @@ impl CloudFormation {
         match response.map_err(|error| Failure::from_sdk(&error)) {
             Ok(response) => Ok(Lookup::Known(outputs(response.stacks.unwrap_or_default()))),
             Err(failure) if is_missing(&failure) => Ok(Lookup::Known(None)),
-            Err(failure) => {
-                refused(failure, &format!("ask CloudFormation for the stack {key}")).map(Lookup::Refused)
-            }
+            Err(failure) => describe_refusal(failure, &format!("ask CloudFormation for the stack {key}"))
+                .map(Lookup::Refused),
         }
     }
 }
@@ -100,7 +99,7 @@ async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> 
         }
         Err(error) => {
             let doing = format!("list the exports that CloudFormation has in {region}");
-            refused(Failure::from_sdk(&error), &doing).map(Lookup::Refused)
+            describe_refusal(Failure::from_sdk(&error), &doing).map(Lookup::Refused)
         }
     }
 }
@@ -114,7 +113,7 @@ pub fn stack_name(stack_id: &str) -> &str {
 ///
 /// Fails if the request was throttled or not answered, or if CloudFormation had an error of its own. The step
 /// is then tried again.
-fn refused(failure: Failure, doing: &str) -> Result<String> {
+fn describe_refusal(failure: Failure, doing: &str) -> Result<String> {
     if failure.throttled() || failure.unknown() {
         return Err(failure.into_error(doing));
     }
@@ -197,7 +196,7 @@ mod tests {
         ];
         for (failure, code) in table {
             let name = failure.code.clone();
-            assert_eq!(refused(failure, "ask").err().map(|error| error.code()), code, "{name}");
+            assert_eq!(describe_refusal(failure, "ask").err().map(|error| error.code()), code, "{name}");
         }
     }
 }

@@ -122,7 +122,8 @@ impl IndexStore {
             index::object_key(&self.settings.prefix, region),
             extract::object_key(&self.settings.prefix, region),
         ] {
-            self.aws.store.purge(&self.settings.state_bucket, &object_key, true).await?;
+            let keep_current = true;
+            self.aws.store.purge(&self.settings.state_bucket, &object_key, keep_current).await?;
         }
         Ok(())
     }

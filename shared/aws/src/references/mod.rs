@@ -4,6 +4,10 @@
 //! values that a template imports, and the *consumers* that import from a stack (the *producer*). An *extract* is the
 //! part of a record that is about exports and imports. A *foreign* export belongs to a stack that CloudFormation
 //! manages.
+//!
+//! In the methods, `own` is the stack whose template is resolved. The *index* maps the export names of a region to
+//! their producers. `Ahead` is what the plan of another stack of the run says about a value: the value itself, or
+//! that it is known only after that stack is deployed.
 
 pub(crate) mod account;
 pub mod cloudformation;
@@ -109,7 +113,7 @@ fn with_cloudformation_refusal(error: Error, why: &str) -> Error {
     error.detail("cloudFormation", why)
 }
 
-/// How often a role that may have just been created is tried, once a second.
+/// How many times a role that may have just been created is tried, once a second.
 const NEW_ROLE_TRIES: u32 = 15;
 
 /// The result of reading a record, which may not exist.
@@ -127,12 +131,11 @@ pub struct View<'a> {
     missing: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     catalog: OnceCell<StackCatalog>,
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
-    /// The run whose documents keep the exports of CloudFormation. It is `None` if CloudFormation is not
-    /// asked.
+    /// Set if CloudFormation is asked for what no record has. Its answers are kept in the documents of this run.
     fallback: Option<&'a Run>,
     /// The outputs that the deploy of another account, started by the same command, creates or changes.
     pending: PendingOutputs,
-    /// Whether the pending outputs count as not known yet.
+    /// Whether the other account is not deployed yet, so that the pending outputs are still unknown.
     is_before_pending: bool,
     /// The exports of CloudFormation in the regions for which it was asked.
     foreign: RefCell<BTreeMap<Region, Rc<Lookup<Exports>>>>,
@@ -231,7 +234,8 @@ impl<'a> View<'a> {
                 .is_some_and(|other| self.pending.has(&other, &read.source, &read.output))
         };
 
-        let mut outputs = Vec::new();
+        // Sort the reads: those that the run's plans answer, those through a role, and plain reads of records.
+        let mut plain_reads = Vec::new();
         let mut by_role: BTreeMap<(&RoleArn, &RecordKey), Vec<&OutputRead>> = BTreeMap::new();
         for read in reads.outputs.keys() {
             // All stacks that this run deploys are in this account.
@@ -249,7 +253,7 @@ impl<'a> View<'a> {
                     imported.later_outputs.insert(read.clone(), producer);
                 }
                 (None, Some(role)) => by_role.entry((role, &read.source)).or_default().push(read),
-                (None, None) => outputs.push(read),
+                (None, None) => plain_reads.push(read),
             }
         }
 
@@ -265,9 +269,9 @@ impl<'a> View<'a> {
             }
         }
 
-        self.load(outputs.iter().map(|read| read.source.clone()).collect()).await;
-        for read in outputs {
-            let loaded = self.record(&read.source).await;
+        self.load_records(plain_reads.iter().map(|read| read.source.clone()).collect()).await;
+        for read in plain_reads {
+            let loaded = self.cached_record(&read.source).await;
             let record = loaded.as_ref().as_ref().map_err(Clone::clone)?;
             let record = record.as_ref().map(|loaded| &loaded.record);
 
@@ -305,7 +309,7 @@ impl<'a> View<'a> {
     }
 
     /// Asks CloudFormation for the exports that no record of the region has.
-    async fn foreign_exports(
+    async fn import_foreign_exports(
         &self,
         own: &RecordKey,
         names: &IndexMap<&ExportName, &Vec<cdkd_core::error::TemplateLocation>>,
@@ -461,13 +465,14 @@ impl<'a> View<'a> {
         dropped: &DroppedExports,
         imported: &mut Imported,
     ) -> Result<()> {
-        let index = self.index(&own.region).await?;
+        let index = self.cached_index(&own.region).await?;
         let mut resolver = Resolver::new(own, names.keys().copied(), index.as_ref(), dropped.clone());
 
+        // The index is only a hint, so the records of the producers that it names have to confirm it.
         let producers = resolver.producers();
-        self.load(producers.iter().cloned().collect()).await;
+        self.load_records(producers.iter().cloned().collect()).await;
         for key in &producers {
-            let loaded = self.record(key).await;
+            let loaded = self.cached_record(key).await;
             let loaded = loaded.as_ref().as_ref().map_err(Clone::clone)?;
             resolver.verify(key, loaded.as_ref().map(|loaded| &loaded.record));
             if let Some(etag) = loaded.as_ref().and_then(|loaded| loaded.etag.clone()) {
@@ -478,7 +483,7 @@ impl<'a> View<'a> {
         if !resolver.misses().is_empty() {
             self.scan_exports(own, index.is_some(), &mut resolver).await?;
         }
-        self.foreign_exports(own, names, &resolver, imported).await?;
+        self.import_foreign_exports(own, names, &resolver, imported).await?;
 
         for (name, found) in resolver.all_found() {
             imported.exports.insert(name.to_owned(), found.clone());
@@ -530,7 +535,8 @@ impl<'a> View<'a> {
         }
     }
 
-    async fn index(&self, region: &Region) -> Result<Option<Index>> {
+    /// Returns the index of a region, or `None` if it has none.
+    async fn cached_index(&self, region: &Region) -> Result<Option<Index>> {
         if let Some(index) = self.indexes.borrow().get(region) {
             return Ok(index.clone());
         }
@@ -540,7 +546,7 @@ impl<'a> View<'a> {
     }
 
     /// Reads those of the records that have not been read yet, many at the same time.
-    async fn load(&self, keys: Vec<RecordKey>) {
+    async fn load_records(&self, keys: Vec<RecordKey>) {
         let missing: BTreeSet<RecordKey> =
             keys.into_iter().filter(|key| !self.records.borrow().contains_key(key)).collect();
         let read = self.invocation.state.other_records().load(missing.into_iter().collect()).await;
@@ -549,7 +555,8 @@ impl<'a> View<'a> {
         }
     }
 
-    async fn record(&self, key: &RecordKey) -> Read {
+    /// Returns a record, and reads it unless it is cached.
+    async fn cached_record(&self, key: &RecordKey) -> Read {
         if let Some(known) = self.records.borrow().get(key) {
             return Rc::clone(known);
         }
@@ -610,10 +617,10 @@ impl<'a> View<'a> {
 
     /// Returns the outputs that these records have now.
     pub async fn outputs(&self, keys: BTreeSet<RecordKey>) -> Result<Outputs> {
-        self.load(keys.iter().cloned().collect()).await;
+        self.load_records(keys.iter().cloned().collect()).await;
         let mut outputs = Outputs::new();
         for key in keys {
-            let read = self.record(&key).await;
+            let read = self.cached_record(&key).await;
             if let Some(loaded) = read.as_ref().as_ref().map_err(Clone::clone)? {
                 outputs.insert(key, loaded.record.outputs());
             }

@@ -31,7 +31,9 @@ pub struct ProxyStack<'s> {
 /// A proxy stack on which CloudFormation has no operation in progress.
 struct IdleProxy {
     description: Value,
+    /// The exports, outputs and imports in its template.
     content: Proxy,
+    /// The resources that had to stay in CloudFormation when cdkd adopted the stack.
     unadopted: UnadoptedResources,
 }
 
@@ -41,7 +43,8 @@ impl ProxyStack<'_> {
         invocation.aws.acting_service_apis().stack(&key.region, key.stack.as_str())
     }
 
-    /// Every action on a proxy stack may be repeated, because CloudFormation refuses a second create or update.
+    /// Sends a request about the proxy stack. It may be retried, because CloudFormation refuses a second create or
+    /// update.
     async fn ask(&self, action: &'static str, mut input: Value) -> std::result::Result<Value, Failure> {
         let Session { invocation, key, .. } = self.session;
         input["StackName"] = json!(key.stack);
@@ -52,7 +55,7 @@ impl ProxyStack<'_> {
             .await
     }
 
-    fn failed(&self, failure: Failure, verb: &str) -> Error {
+    fn error_for(&self, failure: Failure, verb: &str) -> Error {
         let is_denied = failure.denied();
         let error = failure.into_error(&format!(
             "{verb} the proxy stack of {}, which mirrors its exports and imports in \
@@ -67,10 +70,10 @@ impl ProxyStack<'_> {
     }
 
     /// Waits until CloudFormation does nothing to the stack, and reads it. Returns `None` if there is none.
-    async fn find(&self) -> Result<Option<IdleProxy>> {
+    async fn read_when_idle(&self) -> Result<Option<IdleProxy>> {
         let Session { invocation, key, .. } = self.session;
         let state = self.driver().wait_while(|| !invocation.time_left(self.margin).is_zero()).await;
-        let description = match state.map_err(|failure| self.failed(failure, "describe"))? {
+        let description = match state.map_err(|failure| self.error_for(failure, "describe"))? {
             StackState::Idle(description) => description,
             StackState::Gone => return Ok(None),
             StackState::Busy => {
@@ -87,7 +90,7 @@ impl ProxyStack<'_> {
 
         // Unadopted resources may have macros.
         let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await;
-        let response = response.map_err(|failure| self.failed(failure, "read"))?;
+        let response = response.map_err(|failure| self.error_for(failure, "read"))?;
         let template: Value =
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
         if !proxy::is_proxy(&template) || proxy::owner(&template) != Some(&invocation.settings.prefix) {
@@ -102,7 +105,7 @@ impl ProxyStack<'_> {
 
     /// Fails with `DeployedByCloudFormation` if CloudFormation has another stack of this name.
     pub async fn check(&self) -> Result<()> {
-        self.find().await.map(drop)
+        self.read_when_idle().await.map(drop)
     }
 
     /// Applies `change` to the content of the proxy stack, which may create or delete the stack. Returns its outputs as
@@ -115,7 +118,7 @@ impl ProxyStack<'_> {
         // The first round sends the request, and the next round checks its result.
         let mut was_sent = false;
         loop {
-            let found = self.find().await?;
+            let found = self.read_when_idle().await?;
             let has_failed_to_create =
                 found.as_ref().is_some_and(|proxy| proxy.description["StackStatus"] == NOT_CREATED);
             let present = match &found {
@@ -128,7 +131,8 @@ impl ProxyStack<'_> {
                 return Ok(found.map(|mut proxy| proxy.description["Outputs"].take()).unwrap_or_default());
             }
 
-            // After a failed update, this also finds a stack that has begun to import an export in the meantime.
+            // Fail if a stack imports an export that would change. After a failed update, this also finds a stack
+            // that has begun to import one in the meantime.
             proxy::refuse(key, &invocation.cloudformation.importers(key, present.touched_by(&next)).await?)?;
             if was_sent {
                 let message = format!(
@@ -147,10 +151,10 @@ impl ProxyStack<'_> {
             let sent = match (found, must_delete) {
                 (Some(_), true) => self.driver().delete().await,
                 (Some(_), false) => {
-                    self.driver().update_template(self.template(&next, &unadopted).await?).await
+                    self.driver().update_template(self.template_source(&next, &unadopted).await?).await
                 }
                 (None, _) => {
-                    let template = self.template(&next, &unadopted).await?;
+                    let template = self.template_source(&next, &unadopted).await?;
                     self.driver()
                         .create(template, &StackSettings::default(), OnFailure::RollBack)
                         .await
@@ -163,17 +167,21 @@ impl ProxyStack<'_> {
                     continue;
                 }
                 Err(failure) if !may_be_caused_by_retry(&failure) => {
-                    return Err(self.failed(failure, "change"));
+                    return Err(self.error_for(failure, "change"));
                 }
                 Ok(()) | Err(_) => {}
             }
 
             // If this round has only deleted a stack that had failed to create, the create is still to be sent.
-            was_sent = !has_failed_to_create || self.find().await?.is_some();
+            was_sent = !has_failed_to_create || self.read_when_idle().await?.is_some();
         }
     }
 
-    async fn template(&self, content: &Proxy, unadopted: &UnadoptedResources) -> Result<TemplateSource> {
+    async fn template_source(
+        &self,
+        content: &Proxy,
+        unadopted: &UnadoptedResources,
+    ) -> Result<TemplateSource> {
         let Session { invocation, key, run, .. } = self.session;
         let object_key = run.stack_document(key, "proxy.json");
         let template = unadopted.add_to(content.template(&invocation.settings.prefix));

@@ -61,7 +61,7 @@ impl SecretReader {
         if !self.try_read(attributes.secrets()).await? {
             return Ok(None);
         }
-        let data = self.value(attributes, &BTreeMap::new())?;
+        let data = self.json_with_plaintexts(attributes, &BTreeMap::new())?;
         Ok(self.conceal_data(data, flow, response).await?.as_object().cloned())
     }
 
@@ -81,10 +81,10 @@ impl SecretReader {
     /// Resolves the references in a text. This is only allowed for values that were concealed as a precaution, and fails for real secrets.
     pub async fn reveal(&self, text: &Text) -> Result<String> {
         if let Some(secret) = text.secrets().find(|secret| !is_kept_on_suspicion(secret)) {
-            return Err(super::masked(secret));
+            return Err(super::masked_value_error(secret));
         }
         self.read_secrets(text.secrets()).await?;
-        self.text(text, &BTreeMap::new())
+        self.text_with_plaintexts(text, &BTreeMap::new())
     }
 
     /// Resolves the references in a text, and returns the result in Base64.
@@ -92,12 +92,13 @@ impl SecretReader {
         let reading: Pending<'_, _> = Box::pin(self.read_secrets(text.secrets().collect::<Vec<_>>()));
         reading.await?;
 
-        let live = Plaintext::new(self.text(text, &BTreeMap::new())?);
+        let live = Plaintext::new(self.text_with_plaintexts(text, &BTreeMap::new())?);
         Ok(Fetched { plain: Plaintext::new(STANDARD.encode(live.reveal())), version: None })
     }
 
     /// Applies `edit` to a store, which is created if it does not exist. If `edit` adds nothing to an empty store, no request is sent.
     async fn edit_store<T>(&self, name: &str, edit: impl Fn(&mut AttributeStore) -> T) -> Result<T> {
+        // Try the edit on an empty store first. Most resources have nothing to store.
         let mut store = AttributeStore::new(name, "");
         let edited = edit(&mut store);
         if store.new_content().map(Plaintext::new).is_none() {

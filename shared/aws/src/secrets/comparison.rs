@@ -35,6 +35,8 @@ impl SecretReader {
             };
 
             let resolved = self.live_form(&value.recorded).await?;
+
+            // If the record has a masked form of the desired value, the two are taken to be equal.
             let recorded = if self.is_masked_form(&value.recorded, &desired) {
                 Some(&desired)
             } else {
@@ -55,7 +57,7 @@ impl SecretReader {
     ) -> Vec<OutdatedText> {
         let mut values = Vec::new();
         for source in texts {
-            if let Ok(value) = self.text(&source.text, &BTreeMap::new()) {
+            if let Ok(value) = self.text_with_plaintexts(&source.text, &BTreeMap::new()) {
                 values.push((*source, Plaintext::new(value)));
             }
         }
@@ -79,7 +81,7 @@ impl SecretReader {
         if !self.try_read(text.secrets()).await? {
             return Ok(None);
         }
-        Ok(Some(Plaintext::new(self.text(text, &BTreeMap::new())?)))
+        Ok(Some(Plaintext::new(self.text_with_plaintexts(text, &BTreeMap::new())?)))
     }
 
     /// Whether `recorded` is what `value` looks like once its secrets are masked, such as `user:***@host`. A mask without any other text

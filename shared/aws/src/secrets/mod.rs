@@ -66,6 +66,7 @@ pub struct SecretReader {
 /// A secret, and the version that was asked for, if any.
 type RequestedSecret = (Secret, Option<String>);
 
+/// A value that has been read, with the id of its version if it has one.
 struct Fetched {
     plain: Plaintext,
     version: Option<String>,
@@ -108,7 +109,7 @@ impl SecretReader {
         &self,
         secrets: impl IntoIterator<Item = &'s Secret>,
     ) -> Result<BTreeMap<String, String>> {
-        self.fetch(secrets, &BTreeMap::new()).await
+        self.fetch_missing(secrets, &BTreeMap::new()).await
     }
 
     /// Reads secrets, and returns whether all of them could be read.
@@ -127,10 +128,12 @@ impl SecretReader {
         secrets: impl IntoIterator<Item = &'s Secret>,
         versions: &BTreeMap<String, String>,
     ) -> Result<()> {
-        self.fetch(secrets, versions).await.map(drop)
+        self.fetch_missing(secrets, versions).await.map(drop)
     }
 
-    async fn fetch<'s>(
+    /// Reads the secrets that are not cached yet, each in its version from `versions` if it has one there. Returns
+    /// the versions that were read, by the names of the secrets.
+    async fn fetch_missing<'s>(
         &self,
         secrets: impl IntoIterator<Item = &'s Secret>,
         versions: &BTreeMap<String, String>,
@@ -171,18 +174,18 @@ impl SecretReader {
             return self.no_echo_attribute(minted, self.region_of(secret)?).await;
         }
         if let Some(minted) = &secret.minted {
-            return self.minted(minted, &self.region_of(secret)?).await;
+            return self.read_generated(minted, &self.region_of(secret)?).await;
         }
 
         let tokens = dynamic_reference::find_all(&secret.token);
-        let token = tokens.first().ok_or_else(|| masked(secret))?;
+        let token = tokens.first().ok_or_else(|| masked_value_error(secret))?;
         let reference = reference::parse(token)?;
 
         // The *home* is the account and region in the reference, if that is an ARN.
         let home = reference.home();
         if home.is_none() && secret.account.as_deref().is_some_and(|account| account != self.account.as_str())
         {
-            return Err(foreign(secret));
+            return Err(other_account_error(secret));
         }
         let region = match home {
             Some(home) => home.region.parse()?,
@@ -212,7 +215,8 @@ impl SecretReader {
                     Some(version) => format!("{name}:{version}"),
                     None => name.to_owned(),
                 };
-                let found = parameter(&self.aws, &region, &name, true, token.text).await?;
+                let decrypt = true;
+                let found = read_parameter(&self.aws, &region, &name, decrypt, token.text).await?;
                 let plain = Plaintext::new(found.value);
                 Ok(Fetched { plain, version: Some(found.version.to_string()) })
             }
@@ -272,6 +276,7 @@ impl SecretReader {
             .detail("attribute", attribute.as_str())
         };
 
+        // The handler's response is kept in the resource's attribute store, a secret that cdkd has created.
         let KeptResponse { call, store: name } = KeptResponse::parse(identifier).ok_or_else(gone)?;
         let has_response = |content: &str| AttributeStore::new(name, content).response(call).is_some();
         let store =
@@ -291,7 +296,7 @@ impl SecretReader {
     }
 
     /// Reads a secret that AWS has generated, from the resource that has it (requirement S16).
-    async fn minted(&self, minted: &GeneratedSecret, region: &Region) -> Result<Fetched> {
+    async fn read_generated(&self, minted: &GeneratedSecret, region: &Region) -> Result<Fetched> {
         let GeneratedSecret { type_name, identifier, attribute } = minted;
         let model = self
             .aws
@@ -335,27 +340,28 @@ impl SecretReader {
         versions: &BTreeMap<String, String>,
         finish: impl FnOnce(&mut Value),
     ) -> Result<Plaintext> {
-        let mut value = self.value(node, versions)?;
+        let mut value = self.json_with_plaintexts(node, versions)?;
         finish(&mut value);
         let live = Plaintext::new(value.to_string());
         wipe(&mut value);
         Ok(live)
     }
 
-    fn value(&self, node: &Node, versions: &BTreeMap<String, String>) -> Result<Value> {
+    /// Converts a node to JSON with the plaintexts of its secrets. `AWS::NoValue` is left out.
+    fn json_with_plaintexts(&self, node: &Node, versions: &BTreeMap<String, String>) -> Result<Value> {
         Ok(match node {
-            Node::Text(text) => Value::String(self.text(text, versions)?),
+            Node::Text(text) => Value::String(self.text_with_plaintexts(text, versions)?),
             Node::List(items) => Value::Array(
                 items
                     .iter()
                     .filter(|item| **item != Node::NoValue)
-                    .map(|item| self.value(item, versions))
+                    .map(|item| self.json_with_plaintexts(item, versions))
                     .collect::<Result<_>>()?,
             ),
             Node::Map(map) => {
                 let mut out = Map::new();
                 for (key, item) in map.iter().filter(|(_, item)| **item != Node::NoValue) {
-                    out.insert(key.clone(), self.value(item, versions)?);
+                    out.insert(key.clone(), self.json_with_plaintexts(item, versions)?);
                 }
                 Value::Object(out)
             }
@@ -364,7 +370,7 @@ impl SecretReader {
     }
 
     /// Returns a text with the plaintexts of its secrets, in the given `versions` or else the current ones.
-    fn text(&self, text: &Text, versions: &BTreeMap<String, String>) -> Result<String> {
+    fn text_with_plaintexts(&self, text: &Text, versions: &BTreeMap<String, String>) -> Result<String> {
         let known = self.known.borrow();
         let mut out = String::new();
         for piece in text.pieces() {
@@ -393,12 +399,12 @@ impl SecretReader {
 
     /// Lends all plaintexts to a [`Redactor`] for the time of `use_redactor`.
     pub fn redact<T>(&self, use_redactor: impl FnOnce(&Redactor) -> T) -> T {
-        self.lend(|secrets| use_redactor(&Redactor::new(secrets.iter().copied())))
+        self.with_known_secrets(|secrets| use_redactor(&Redactor::new(secrets.iter().copied())))
     }
 
     /// Returns a redactor with only the plaintexts that can have reached one resource.
     pub fn redactor_for(&self, flow: &SecretFlow) -> Redactor {
-        self.lend(|secrets| Redactor::for_resource(secrets, flow))
+        self.with_known_secrets(|secrets| Redactor::for_resource(secrets, flow))
     }
 
     /// Whether no secret has been read so far.
@@ -406,7 +412,8 @@ impl SecretReader {
         self.known.borrow().is_empty()
     }
 
-    fn lend<T>(&self, use_secrets: impl FnOnce(&[KnownSecret<'_>]) -> T) -> T {
+    /// Calls `use_secrets` with every plaintext that has been read.
+    fn with_known_secrets<T>(&self, use_secrets: impl FnOnce(&[KnownSecret<'_>]) -> T) -> T {
         let known = self.known.borrow();
         let whole_secrets = self.whole_secrets.borrow();
 
@@ -454,7 +461,13 @@ pub(crate) fn part(secret: &str, key: &str, token: &str) -> Result<String> {
     })
 }
 
-async fn parameter(aws: &Aws, region: &Region, name: &str, decrypt: bool, token: &str) -> Result<Parameter> {
+async fn read_parameter(
+    aws: &Aws,
+    region: &Region,
+    name: &str,
+    decrypt: bool,
+    token: &str,
+) -> Result<Parameter> {
     let client = ParameterStore::new(&aws.config, region);
     client.get(name, decrypt).await.map_err(|failure| not_read(failure, token, region))
 }
@@ -492,7 +505,7 @@ fn not_known(reason: impl std::fmt::Display) -> Error {
     Error::new(Code::InternalError, format!("a value that the request to AWS needs is not known: {reason}"))
 }
 
-fn masked(secret: &Secret) -> Error {
+fn masked_value_error(secret: &Secret) -> Error {
     Error::new(
         Code::IntrinsicResolutionRefusalError,
         format!(
@@ -503,7 +516,7 @@ fn masked(secret: &Secret) -> Error {
     .hint("store the value in Secrets Manager, and refer to that secret in the app")
 }
 
-fn foreign(secret: &Secret) -> Error {
+fn other_account_error(secret: &Secret) -> Error {
     let account = secret.account.as_deref().unwrap_or_default();
     Error::new(
         Code::IntrinsicResolutionRefusalError,
@@ -569,7 +582,7 @@ impl LookupService {
     pub async fn look_up(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
         let asked = lookups.take_asked();
         let reads = asked.iter().map(|lookup| async move {
-            match self.respond(region, lookup).await {
+            match self.answer_lookup(region, lookup).await {
                 Err(error) if error.code() == Code::ParameterNotFound && lookups.note_missing(lookup) => {
                     Ok(None)
                 }
@@ -598,7 +611,12 @@ impl LookupService {
         Ok(has_lookups)
     }
 
-    fn respond<'f>(&'f self, region: &'f Region, lookup: &'f Lookup) -> Pending<'f, Result<LookupResult>> {
+    /// Makes one lookup.
+    fn answer_lookup<'f>(
+        &'f self,
+        region: &'f Region,
+        lookup: &'f Lookup,
+    ) -> Pending<'f, Result<LookupResult>> {
         Box::pin(async move {
             let resources = AccountResources::new(&self.aws.config, region);
             match lookup {
@@ -626,10 +644,13 @@ impl LookupService {
 
     /// Looks up an SSM parameter. `token` is the text that refers to it in the template.
     async fn ssm_parameter(&self, region: &Region, name: &str, token: &str) -> Result<LookupResult> {
+        let decrypt = false;
         let found =
-            parameter(&self.aws, region, name, false, token).await.map_err(|error| match error.code() {
-                Code::SecretNotFound => error.with_code(Code::ParameterNotFound),
-                _ => error,
+            read_parameter(&self.aws, region, name, decrypt, token).await.map_err(|error| {
+                match error.code() {
+                    Code::SecretNotFound => error.with_code(Code::ParameterNotFound),
+                    _ => error,
+                }
             })?;
         Ok(if found.is_secret() { LookupResult::Secret } else { LookupResult::Text(found.value) })
     }

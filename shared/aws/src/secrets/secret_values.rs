@@ -105,10 +105,10 @@ impl SecretValues {
         generated: &[(Secret, Zeroizing<String>)],
     ) -> Result<SearchedSecrets> {
         let reads = secrets.iter().map(|secret| async move {
-            let Some((location, key)) = location(secret, region)? else { return Ok(None) };
+            let Some((location, json_key)) = locate(secret, region)? else { return Ok(None) };
             let cell = Rc::clone(self.known.borrow_mut().entry(location.clone()).or_default());
-            cell.get_or_try_init(|| self.read(&location, &secret.token)).await?;
-            Ok::<_, Error>(Some((secret, cell, key)))
+            cell.get_or_try_init(|| self.read_history(&location, &secret.token)).await?;
+            Ok::<_, Error>(Some((secret, cell, json_key)))
         });
         let read = try_concurrently(AT_ONCE, reads).await?;
 
@@ -117,7 +117,7 @@ impl SecretValues {
         let mut other_fields = Vec::new();
         let mut lost = BTreeSet::new();
         let mut versions = BTreeSet::new();
-        for (secret, cell, key) in read.into_iter().flatten() {
+        for (secret, cell, json_key) in read.into_iter().flatten() {
             let Some(history) = cell.get() else { continue };
             let ids = history.values.iter().map(|value| value.version.clone()).collect();
             versions.insert(SecretVersions::new(secret, region, history.secret.then_some(ids)));
@@ -132,10 +132,10 @@ impl SecretValues {
                     other_fields.push(SearchedValue { secret: field, plain, is_newest });
                 }
 
-                let plain = match &key {
+                let plain = match &json_key {
                     None => value.plain.reveal().to_owned(),
                     // An old version may lack the key.
-                    Some(key) => part(value.plain.reveal(), key, &secret.token).unwrap_or_default(),
+                    Some(json_key) => part(value.plain.reveal(), json_key, &secret.token).unwrap_or_default(),
                 };
                 if !plain.is_empty() {
                     searched.push(SearchedValue {
@@ -145,6 +145,8 @@ impl SecretValues {
                     });
                 }
             }
+
+            // No version has yielded a value, so the secret cannot be searched for.
             if searched.len() == count_before {
                 lost.insert(secret.clone());
             }
@@ -174,7 +176,7 @@ impl SecretValues {
         let known = self.known.borrow();
         let response = |lookup: &Lookup| {
             let Lookup::Token(token) = lookup else { return None };
-            let (location, _) = location(&Secret::own(token), region).ok()??;
+            let (location, _) = locate(&Secret::own(token), region).ok()??;
             let history = known.get(&location)?.get()?;
             let newest = history.values.iter().find(|value| value.newest)?;
             let response = if history.secret {
@@ -193,7 +195,7 @@ impl SecretValues {
         let Some(versions) = &known.versions else { return false };
         let secret = known.secret();
         let Ok(region) = known.region.parse::<Region>() else { return true };
-        let Ok(Some((location, _))) = location(&secret, &region) else { return true };
+        let Ok(Some((location, _))) = locate(&secret, &region) else { return true };
 
         let current_versions = if location.is_parameter {
             let client = ParameterStore::new(&self.aws.config, &location.region);
@@ -207,9 +209,13 @@ impl SecretValues {
         }
     }
 
-    async fn read(&self, location: &SecretLocation, token: &str) -> Result<History> {
-        let read =
-            if location.is_parameter { self.parameter(location).await } else { self.secret(location).await };
+    /// Reads all values of a secret or parameter. `token` is the reference to it, for errors.
+    async fn read_history(&self, location: &SecretLocation, token: &str) -> Result<History> {
+        let read = if location.is_parameter {
+            self.read_parameter_history(location).await
+        } else {
+            self.read_secret_history(location).await
+        };
         match read {
             Ok(history) => Ok(history),
             // The values of a deleted secret are lost. The template still shows where they were used.
@@ -218,7 +224,7 @@ impl SecretValues {
         }
     }
 
-    async fn secret(&self, location: &SecretLocation) -> Result<History, Failure> {
+    async fn read_secret_history(&self, location: &SecretLocation) -> Result<History, Failure> {
         let client = SecretsManager::new(&self.aws.config, &location.region);
         let reads = client.versions(&location.id).await?.into_iter().map(|version| {
             let client = &client;
@@ -240,7 +246,7 @@ impl SecretValues {
         Ok(History { values: values.into_iter().flatten().collect(), secret: true })
     }
 
-    async fn parameter(&self, location: &SecretLocation) -> Result<History, Failure> {
+    async fn read_parameter_history(&self, location: &SecretLocation) -> Result<History, Failure> {
         let client = ParameterStore::new(&self.aws.config, &location.region);
         let mut history = History { values: Vec::new(), secret: false };
         let input = serde_json::json!({ "Name": location.id, "WithDecryption": true });
@@ -268,7 +274,7 @@ fn is_missing(failure: &Failure) -> bool {
 }
 
 /// Returns where a secret is, and the key that the reference names. Returns `None` for a secret without a reference.
-fn location(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Option<String>)>> {
+fn locate(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, Option<String>)>> {
     let tokens = dynamic_reference::find_all(&secret.token);
     let Some(token) = tokens.first() else { return Ok(None) };
     // An attribute store (a secret with the attributes of a custom resource) also has values that are not credentials, and that
@@ -281,7 +287,8 @@ fn location(secret: &Secret, region: &Region) -> Result<Option<(SecretLocation, 
 
     // Text that does not have the form of a reference was never resolved.
     let Ok(reference) = reference::parse(token) else { return Ok(None) };
-    // Neither was a reference in a plan whose secret name is `(known after …)`. AWS would refuse such a name.
+    // A plan may have a reference whose secret name is `(known after …)`. That was never resolved either, and AWS
+    // would refuse the name.
     let (Reference::SecretsManager { id: name, .. } | Reference::Parameter { name, .. }) = &reference;
     if !name.trim().chars().all(|letter| letter.is_ascii_alphanumeric() || "/_+=.@-!:".contains(letter)) {
         return Ok(None);

@@ -27,7 +27,7 @@ use crate::clients::failure::{Failure, SdkResult};
 
 use crate::{Aws, Invocation, system};
 
-/// How often the settings of a bucket are written again, after pauses of a second, if S3 does not find it.
+/// How many times the settings of a bucket are written again, after pauses of a second, if S3 does not find it.
 const TRIES: u32 = 20;
 /// How long a new state bucket keeps a version that has been replaced, and how many of the last ones it keeps longer.
 const DAYS_OF_OLD_VERSIONS: i32 = 90;
@@ -66,6 +66,7 @@ pub struct Ensured {
 /// A setting that a bucket may lack.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Setting {
+    /// The block of all public access.
     Access,
     Versioning,
     Encryption,
@@ -113,17 +114,17 @@ impl<'a> Bucket<'a> {
         }
     }
 
-    fn failed(&self, failure: Failure, doing: &str) -> Error {
+    fn error_for(&self, failure: Failure, doing: &str) -> Error {
         failure.into_error(&format!("{doing} {}", self.title())).detail("bucket", self.name)
     }
 
     /// Returns the response to a request, or an error that names the bucket.
     fn check<T>(&self, response: SdkResult<T, impl ProvideErrorMetadata>, doing: &str) -> Result<T> {
-        response.map_err(|error| self.failed(Failure::from_sdk(&error), doing))
+        response.map_err(|error| self.error_for(Failure::from_sdk(&error), doing))
     }
 
     /// Returns the response to a read of a setting, or `None` if S3 says with the code `absent` that it is not set.
-    fn optional<T>(
+    fn none_if_absent<T>(
         &self,
         response: SdkResult<T, impl ProvideErrorMetadata>,
         absent: &str,
@@ -163,7 +164,7 @@ impl<'a> Bucket<'a> {
     /// Writes the settings that the bucket lacks. Returns whether there were any.
     async fn configure(&self, is_new: bool, force: bool) -> Result<bool> {
         if is_new && self.purpose == Purpose::Assets {
-            self.tag().await?;
+            self.tag_as_own().await?;
         }
 
         // Service control policies often deny the calls for the settings that S3 gives a new bucket by itself.
@@ -185,7 +186,7 @@ impl<'a> Bucket<'a> {
             match setting {
                 Setting::Access => self.block_access().await?,
                 Setting::Versioning => self.enable_versioning().await?,
-                Setting::Encryption => self.encrypt().await?,
+                Setting::Encryption => self.enable_encryption().await?,
                 Setting::Policy(policy) => self.set_policy(policy).await?,
             }
         }
@@ -212,11 +213,14 @@ impl<'a> Bucket<'a> {
 
         let request = self.s3.get_bucket_lifecycle_configuration().bucket(self.name);
         let response = request.expected_bucket_owner(self.account).send().await;
-        let result =
-            match self.optional(response, "NoSuchLifecycleConfiguration", "read the lifecycle rules of") {
-                Ok(None) => self.set_lifecycle(rule).await,
-                other => other.map(drop),
-            };
+        let result = match self.none_if_absent(
+            response,
+            "NoSuchLifecycleConfiguration",
+            "read the lifecycle rules of",
+        ) {
+            Ok(None) => self.set_lifecycle(rule).await,
+            other => other.map(drop),
+        };
 
         match result {
             // The bucket works without the rule, so a service control policy must not keep it from being set up.
@@ -252,14 +256,16 @@ impl<'a> Bucket<'a> {
 
     fn wanted_settings(&self) -> Vec<Setting> {
         let versioning = (self.purpose == Purpose::State).then_some(Setting::Versioning);
-        [Setting::Access, Setting::Encryption, Setting::Policy(self.policy())]
+        [Setting::Access, Setting::Encryption, Setting::Policy(self.wanted_policy())]
             .into_iter()
             .chain(versioning)
             .collect()
     }
 
+    /// Returns the settings to write: those that are not set, and the existing policy if it still has to require
+    /// TLS.
     async fn missing_settings(&self) -> Result<Vec<Setting>> {
-        let found = self.settings().await?;
+        let found = self.read_settings().await?;
         let mut missing = self.wanted_settings();
         missing.retain(|setting| match setting {
             Setting::Access => found.access.is_none(),
@@ -310,7 +316,7 @@ impl<'a> Bucket<'a> {
             Some(403) => Err(self.owned_by_other_account()),
             // A bucket with this name exists in another region.
             Some(301) => Err(self.in_other_region()),
-            _ => Err(self.failed(failure, "look for")),
+            _ => Err(self.error_for(failure, "look for")),
         }
     }
 
@@ -336,12 +342,12 @@ impl<'a> Bucket<'a> {
         match Failure::from_sdk(&error) {
             failure if failure.code == "BucketAlreadyOwnedByYou" => Ok(false),
             failure if failure.code == "BucketAlreadyExists" => Err(self.owned_by_other_account()),
-            failure => Err(self.failed(failure, "create")),
+            failure => Err(self.error_for(failure, "create")),
         }
     }
 
     /// Tags the bucket as created by cdkd, because nothing else about it says so.
-    async fn tag(&self) -> Result<()> {
+    async fn tag_as_own(&self) -> Result<()> {
         let build_error = |error| {
             Error::new(
                 Code::InternalError,
@@ -361,7 +367,7 @@ impl<'a> Bucket<'a> {
         match request.send().await.map_err(|error| Failure::from_sdk(&error)) {
             Ok(tagging) => Ok(tagging.tag_set.iter().any(|tag| (tag.key(), tag.value()) == MADE_BY)),
             Err(failure) if failure.status == Some(404) => Ok(false),
-            Err(failure) => Err(self.failed(failure, "read the tags of")),
+            Err(failure) => Err(self.error_for(failure, "read the tags of")),
         }
     }
 
@@ -394,7 +400,7 @@ impl<'a> Bucket<'a> {
         .detail("bucket", self.name)
     }
 
-    async fn encrypt(&self) -> Result<()> {
+    async fn enable_encryption(&self) -> Result<()> {
         let build_error = |error| {
             Error::new(
                 Code::InternalError,
@@ -421,7 +427,7 @@ impl<'a> Bucket<'a> {
         format!("arn:{}:s3:::{}", self.region.partition().name, self.name)
     }
 
-    fn policy(&self) -> Value {
+    fn wanted_policy(&self) -> Value {
         policy(&[own_account_only(&self.arn(), self.account), tls_only(&self.arn())])
     }
 
@@ -449,7 +455,7 @@ impl<'a> Bucket<'a> {
     }
 
     /// Reads the settings of the bucket. Those that are not set are `None`.
-    async fn settings(&self) -> Result<Settings> {
+    async fn read_settings(&self) -> Result<Settings> {
         let mut found = Settings::default();
         let request = self.s3.get_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
         let versioning = self.check(request.send().await, "read the versioning of")?;
@@ -457,7 +463,7 @@ impl<'a> Bucket<'a> {
 
         let request = self.s3.get_bucket_encryption().bucket(self.name).expected_bucket_owner(self.account);
         let absent = "ServerSideEncryptionConfigurationNotFoundError";
-        let encryption = self.optional(request.send().await, absent, "read the encryption of")?;
+        let encryption = self.none_if_absent(request.send().await, absent, "read the encryption of")?;
         let rule = encryption
             .and_then(|response| response.server_side_encryption_configuration?.rules.into_iter().next());
         found.bucket_key = rule.as_ref().and_then(|rule| rule.bucket_key_enabled).unwrap_or(false);
@@ -467,7 +473,7 @@ impl<'a> Bucket<'a> {
 
         let request = self.s3.get_public_access_block().bucket(self.name).expected_bucket_owner(self.account);
         let absent = "NoSuchPublicAccessBlockConfiguration";
-        let access = self.optional(request.send().await, absent, "read the public access block of")?;
+        let access = self.none_if_absent(request.send().await, absent, "read the public access block of")?;
         found.access = access.and_then(|response| response.public_access_block_configuration).map(|block| {
             [
                 block.block_public_acls,
@@ -478,7 +484,7 @@ impl<'a> Bucket<'a> {
         });
 
         let request = self.s3.get_bucket_policy().bucket(self.name).expected_bucket_owner(self.account);
-        let policy = self.optional(request.send().await, "NoSuchBucketPolicy", "read the policy of")?;
+        let policy = self.none_if_absent(request.send().await, "NoSuchBucketPolicy", "read the policy of")?;
         let policy =
             policy.and_then(|response| response.policy).map(|text| text.parse::<Value>()).transpose();
         let doing = format!("read the policy of the bucket `{}`", self.name);
@@ -495,7 +501,7 @@ impl<'a> Bucket<'a> {
         let request = self.s3.get_bucket_location().bucket(self.name).expected_bucket_owner(self.account);
         let location = self.check(request.send().await, "read the region of")?;
         let events = self.notifications().await?;
-        let found = self.settings().await?;
+        let found = self.read_settings().await?;
         let region = location.location_constraint.map(|constraint| constraint.as_str().to_owned());
         Ok(Some(json!({
             "region": region.filter(|region| !region.is_empty()).unwrap_or_else(|| "us-east-1".to_owned()),
@@ -559,7 +565,7 @@ impl<'a> Bucket<'a> {
     pub async fn delete(&self) -> Result<()> {
         let request = self.s3.delete_bucket().bucket(self.name).expected_bucket_owner(self.account);
         match request.send().await.map_err(|error| Failure::from_sdk(&error)) {
-            Err(failure) if failure.status != Some(404) => Err(self.failed(failure, "delete")),
+            Err(failure) if failure.status != Some(404) => Err(self.error_for(failure, "delete")),
             _ => Ok(()),
         }
     }

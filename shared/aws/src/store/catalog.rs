@@ -25,8 +25,8 @@ use crate::{Aws, system};
 /// How many records are read at the same time. S3 allows 5,500 reads per second for each prefix, so only the
 /// memory of the function limits this number.
 pub(crate) const IN_FLIGHT: usize = 256;
-/// How often records are read again because S3 was too busy, in addition to the retries of the SDK. Each
-/// time, a quarter as many are read at once.
+/// How many times records are read again because S3 was too busy, in addition to the retries of the SDK. Each time,
+/// a quarter as many are read at once.
 const ROUNDS: u32 = 4;
 /// The pause before the first of these repetitions. Each further pause is twice as long.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -170,13 +170,13 @@ impl CatalogStore {
     ) -> Pending<'f, RegionReferences> {
         Box::pin(async move {
             let etag = references.as_ref().map(|object| object.etag.clone());
-            let known = references.and_then(|object| References::parse(&object.body, region));
-            let mut known = known.unwrap_or_default();
+            let cached_extracts = references.and_then(|object| References::parse(&object.body, region));
+            let mut cached_extracts = cached_extracts.unwrap_or_default();
 
             let mut extracts = Vec::with_capacity(listed.len());
             let mut missing = Vec::new();
             for (key, etag) in listed {
-                match known.take(&key.stack, &etag) {
+                match cached_extracts.take(&key.stack, &etag) {
                     Some(extract) => extracts.push((key, Some(etag), Ok(extract))),
                     None => missing.push(key),
                 }
@@ -230,6 +230,8 @@ impl CatalogStore {
             Ok(None) => return Ok(None),
             Err(error) => return Err(Box::pin(self.state.lost_records().with_remedy(key, error)).await),
         };
+
+        // A record is doubtful if it may not be the version that cdkd wrote last.
         if !loaded.is_doubtful {
             return Ok(Some((loaded.etag, RecordReferences::from_record(&loaded.record))));
         }
@@ -260,6 +262,8 @@ impl CatalogStore {
         self.state
             .change_derived(&object_key, async |body| {
                 let found = body.and_then(|body| References::parse(body, region));
+
+                // A document that cannot be parsed is replaced.
                 let mut changed = body.is_some() && found.is_none();
                 let mut references = found.unwrap_or_default();
                 for (key, etag, extract) in read {

@@ -40,7 +40,7 @@ impl RunDocuments<'_> {
         let name = Phase::Deploy.name::<Signal>();
         let values =
             async { if needs_values { self.read_own_for_stack::<EarlyValues>(key).await } else { Ok(None) } };
-        let (signal, offered) = futures::try_join!(self.own_named::<Signal>(key, &name), values)?;
+        let (signal, offered) = futures::try_join!(self.read_own_named::<Signal>(key, &name), values)?;
         Ok(match signal {
             Some(signal) if signal.succeeded => ProducerStatus::Succeeded,
             Some(_) => ProducerStatus::Failed,
@@ -57,6 +57,6 @@ impl RunDocuments<'_> {
 
     /// Whether a stack has begun its first round.
     pub async fn has_started_early(&self, key: &RecordKey) -> Result<bool> {
-        Ok(self.own_named::<EarlyPlan>(key, &EarlyPlan::name(0)).await?.is_some())
+        Ok(self.read_own_named::<EarlyPlan>(key, &EarlyPlan::name(0)).await?.is_some())
     }
 }

@@ -93,11 +93,11 @@ pub struct Writer {
     queue: RefCell<Vec<Entry>>,
     /// The content of the journal, with all entries that were stored.
     state: RefCell<Journal>,
-    /// How many entries callers have waited for so far.
+    /// How many entries have been passed to `append` so far.
     queued: Cell<u64>,
     /// How many of those entries are stored.
     written: Cell<u64>,
-    /// Whether the last object had entries of several calls.
+    /// Whether the last object had more than `LARGE_BATCH` entries.
     last_batch_was_large: Cell<bool>,
     /// The error after which the writer refuses all entries.
     fatal_error: RefCell<Option<Error>>,
@@ -157,7 +157,7 @@ impl Writer {
         if entries.is_empty() {
             return Ok(());
         }
-        self.store(entries).await
+        self.write_queued(entries).await
     }
 
     /// Stores entries together with the next ones. They are lost if the invocation dies before that.
@@ -170,8 +170,9 @@ impl Writer {
     }
 
     /// Stores entries, and the renewal of the fence if it is due.
-    fn store(&self, entries: Vec<Entry>) -> Pending<'_, Result<()>> {
+    fn write_queued(&self, entries: Vec<Entry>) -> Pending<'_, Result<()>> {
         Box::pin(async move {
+            // Queue the entries first. Whoever gets the write lock next writes the whole queue as one object.
             self.queued.set(self.queued.get() + entries.len() as u64);
             self.queue.borrow_mut().extend(entries);
             let own_entries_end = self.queued.get();
@@ -225,7 +226,7 @@ impl Writer {
         if settings::now() < self.lease.renewal_due(self.until.get()) {
             return Ok(());
         }
-        self.store(Vec::new()).await
+        self.write_queued(Vec::new()).await
     }
 
     /// Renews a lease that has not been used yet. If the lease had already ended, the lock is checked again: another
@@ -247,7 +248,7 @@ impl Writer {
             let until = self.until.get();
             let pause = self.lease.renewal_due(until).since(now);
             if now >= until {
-                return self.lapsed();
+                return self.end_lease();
             }
             if pause > Duration::ZERO {
                 system::sleep(pause).await;
@@ -256,7 +257,7 @@ impl Writer {
             match system::timeout(until.since(now), self.renew_if_due()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => return error,
-                Err(_) => return self.lapsed(),
+                Err(_) => return self.end_lease(),
             }
         }
     }
@@ -264,11 +265,11 @@ impl Writer {
     /// Awaits the removal of the journal, but gives up when the lease ends, because the journal may then belong to
     /// another run.
     pub(super) async fn before_lease_ends(&self, removal: impl Future<Output = Result<()>>) -> Result<()> {
-        before(self.until.get(), removal).await.unwrap_or_else(|| Err(self.lapsed()))
+        before(self.until.get(), removal).await.unwrap_or_else(|| Err(self.end_lease()))
     }
 
     /// Returns the error for a lease that has ended, and refuses all further entries.
-    fn lapsed(&self) -> Error {
+    fn end_lease(&self) -> Error {
         let lapsed = self.lease.lapsed();
         *self.fatal_error.borrow_mut() = Some(lapsed.clone());
         lapsed

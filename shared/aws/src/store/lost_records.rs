@@ -75,19 +75,22 @@ impl<'a> LostRecords<'a> {
     {
         Box::pin(async move {
             let traces = self.traces(root).await?;
-            let versions = self.versions(root).await?;
+            let versions = self.read_versions(root).await?;
             let log = if traces.need_log(&versions) { Some(self.state.log().await?) } else { None };
 
             let mut found = Vec::new();
             let evidence = Evidence::OfRoot { traces: &traces, log: log.as_ref() };
-            let record = examine(root, versions, evidence, &mut found);
+            let record = note_if_lost(root, versions, evidence, &mut found);
+
+            // Walk the nested stacks. For them, the evidence is that their parent lists them.
             let is_deployed_by_cdkd = record.as_ref().is_some_and(Record::is_intact);
 
             let mut to_visit = nested_paths(StackPath::root(), record.as_ref());
             while let Some(path) = to_visit.pop() {
                 let key = path.record_key(root);
-                let versions = self.versions(&key).await?;
-                let record = examine(&key, versions, Evidence::OfParent { is_deployed_by_cdkd }, &mut found);
+                let versions = self.read_versions(&key).await?;
+                let record =
+                    note_if_lost(&key, versions, Evidence::OfParent { is_deployed_by_cdkd }, &mut found);
                 to_visit.extend(nested_paths(&path, record.as_ref()));
             }
             Ok(found)
@@ -96,7 +99,7 @@ impl<'a> LostRecords<'a> {
 
     /// Returns the version that cdkd wrote last, if somebody has overwritten it.
     pub(crate) async fn replaced_record(self, key: &RecordKey) -> Result<Option<Record>> {
-        let versions = self.versions(key).await?;
+        let versions = self.read_versions(key).await?;
         Ok(lost::examine(key, versions, Evidence::None).and_then(|lost| lost.last_written))
     }
 
@@ -161,7 +164,7 @@ impl<'a> LostRecords<'a> {
     /// Records that the command line tool has deleted a record on purpose, so that it is not taken for lost later. Old
     /// versions of the lock may be the only evidence, and they are removed when the caller unlocks the stack.
     pub(crate) async fn note_removal_by_tool(self, key: &RecordKey) -> Result<()> {
-        if !self.versions(key).await?.is_removed_by_tool() {
+        if !self.read_versions(key).await?.is_removed_by_tool() {
             return Ok(());
         }
 
@@ -182,7 +185,7 @@ impl<'a> LostRecords<'a> {
             Err(error) => return Err(self.with_remedy(key, error).await),
         };
 
-        match self.versions(key).await {
+        match self.read_versions(key).await {
             Ok(versions) => {
                 lost::examine(key, versions, Evidence::None).map_or(read, |lost| Err(lost.to_error()))
             }
@@ -199,7 +202,7 @@ impl<'a> LostRecords<'a> {
         }
 
         // The Lambda functions that only select stacks have no permission to list versions.
-        let Ok(versions) = self.versions(key).await else { return error };
+        let Ok(versions) = self.read_versions(key).await else { return error };
         match lost::examine(key, versions, Evidence::None) {
             Some(lost) => error.hint(lost.hint()),
             None => error,
@@ -231,7 +234,7 @@ impl<'a> LostRecords<'a> {
     }
 
     /// Reads the current S3 version of a record, and the latest ones before it.
-    async fn versions(self, key: &RecordKey) -> Result<Versions> {
+    async fn read_versions(self, key: &RecordKey) -> Result<Versions> {
         let settings = &self.state.settings;
         let store = &self.state.aws.store;
         let bucket = &settings.state_bucket;
@@ -306,7 +309,7 @@ impl<'a> LostRecords<'a> {
 }
 
 /// Adds a record to `found` if it is lost. Returns the version that says which stacks are nested in it.
-fn examine(
+fn note_if_lost(
     key: &RecordKey,
     versions: Versions,
     evidence: Evidence<'_>,

@@ -49,14 +49,15 @@ use crate::settings::{self, Settings};
 use crate::store::s3::{ObjectApi, Range, Read, S3, Version, VersionPage};
 use crate::system;
 
+/// The name of the metadata field that has the nonce of a write.
 const NONCE: &str = "cdkd-write";
-/// How often a write or a delete is tried if S3 answers 409 (`ConditionalRequestConflict`).
+/// How many times a write or a delete is tried if S3 answers 409 (`ConditionalRequestConflict`).
 const CONFLICT_TRIES: u32 = 6;
 const CONFLICT_PAUSE: Duration = Duration::from_millis(40);
-/// How often cdkd tries to read a *hidden* object: one that S3 lists, but answers with 404.
+/// How many times cdkd tries to read a *hidden* object: one that S3 lists, but answers with 404.
 const HIDDEN_TRIES: u32 = 12;
 const HIDDEN_PAUSE: Duration = Duration::from_millis(25);
-/// How often a change of a document is tried if other writers are faster.
+/// How many times a change of a document is tried if other writers are faster.
 const CHANGE_TRIES: u32 = 5;
 const CHANGE_PAUSE: Duration = Duration::from_millis(50);
 
@@ -186,7 +187,7 @@ impl Store {
         Box::pin(async move {
             for tries in 0.. {
                 let found = self.get_version(bucket, key, None).await?;
-                if found.is_some() || !Box::pin(self.is_hidden(bucket, key, tries)).await? {
+                if found.is_some() || !Box::pin(self.wait_if_hidden(bucket, key, tries)).await? {
                     return Ok(found);
                 }
             }
@@ -196,7 +197,7 @@ impl Store {
 
     /// Whether an object for which S3 has answered 404 is listed all the same (requirement L17). If so, this waits, and
     /// the caller reads the object again.
-    async fn is_hidden(&self, bucket: &str, key: &str, tries: u32) -> Result<bool> {
+    async fn wait_if_hidden(&self, bucket: &str, key: &str, tries: u32) -> Result<bool> {
         if bucket != self.state_bucket || !self.is_listed(bucket, key).await? {
             return Ok(false);
         }
@@ -250,7 +251,7 @@ impl Store {
             match self.read(bucket, key, Read { if_none_match: Some(etag), ..Read::default() }).await? {
                 Found::Yes(object, _) => return Ok(Changed::Now(object.body)),
                 Found::No(304) => return Ok(Changed::No),
-                Found::No(_) if !Box::pin(self.is_hidden(bucket, key, tries)).await? => break,
+                Found::No(_) if !Box::pin(self.wait_if_hidden(bucket, key, tries)).await? => break,
                 Found::No(_) => {}
             }
         }
@@ -553,7 +554,7 @@ impl Store {
         })
     }
 
-    /// Deletes up to 1,000 versions, which is one page of a listing.
+    /// Deletes up to 1,000 versions, which is one page of a listing. `prefix` is used only in the error message.
     async fn delete_versions(&self, bucket: &str, prefix: &str, to_delete: Vec<Version>) -> Result<()> {
         if to_delete.is_empty() {
             return Ok(());

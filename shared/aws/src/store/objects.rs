@@ -25,6 +25,7 @@ pub struct Parts {
     account: String,
     bucket: String,
     key: String,
+    /// The id of the multipart upload.
     upload: String,
     /// The metadata of the object, by which it is recognized if the response to its completion is lost.
     nonce: String,
@@ -36,7 +37,7 @@ pub struct UploadPart(CompletedPart);
 impl Store {
     /// Lists up to 1,000 objects whose keys come after `after`, in order. Also returns whether there are
     /// more.
-    pub async fn page(&self, bucket: &str, after: &str) -> Result<(Vec<Listed>, bool), Refusal> {
+    pub async fn list_page(&self, bucket: &str, after: &str) -> Result<(Vec<Listed>, bool), Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         let response = s3
             .list_objects_v2()
@@ -120,7 +121,12 @@ impl Store {
     }
 
     /// Starts to write an object in parts. The object does not exist until it is completed.
-    pub async fn parts(&self, bucket: &str, key: &str, content_type: &str) -> Result<Parts, Refusal> {
+    pub async fn begin_multipart_upload(
+        &self,
+        bucket: &str,
+        key: &str,
+        content_type: &str,
+    ) -> Result<Parts, Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         let nonce = settings::nonce().map_err(Refusal::Other)?;
         self.abort_abandoned_uploads(&s3, bucket, key).await;
@@ -179,7 +185,7 @@ impl Store {
 impl Parts {
     /// Writes a part. The first one has the number 1, and all but the last need at least 5 MB. Several parts
     /// can be written at the same time.
-    pub fn part(
+    pub fn upload_part(
         &self,
         number: i32,
         body: Vec<u8>,
@@ -229,7 +235,7 @@ impl Parts {
             Err(error) => Failure::from_sdk(&error),
         };
         if failure.status != Some(403)
-            && let Some(etag) = self.completed().await
+            && let Some(etag) = self.etag_if_completed().await
         {
             return Ok(etag);
         }
@@ -237,7 +243,7 @@ impl Parts {
     }
 
     /// Returns the `ETag` of the object if S3 has created it from these parts, but the response was lost.
-    async fn completed(&self) -> Option<String> {
+    async fn etag_if_completed(&self) -> Option<String> {
         let head = self.s3.head_object().bucket(&self.bucket).key(&self.key);
         let found = head.expected_bucket_owner(&self.account).send().await.ok()?;
         let is_ours = found.metadata.as_ref()?.get(NONCE) == Some(&self.nonce);

@@ -88,10 +88,13 @@ impl EffectHandler for LockAndJournal<'_> {
                 ),
                 Effect::DeleteLock { etag } => {
                     let deleted = store.delete_matching(bucket, &lock(key), &etag).await?;
+
+                    // `Some` reports success. A delete has no `ETag` to go with it.
                     Reply::Written(deleted.then(String::new))
                 }
                 Effect::ForgetLocks => {
-                    store.purge(bucket, &lock(key), true).await?;
+                    let keep_current = true;
+                    store.purge(bucket, &lock(key), keep_current).await?;
                     Reply::Done
                 }
                 Effect::AskExecution(execution) => {

@@ -210,11 +210,12 @@ impl Records<'_> {
                     }
                 }
 
-                let before = records.merged().unwrap_or_else(|| Record::new(root));
-                let found = journal::nested_paths(&before, changes);
+                // The next level consists of the nested stacks that the records read so far reveal.
+                let merged = records.merged().unwrap_or_else(|| Record::new(root));
+                let found = journal::nested_paths(&merged, changes);
                 next = found.into_iter().filter(|path| visited.insert(path.clone())).collect();
                 if next.is_empty() {
-                    next = self.left_behind(root, changes, &before).await?;
+                    next = self.left_behind(root, changes, &merged).await?;
                     next.retain(|path| visited.insert(path.clone()));
                 }
             }

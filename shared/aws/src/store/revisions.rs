@@ -84,6 +84,7 @@ impl<'a> Revisions<'a> {
         self.read(source, Fetched::new()).await.map(|revision| revision.construct_paths()).unwrap_or_default()
     }
 
+    /// Reads objects of the state bucket. Missing ones are left out.
     async fn fetch(self, object_keys: impl IntoIterator<Item = String>) -> Result<Fetched> {
         let reads = object_keys.into_iter().map(|object_key| async move {
             let object = self.store.get(self.bucket, &object_key).await?;
@@ -133,6 +134,7 @@ impl<'a> Revisions<'a> {
         let current = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
         let history = history::from_object_keys(current, self.prefix).remove(self.key).unwrap_or_default();
 
+        // Split the history into the entries that have expired and those that stay.
         let (dropped, kept) = match records.revision() {
             Some(digest) => history.split_expired(&digest, self.kept),
             None => (&[][..], &history.entries[..]),
@@ -142,12 +144,14 @@ impl<'a> Revisions<'a> {
             self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await?;
         }
 
-        let dropped: Vec<String> =
+        let dropped_keys: Vec<String> =
             dropped.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
+
+        // The history needs its own objects, unless they are dropped, and the revisions that its entries name.
         let history_needs = |object_key: &String| {
             let is_part_of_history = history::owner(object_key, self.prefix).is_some();
             if is_part_of_history {
-                !dropped.contains(object_key)
+                !dropped_keys.contains(object_key)
             } else {
                 kept.iter().any(|entry| *object_key == self.key.revision(self.prefix, &entry.before))
             }
@@ -192,6 +196,7 @@ impl<'a> Revisions<'a> {
         read.map_err(|why| why.into_error(&format!("`{object_key}`"), "roll back to another deploy"))
     }
 
+    /// Lists the history. Its entries are known from their object keys alone, so none is read.
     pub async fn history(self) -> Result<History> {
         let listed = self.store.list(self.bucket, &history::folder(self.key, self.prefix)).await?;
         Ok(history::from_object_keys(listed.iter().map(|object| object.key.as_str()), self.prefix)
@@ -199,6 +204,7 @@ impl<'a> Revisions<'a> {
             .unwrap_or_default())
     }
 
+    /// Writes an entry of the history.
     pub async fn write_entry(self, key: &EntryKey, entry: &StoredEntry) -> Result<()> {
         let object_key = key.object_key(self.key, self.prefix);
         self.store.put(self.bucket, &object_key, format::write(entry), Condition::Always).await.map(drop)

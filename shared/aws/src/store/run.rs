@@ -2,8 +2,11 @@
 //!
 //! The steps of a run are separate Lambda invocations, and Step Functions passes only small payloads between them. So a
 //! step writes a document such as `plan.json`, and adds its digest to the payload: a [`Run`] or a [`StackRef`]. The
-//! methods named `read…` check that digest. Those named `own…` have no digest, and check that this execution wrote the
-//! document.
+//! methods named `read…` check that digest.
+//!
+//! The `read_own…` methods have no digest to check. They accept a document only if this execution wrote it. A
+//! method that ends in `_of` is about one stack, and one that ends in `_part` about one of several documents of a
+//! type.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -111,7 +114,7 @@ impl RunDocuments<'_> {
         if let Some(cached) = self.cached() {
             return Ok(cached);
         }
-        let body = self.body(&key).await?;
+        let body = self.read_body(&key).await?;
         let document = Rc::new(run::read::<D>(&key, &body, digest)?);
         if let Some(digest) = digest
             && body.len() > LONG
@@ -185,7 +188,7 @@ impl RunDocuments<'_> {
     }
 
     async fn read_at<D: Document>(&self, key: &str, digest: Option<&Digest>) -> Result<D> {
-        run::read(key, &self.body(key).await?, digest)
+        run::read(key, &self.read_body(key).await?, digest)
     }
 
     /// Awaits `work`, and meanwhile prefetches the stack's templates and those of its documents whose names are
@@ -203,13 +206,14 @@ impl RunDocuments<'_> {
         }
     }
 
+    /// Prefetches the stack's `wanted` documents, the run's configuration, and the templates that it names.
     async fn read_ahead(&self, stack: &StackRef, wanted: fn(&str) -> bool) {
         let templates = async {
             if let Some(config) = self.cached::<RunConfig>() {
                 return self.read_templates_ahead(&config, &stack.key()).await;
             }
             let object_key = self.run.document(RunConfig::NAME);
-            let Ok(body) = self.body(&object_key).await else { return };
+            let Ok(body) = self.read_body(&object_key).await else { return };
             let config: Result<RunConfig> =
                 run::read(&object_key, &body, self.run.documents.get(RunConfig::NAME));
             self.runs.read_ahead.borrow_mut().insert(object_key, body);
@@ -239,16 +243,17 @@ impl RunDocuments<'_> {
 
     /// Reads an object, and keeps it for its first use.
     async fn prefetch(&self, key: String) {
-        if let Ok(Some(body)) = self.find(&key).await {
+        if let Ok(Some(body)) = self.read_body_if_any(&key).await {
             self.runs.read_ahead.borrow_mut().insert(key, body);
         }
     }
 
-    async fn body(&self, key: &str) -> Result<Vec<u8>> {
+    /// Returns the bytes of a document, from the prefetch if it has arrived. Fails if the document is missing.
+    async fn read_body(&self, key: &str) -> Result<Vec<u8>> {
         if let Some(body) = self.runs.read_ahead.borrow_mut().remove(key) {
             return Ok(body);
         }
-        self.find(key).await?.ok_or_else(|| {
+        self.read_body_if_any(key).await?.ok_or_else(|| {
             Error::new(
                 Code::InvalidState,
                 format!("`{key}`, a working file of this run, is missing from cdkd's S3 bucket"),
@@ -258,7 +263,7 @@ impl RunDocuments<'_> {
     }
 
     /// Reads an object of the runs bucket.
-    async fn find(&self, key: &str) -> Result<Option<Vec<u8>>> {
+    async fn read_body_if_any(&self, key: &str) -> Result<Option<Vec<u8>>> {
         let RunsBucket { aws, settings, .. } = self.runs;
         let object = aws.store.get(&settings.runs_bucket, key).await?;
         Ok(object.map(|object| object.body))
@@ -270,7 +275,7 @@ impl RunDocuments<'_> {
     /// Fails as [`run::read_own`].
     pub async fn read_earlier_try<D: Document>(&self, stack: &StackRef) -> Result<Option<(D, StackRef)>> {
         let key = self.run.stack_document(&stack.key(), D::NAME);
-        let Some(body) = self.find(&key).await? else { return Ok(None) };
+        let Some(body) = self.read_body_if_any(&key).await? else { return Ok(None) };
         let digest = Digest::compute(&body);
         let document = run::read_own(&key, &body, self.run)?;
         Ok(document.map(|document| (document, stack.clone().with_document(D::NAME, digest))))
@@ -281,22 +286,22 @@ impl RunDocuments<'_> {
     ///
     /// Fails as [`run::read_own`].
     pub async fn read_own<D: Document>(&self) -> Result<Option<D>> {
-        self.own_at(&self.run.document(D::NAME)).await
+        self.read_own_at(&self.run.document(D::NAME)).await
     }
 
     /// Reads the document about a stack that this execution has written, as [`Self::read_own`].
     pub async fn read_own_for_stack<D: Document>(&self, key: &RecordKey) -> Result<Option<D>> {
-        self.own_named(key, D::NAME).await
+        self.read_own_named(key, D::NAME).await
     }
 
     /// Reads a document about a stack by its name, as [`Self::read_own`], because there may be several of this
     /// type.
-    pub async fn own_named<D: Document>(&self, key: &RecordKey, name: &str) -> Result<Option<D>> {
-        self.own_at(&self.run.stack_document(key, name)).await
+    pub async fn read_own_named<D: Document>(&self, key: &RecordKey, name: &str) -> Result<Option<D>> {
+        self.read_own_at(&self.run.stack_document(key, name)).await
     }
 
-    async fn own_at<D: Document>(&self, key: &str) -> Result<Option<D>> {
-        self.find(key).await?.map_or(Ok(None), |body| run::read_own(key, &body, self.run))
+    async fn read_own_at<D: Document>(&self, key: &str) -> Result<Option<D>> {
+        self.read_body_if_any(key).await?.map_or(Ok(None), |body| run::read_own(key, &body, self.run))
     }
 
     /// Writes a document about the whole run. Returns the run with the digest of the document, as later steps
@@ -326,7 +331,7 @@ impl RunDocuments<'_> {
 
     /// Reads one of several documents of a type that this execution has written, as [`Self::read_own`].
     pub async fn read_own_part<D: Document>(&self, part: &str) -> Result<Option<D>> {
-        self.own_at(&self.run.document(&part_name::<D>(part))).await
+        self.read_own_at(&self.run.document(&part_name::<D>(part))).await
     }
 
     /// Writes the exports that CloudFormation has in a region. Returns the run with the digest of the
@@ -358,12 +363,14 @@ impl RunDocuments<'_> {
         Ok(stack.clone().with_document(name, digest))
     }
 
+    /// Writes a document, and returns its digest.
     async fn put<D: Document>(&self, key: &str, document: &D) -> Result<Digest> {
         let (body, digest) = run::write(document);
         self.put_body(key, body, Condition::Always).await?;
         Ok(digest)
     }
 
+    /// Writes bytes if the condition holds. Returns whether it did.
     async fn put_body(&self, key: &str, body: Vec<u8>, condition: Condition<'_>) -> Result<bool> {
         let written = self.runs.aws.store.put(&self.runs.settings.runs_bucket, key, body, condition).await?;
         Ok(matches!(written, Written::Yes(_)))
@@ -386,7 +393,7 @@ impl RunDocuments<'_> {
         if self.put_body(&key, body, Condition::Absent).await? {
             return Ok((document, stack.clone().with_document(name, digest)));
         }
-        let found = self.body(&key).await?;
+        let found = self.read_body(&key).await?;
         let (document, changed) = match run::read_own(&key, &found, self.run)? {
             Some(earlier) => merge(earlier, document),
             // An execution of the other state machine with the same name has written it.
@@ -415,7 +422,7 @@ impl RunDocuments<'_> {
             let templates = &stack.templates;
             let reads = templates.digests.iter().map(|(path, digest)| async move {
                 let object_key = templates.key_of(self.run, &path.record_key(key));
-                let body = self.body(&object_key).await?;
+                let body = self.read_body(&object_key).await?;
                 run::check(&object_key, &body, Some(digest))?;
                 Ok::<_, Error>((path.clone(), body))
             });

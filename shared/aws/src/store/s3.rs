@@ -32,6 +32,7 @@ pub trait ObjectApi {
     /// Returns an object, or a part of it, with the size of the whole object.
     fn get<'a>(&'a self, bucket: &'a str, key: &'a str, read: Read<'a>) -> Response<'a, (Object, u64)>;
 
+    /// Returns the size, the `ETag` and the time of an object, without its content.
     fn head<'a>(&'a self, bucket: &'a str, key: &'a str) -> Response<'a, Listed>;
 
     /// Writes an object with a nonce in its metadata, and returns its `ETag`.
@@ -109,6 +110,7 @@ pub struct VersionPage {
 /// A client of S3 for one account. It sends each request to the region of the bucket.
 pub(super) struct S3 {
     config: SdkConfig,
+    /// The client for the region of the functions.
     home: Client,
     pub account: String,
     /// The client for each bucket. The region of a bucket is looked up only once (requirement E9).
@@ -156,6 +158,7 @@ impl S3 {
         Client::from_conf(Builder::from(&self.config).region(Region::new(region.to_owned())).build())
     }
 
+    /// Asks S3 for the region of a bucket, and returns a client for that region.
     async fn locate(&self, bucket: &str) -> Result<Client, Failure> {
         // The name of the bucket is in the path, because a host name with it would belong to another region.
         let client = Client::from_conf(Builder::from(&self.config).force_path_style(true).build());

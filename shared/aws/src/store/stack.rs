@@ -8,6 +8,9 @@
 //!
 //! Every write of a state record is conditional on its `ETag`, and every journal object is created with `If-None-Match:
 //! *`. An invocation that loses either race stops before its next call (requirements L4, L8, L11).
+//!
+//! The entry points are `Session::take_over` for the run's first step on a stack, `work_on` for further steps, and
+//! `work_and_close` for the last. `alone` does all of that in one call.
 
 use std::cell::RefCell;
 use std::pin::{Pin, pin};
@@ -84,6 +87,7 @@ pub struct Session {
     pub invocation: Invocation,
     pub key: RecordKey,
     pub run: Run,
+    /// The random value that identifies this holding of the lock.
     pub nonce: String,
     /// The journal as this invocation found it.
     pub found: Journal,
@@ -126,6 +130,7 @@ impl Session {
         session.close().await.map(|()| done)
     }
 
+    /// Enters the stack, and does the work while the lease is renewed. After a failure, it also leaves the stack.
     async fn enter_and_work<T>(
         invocation: &Invocation,
         run: &Run,
@@ -236,7 +241,8 @@ impl Session {
 
     /// Checks that the run holds the lock, renews it, stores a fence, and waits for earlier invocations.
     async fn enter(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Self> {
-        let lease = lease(invocation, run, stack.key(), stack.nonce.clone().unwrap_or_default(), "")?;
+        // The stack id is left empty, because the journal has it since the run's first step.
+        let lease = new_lease(invocation, run, stack.key(), stack.nonce.clone().unwrap_or_default(), "")?;
         let entered_stack = entering::enter(invocation, &lease, stack.journal).await?;
         let renewed = entered_stack.entered.renewed;
         let had_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
@@ -273,7 +279,7 @@ impl Session {
         stack_id: &str,
         work: impl AsyncFnOnce(&Self, StackRecordStore) -> Result<T>,
     ) -> Result<(T, u64)> {
-        let lease = lease(invocation, run, key.clone(), taken.nonce.clone(), stack_id)?;
+        let lease = new_lease(invocation, run, key.clone(), taken.nonce.clone(), stack_id)?;
         let entered_stack = entering::take_over(invocation, &lease, taken).await?;
         let session = Self::new(invocation, run, lease, entered_stack);
         let records = session.record().await?;
@@ -316,6 +322,8 @@ impl Session {
         self.checked_record(true).await
     }
 
+    /// Returns the records. If one is doubtful, or is missing although it may have existed, checks that it is not
+    /// lost.
     async fn checked_record(&self, may_have_had_one: bool) -> Result<StackRecordStore> {
         let mut records = match self.records.take() {
             Some(records) => records,
@@ -338,16 +346,18 @@ impl Session {
         Ok(())
     }
 
-    fn end(&self) -> Entry {
+    /// Returns the journal entry that says that this invocation has ended.
+    fn end_entry(&self) -> Entry {
         Entry::End { invocation: self.lease.invocation.clone() }
     }
 
     /// Stores that this invocation has ended with all of its work recorded. The checkpoint spares the next invocation
     /// from reading the earlier entries.
     async fn leave_with_checkpoint(&self) -> Result<()> {
-        self.journal.append(vec![self.end(), self.journal.checkpoint()]).await
+        self.journal.append(vec![self.end_entry(), self.journal.checkpoint()]).await
     }
 
+    /// Leaves the stack with a checkpoint, or without one if that fails.
     async fn leave_or_give_up(&self) -> Result<()> {
         let left = self.leave_with_checkpoint().await;
         if left.is_err() {
@@ -360,7 +370,7 @@ impl Session {
     /// next invocation would wait until its deadline. If another invocation has taken over the journal, this
     /// write fails, and is not needed.
     async fn give_up(&self) {
-        let _stored = self.journal.append(vec![self.end()]).await;
+        let _stored = self.journal.append(vec![self.end_entry()]).await;
     }
 
     /// Ends the run's work on the stack, after everything is on record. Removes the journal, except for calls
@@ -370,7 +380,7 @@ impl Session {
         let left = if self.journal.has_open_calls() {
             JournalRemainder::Open {
                 number: self.journal.next(),
-                entries: vec![self.end(), self.journal.checkpoint()],
+                entries: vec![self.end_entry(), self.journal.checkpoint()],
             }
         } else {
             JournalRemainder::Nothing
@@ -384,7 +394,7 @@ impl Session {
     /// removed.
     async fn leave_unchanged(&self) -> Result<()> {
         if self.found.next > 0 {
-            return self.journal.append(vec![self.end()]).await;
+            return self.journal.append(vec![self.end_entry()]).await;
         }
         self.journal.renew_if_due().await?;
         let settings = &self.invocation.settings;
@@ -407,12 +417,20 @@ async fn under_lease<T>(sessions: &[Session], work: Pin<Box<impl Future<Output =
     // The renewals come first: after a pause of the whole process, no request may leave under a lease that has ended.
     match future::select(renewals.into_future(), work).await {
         Either::Left(((Some(lost), _), _)) => Err(lost),
+        // There are no sessions, and so nothing to renew.
         Either::Left(((None, _), work)) => Ok(work.await),
         Either::Right((done, _)) => Ok(done),
     }
 }
 
-fn lease(invocation: &Invocation, run: &Run, key: RecordKey, nonce: String, stack_id: &str) -> Result<Lease> {
+/// Creates the lease of this invocation. `nonce` is that of the run's lock.
+fn new_lease(
+    invocation: &Invocation,
+    run: &Run,
+    key: RecordKey,
+    nonce: String,
+    stack_id: &str,
+) -> Result<Lease> {
     Ok(Lease {
         key,
         execution: run.execution.clone(),

@@ -27,6 +27,9 @@ struct RecordTags {
 }
 
 /// The records of a stack and its nested stacks while a run works on them.
+///
+/// It dereferences to the core's `StackRecords`. Callers change its field `record`, which has the resources of all
+/// nested stacks too, and then call [`Self::save`].
 pub struct StackRecordStore {
     invocation: Invocation,
     records: stack_records::StackRecords,
@@ -121,7 +124,8 @@ impl StackRecordStore {
     /// Fails with `StateConflict` if another writer was faster.
     pub fn save(&mut self) -> Pending<'_, Result<bool>> {
         Box::pin(async move {
-            let writes = self.records.writes(false);
+            let rewrite_all = false;
+            let writes = self.records.writes(rewrite_all);
             self.carry_out(writes).await
         })
     }
@@ -129,7 +133,8 @@ impl StackRecordStore {
     /// Writes all stored records, even if they say the same. They get new `ETag`s, so a write that an earlier
     /// owner of the lock still has on its way fails.
     pub async fn rewrite(&mut self) -> Result<()> {
-        let writes = self.records.writes(true);
+        let rewrite_all = true;
+        let writes = self.records.writes(rewrite_all);
         self.carry_out(writes).await.map(drop)
     }
 
@@ -139,6 +144,7 @@ impl StackRecordStore {
         self.carry_out(writes).await.map(drop)
     }
 
+    /// Writes or deletes records in the given order. Returns whether there were any.
     async fn carry_out(&mut self, writes: Vec<Write>) -> Result<bool> {
         let changed = !writes.is_empty();
         for Write { path, record } in writes {

@@ -99,6 +99,7 @@ impl CloudFormation {
             return Ok(StackProgress::Imported(format!("{consumers} from `{}`", key.stack)));
         }
 
+        // Something has to stay in CloudFormation, so the stack is reduced instead of deleted.
         if !proxy.is_empty() || !unadopted.is_empty() {
             if !updated.insert(stack_id.to_owned()) {
                 let message = format!(

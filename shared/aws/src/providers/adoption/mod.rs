@@ -85,7 +85,7 @@ impl CloudFormation {
         let mut has_incomplete_ids = false;
         visit_incomplete_ids(&mut description, &mut |_| has_incomplete_ids = true);
         if has_incomplete_ids {
-            let identifiers = self.complete_ids(region).await?;
+            let identifiers = self.read_complete_ids(region).await?;
             visit_incomplete_ids(&mut description, &mut |id| {
                 if let Some(complete) = identifiers.get(id) {
                     id.clone_from(complete);
@@ -131,7 +131,7 @@ impl CloudFormation {
 
     /// Returns the Cloud Control identifiers of a region's Elastic IP addresses by their IP addresses, and those of the default VPC's
     /// security groups by their names.
-    async fn complete_ids(&self, region: &Region) -> Result<BTreeMap<String, String>> {
+    async fn read_complete_ids(&self, region: &Region) -> Result<BTreeMap<String, String>> {
         let describe = async |action: &str, list: &str, filter: &[&str]| {
             let names = ["Filter.1.Name", "Filter.1.Value.1"].map(str::to_owned);
             let filter: Vec<_> = names.into_iter().zip(filter.iter().copied()).collect();
@@ -293,7 +293,7 @@ pub enum StackProgress {
     Imported(String),
 }
 
-fn triggers_of(configuration: &RollbackConfiguration) -> Option<RollbackTriggers> {
+fn rollback_triggers_of(configuration: &RollbackConfiguration) -> Option<RollbackTriggers> {
     let alarm_arns =
         configuration.rollback_triggers().iter().filter_map(|trigger| trigger.arn.clone()).collect();
     let minutes = configuration.monitoring_time_in_minutes().unwrap_or_default();
@@ -309,10 +309,12 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
         let policy = stack_policy::set_by_owner(&policy(&client, &stack_id).await?, &template);
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
             || StackProtection::from_template(&template).termination_protection;
+
+        // The deployed values of the parameters that come from Parameter Store, by their names there.
         let fetched = ssm_parameter_values(&stack, &template)
             .filter_map(|(parameter, value)| Some((parameter.parameter_value.clone()?, value)))
             .collect();
-        let rollback_triggers = stack.rollback_configuration().and_then(triggers_of);
+        let rollback_triggers = stack.rollback_configuration().and_then(rollback_triggers_of);
 
         let nested_descriptions = nested_stacks(&listed).map(|(logical_id, nested)| {
             let client = client.clone();
@@ -326,7 +328,8 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
             }
         });
 
-        // Pins and probes are parameters, outputs and a secret that an earlier adoption has added to the template. They are left out.
+        // CloudFormation hides the values of `NoEcho` parameters. Pins and probes are left out below: they are the
+        // parameters, outputs and the secret that an earlier adoption has added to the template.
         let (hidden, given): (Vec<&Parameter>, Vec<&Parameter>) =
             stack.parameters().iter().partition(|parameter| parameter.parameter_value() == Some(HIDDEN));
         let given = given
@@ -420,6 +423,8 @@ async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<
         summary.resource_status().is_none_or(|status| !status.as_str().starts_with("DELETE_"))
     });
     listed.retain(|summary| summary.resource_type() != Some(NESTED) || !declared(summary).is_null());
+
+    // A serverless application keeps the type that the template declares.
     for resource in &mut listed {
         if declared(resource) == APPLICATION {
             resource.resource_type = Some(APPLICATION.to_owned());

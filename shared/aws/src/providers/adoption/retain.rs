@@ -39,6 +39,7 @@ pub struct Retention<'r> {
     run: &'r Run,
     /// What the run has found out about the stacks before it changed anything.
     survey: &'r Survey,
+    /// Which attributes have been probed so far, by stack.
     probed: ProbedAttributes,
     /// The stacks that this invocation has told to retain their resources.
     updated: BTreeSet<String>,
@@ -79,9 +80,9 @@ impl<'r> Retention<'r> {
         let client = &self.cloudformation.client(&tree.region);
 
         // An update of a parent updates its nested stacks, so the parent comes first.
-        let mut waiting = Vec::from_iter(tree.ids.first().cloned());
+        let mut to_visit = Vec::from_iter(tree.ids.first().cloned());
         let mut finished = Vec::new();
-        while let Some(stack_id) = waiting.pop() {
+        while let Some(stack_id) = to_visit.pop() {
             let Some(stack) = describe(client, &stack_id).await? else { continue };
             if is_busy(status(&stack)) {
                 return Ok(StackProgress::UnderWay);
@@ -102,11 +103,13 @@ impl<'r> Retention<'r> {
                 texts: &survey.texts,
             };
             let tree_if_root = (tree.ids.first() == Some(&stack_id)).then_some(tree);
-            if self.retain(&update, &template, tree_if_root).await? || self.probe(&update, &template).await? {
+            if self.begin_retaining(&update, &template, tree_if_root).await?
+                || self.begin_probing(&update, &template).await?
+            {
                 return Ok(StackProgress::UnderWay);
             }
 
-            waiting.extend(
+            to_visit.extend(
                 nested_stacks(&resources(client, &stack_id, &template).await?).map(|(_, id)| id.to_owned()),
             );
             finished.push(stack_id);
@@ -122,7 +125,7 @@ impl<'r> Retention<'r> {
     /// `tree_if_root` is `None` for a nested stack.
     ///
     /// The exports that stay get literal values in the same update. If CloudFormation refuses that, the stack is unchanged.
-    async fn retain(
+    async fn begin_retaining(
         &mut self,
         update: &Update<'_>,
         template: &Value,
@@ -131,6 +134,8 @@ impl<'r> Retention<'r> {
         let stack = update.stack;
         let stack_id = stack.stack_id().unwrap_or_default();
         let status = status(stack);
+
+        // A stack is on record if an earlier, interrupted adoption has already written its state record.
         let is_on_record = tree_if_root.is_some_and(|tree| tree.last_update.is_none());
 
         let kept_outputs =
@@ -138,14 +143,17 @@ impl<'r> Retention<'r> {
         let mut kept = proxy_with_outputs(stack, kept_outputs.unwrap_or_default());
         // Only exports need literal values now. CloudFormation lets other outputs change later.
         kept.outputs.retain(|_, output| output.export.is_some());
-        let literal = with_literals(
+        let with_literal_exports = with_literals(
             template,
             kept.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
         );
 
         // An earlier version of cdkd did not mark the template as being adopted if it already retained everything.
         let is_marked = is_being_adopted(template) || is_on_record;
-        let is_ready = is_marked && is_retained(template) && literal == *template;
+        let is_ready = is_marked && is_retained(template) && with_literal_exports == *template;
+
+        // If this invocation has updated the stack and it is still not ready, CloudFormation has not applied the
+        // update.
         if !status.ends_with("_COMPLETE") || (!is_ready && self.updated.contains(stack_id)) {
             let literals = if kept.is_empty() { "" } else { " and give the imported exports literal values" };
             let message = format!(
@@ -166,17 +174,17 @@ impl<'r> Retention<'r> {
             policy: stack_policy::set_by_owner(&policy(update.client, stack_id).await?, template),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
         };
-        let mut next = retained(&literal);
+        let mut next = retained(&with_literal_exports);
         protection.add_to(&mut next);
         if let Some(refusal) = update.begin(&next).await? {
-            return Err(update.refused(&refusal));
+            return Err(update.refusal_error(&refusal));
         }
         self.updated.insert(stack_id.to_owned());
         Ok(true)
     }
 
     /// Begins an update with [probes]. Returns `false` if no attribute of the stack is left to find out.
-    async fn probe(&mut self, update: &Update<'_>, template: &Value) -> Result<bool> {
+    async fn begin_probing(&mut self, update: &Update<'_>, template: &Value) -> Result<bool> {
         let stack_id = update.stack.stack_id().unwrap_or_default();
         let Some(wanted) = self.survey.attributes.get(stack_id) else { return Ok(false) };
         let probing = self.probed.stacks.entry(stack_id.to_owned()).or_default();

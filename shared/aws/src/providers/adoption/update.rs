@@ -68,6 +68,7 @@ impl Update<'_> {
         self.cloudformation.driver(self.region, self.id())
     }
 
+    /// Returns the words that complete the message "could not …".
     fn doing(&self) -> String {
         format!("update the CloudFormation stack `{}`", self.name())
     }
@@ -98,7 +99,7 @@ impl Update<'_> {
         };
         match preview {
             Preview::Harmless { change_set, .. } => self.discard(&change_set).await?,
-            Preview::Changes(changed) => return Err(self.would_change(&changed)),
+            Preview::Changes(changed) => return Err(self.would_change_error(&changed)),
             Preview::Refused(refusal) => return Ok(Some(refusal)),
         }
         self.update_directly(&template).await
@@ -134,11 +135,12 @@ impl Update<'_> {
         self.require_harmless(self.preview(&template).await?).await
     }
 
+    /// Fails unless the preview shows no change. Deletes its change set.
     async fn require_harmless(&self, preview: Preview) -> Result<()> {
         match preview {
             Preview::Harmless { change_set, .. } => self.discard(&change_set).await,
-            Preview::Changes(changed) => Err(self.would_change(&changed)),
-            Preview::Refused(refusal) => Err(self.refused(&refusal)),
+            Preview::Changes(changed) => Err(self.would_change_error(&changed)),
+            Preview::Refused(refusal) => Err(self.refusal_error(&refusal)),
         }
     }
 
@@ -167,16 +169,16 @@ impl Update<'_> {
         let options = UpdateOptions { policy_during_update: Some(ONLY_MODIFY), ..UpdateOptions::default() };
         let sent = self
             .driver()
-            .update(self.source(template).await?, &self.previous_settings(template), options)
+            .update(self.template_source(template).await?, &self.previous_settings(template), options)
             .await;
         match sent {
             Ok(_) => Ok(None),
-            Err(failure) => self.refusal(failure).map(Some),
+            Err(failure) => self.as_refusal(failure).map(Some),
         }
     }
 
     /// Returns the refusal if a request has failed because of its template. Any other failure is an error.
-    fn refusal(&self, failure: Failure) -> Result<Refusal> {
+    fn as_refusal(&self, failure: Failure) -> Result<Refusal> {
         if failure.message.starts_with("Template") {
             return Ok(Refusal(failure.message));
         }
@@ -187,11 +189,14 @@ impl Update<'_> {
         self.driver().delete_change_set(change_set).await.map_err(|failure| failure.into_error(&self.doing()))
     }
 
-    async fn source(&self, template: &Value) -> Result<TemplateSource> {
+    /// Returns the template in the form for a request: inline, or as a URL in S3 if it is too long.
+    async fn template_source(&self, template: &Value) -> Result<TemplateSource> {
         let key = self.run.document(&format!("retained/{}.json", self.name()));
         self.cloudformation.runs.template_source(&key, template).await
     }
 
+    /// Returns settings that keep the stack's tags, and the previous values of the parameters that `template`
+    /// declares.
     fn previous_settings(&self, template: &Value) -> StackSettings {
         let names = self.stack.parameters().iter().filter_map(Parameter::parameter_key);
         let declared = names.filter(|name| template["Parameters"].get(name).is_some());
@@ -210,17 +215,18 @@ impl Update<'_> {
     /// Creates a change set, and waits for it.
     async fn preview(&self, template: &Value) -> Result<Preview> {
         let name = format!("cdkd-adopt-{}", settings::now().as_millis());
-        let source = self.source(template).await?;
+        let source = self.template_source(template).await?;
         let created = self
             .driver()
             .create_change_set(&name, ChangeSetKind::Update, source, &self.previous_settings(template))
             .await;
         let change_set = match created {
             Ok(id) => id,
-            Err(failure) => return self.refusal(failure).map(Preview::Refused),
+            Err(failure) => return self.as_refusal(failure).map(Preview::Refused),
         };
 
-        let state = self.driver().wait_for_change_set(&change_set, || true).await;
+        let has_time = || true;
+        let state = self.driver().wait_for_change_set(&change_set, has_time).await;
         let previewed = match state.map_err(|failure| failure.into_error(&self.doing()))? {
             ChangeSetState::Failed { reason } => {
                 return Ok(Preview::Refused(self.explain(&change_set, reason).await));
@@ -241,13 +247,14 @@ impl Update<'_> {
         Ok(Preview::Changes(changed))
     }
 
+    /// Adds the findings of CloudFormation's validation to the reason why a change set has failed.
     async fn explain(&self, change_set: &str, reason: String) -> Refusal {
         let operation =
             FailedOperation { region: self.region, stack: self.id(), change_set: Some(change_set) };
         Refusal(self.cloudformation.aws.own_service_apis().explain(operation, reason).await)
     }
 
-    pub fn refused(&self, Refusal(reason): &Refusal) -> Error {
+    pub fn refusal_error(&self, Refusal(reason): &Refusal) -> Error {
         Error::new(
             Code::CannotAdopt,
             format!("the adoption has to set `DeletionPolicy` to `Retain`, but CloudFormation cannot update the stack `{}`: \
@@ -255,7 +262,7 @@ impl Update<'_> {
 ).hint("correct that cause, check that `cdk deploy` succeeds, and start the adoption again")
     }
 
-    fn would_change(&self, changed: &[String]) -> Error {
+    fn would_change_error(&self, changed: &[String]) -> Error {
         let message = format!(
             "the adoption has stopped. It first updates the stack to set `DeletionPolicy` to `Retain`, and in that update \
              CloudFormation would change resources of `{}` too: {}",
