@@ -3,6 +3,10 @@
 //! The plan was made before some values were known. So a step evaluates the template again, compares the result (the
 //! [`Target`]) with the state record, and only then decides what to do. A step may run again in a later invocation, and
 //! continues where it has stopped.
+//!
+//! `apply` first recovers an *open* call (one that the journal has without an outcome) and locks the physical resource.
+//! Then `converge` chooses between `create`, `update` and `replace`. Throughout, `step.before` is the resource state
+//! that the plan has seen, and `state` is the one that the record has now.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +14,7 @@ use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use super::adoption::record::Adoption;
-use super::engine::{Engine, finish};
+use super::engine::{Engine, return_if_unfinished};
 use super::phases::DeployOptions;
 use super::steps::StepEnd;
 use super::target::{Target, not_known};
@@ -70,9 +74,9 @@ impl<'d> Deploy<'d> {
         options: &DeployOptions<'d>,
     ) -> Result<Self> {
         let needs = tree.dependencies()?;
-        let is_published = tree
+        let repeats_last_deploy = tree
             .stacks()
-            .all(|(path, _)| plan.stored_templates.iter().any(|kept| kept == path))
+            .all(|(path, _)| plan.stored_templates.iter().any(|stored| stored == path))
             && engine.record().deploy().is_some_and(|deploy| deploy.parameters == plan.parameters.stored());
 
         Ok(Self {
@@ -89,7 +93,7 @@ impl<'d> Deploy<'d> {
             needs,
             adoption: options.adoption,
             rollback_resources: options.rollback_resources,
-            goes_back: options.rollback_resources.is_some() || is_published,
+            goes_back: options.rollback_resources.is_some() || repeats_last_deploy,
             run: execution_name(options.execution),
         })
     }
@@ -103,7 +107,7 @@ impl<'d> Deploy<'d> {
 
         // An earlier invocation may have left a call open. Its error is not returned yet, because a denied replacement
         // may be allowed below, and a failed rollback may be only a warning.
-        let earlier_failure = match engine.recover_calls(address, true).await {
+        let earlier_failure = match engine.resume_calls(address).await {
             Ok(End::Unfinished) => return Ok(StepEnd::Unfinished),
             Ok(End::Done) => None,
             Err(error) if has_begun_early && self.can_try_again(step, &error) => {
@@ -153,7 +157,7 @@ impl<'d> Deploy<'d> {
             target = self.replaceable(step, &target).await?;
         }
 
-        // An instance that boots before IAM knows its permissions does not try again.
+        // An EC2 instance that boots before IAM knows its permissions does not try again, so the step waits first.
         let is_changed = matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
         if facts(target.type_name()).timing.starts_instances && is_changed && target.has_new_permissions {
             engine.wait_for_permissions().await;
@@ -204,13 +208,13 @@ impl<'d> Deploy<'d> {
         Ok(if end == StepEnd::Did(Work::Update) { StepEnd::Did(Work::Replace) } else { end })
     }
 
-    /// Records that this run has created a custom resource, after its handler has replaced an imported one.
+    /// After a handler has replaced an imported custom resource, records that this run has created the new one.
     async fn note_creation(&self, address: &ResourceAddress) -> Result<()> {
         if let Some(mut state) = self.engine.resource(address).filter(ResourceState::is_imported)
             && schema::is_custom(state.type_name())
         {
             state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark: None }));
-            self.engine.change(vec![put(address, state)]).await?;
+            self.engine.change_record(vec![put(address, state)]).await?;
         }
         Ok(())
     }
@@ -224,7 +228,7 @@ impl<'d> Deploy<'d> {
         }
 
         // An earlier invocation may have done a part of the step. Its create may also have failed since.
-        finish!(engine.discard_unfinished(target.address).await?);
+        return_if_unfinished!(engine.discard_unfinished(target.address).await?);
         let work_if_new = if step.before.is_some() { Work::Replace } else { Work::Create };
 
         // The plan may reuse a resource of an earlier deploy.
@@ -242,13 +246,13 @@ impl<'d> Deploy<'d> {
         }
 
         // An earlier invocation of this run has tried in vain to roll back a failed update.
-        if state.failed_rollback() == Some(&engine.settings.budget.nonce) && is_only_rollback(&state, target)
-        {
+        if state.failed_rollback() == Some(engine.nonce_of_run()) && is_only_rollback(&state, target) {
             return Ok(StepEnd::Unchanged);
         }
 
         // A delete that has failed may have removed the resource after all.
-        let Some(state) = engine.confirm(&RecordedResource::live(target.address, &state)).await? else {
+        let Some(state) = engine.recheck_if_doubtful(&RecordedResource::live(target.address, &state)).await?
+        else {
             return Ok(self.create(step, target, None).await?.did(work_if_new));
         };
         if let Some(end) = Box::pin(self.renew_snapshot(step, target, &state)).await? {
@@ -264,7 +268,10 @@ impl<'d> Deploy<'d> {
         match target.required_change(&state) {
             // Only the record changes, for example for another `DeletionPolicy`.
             RequiredChange::Same if stack_plan::differs_on_record(&state, resource, &target.dependencies) => {
-                Ok(engine.change(vec![put(target.address, target.noted(&state))]).await?.did(Work::Note))
+                Ok(engine
+                    .change_record(vec![put(target.address, target.state_with_new_policies(&state))])
+                    .await?
+                    .did(Work::Note))
             }
             RequiredChange::Same => Ok(StepEnd::Unchanged),
             RequiredChange::Update { .. } => self.update(step, target, &as_planned(state, step)).await,
@@ -279,7 +286,7 @@ impl<'d> Deploy<'d> {
     /// [`Self::allow_replacement`] has agreed.
     async fn update(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
-        let provider = engine.host.provider(engine.updater(target, state, &target.patch(state)));
+        let provider = engine.host.provider(engine.provider_for_patch(target, state, &target.patch(state)));
 
         // Custom resources are exempt: only the handler's response shows a replacement, and the old resource stays
         // until the clean-up. The recursion ends, because `replaceable` clears `may_be_imported`.
@@ -313,9 +320,10 @@ impl<'d> Deploy<'d> {
     ) -> Result<StepEnd> {
         let engine = self.engine;
 
-        // AWS also says `NotUpdatable` if it does not like a patch, so the schema has to agree (requirement P32).
+        // AWS also says `NotUpdatable` if it does not like a patch. So the refusal leads to a replacement only if the
+        // schema agrees that the change may need one (requirement P32).
         let is_explained = !schema::is_listed(target.type_name())
-            || target.schema.may_replace(&target.before(state), &target.desired)
+            || target.schema.may_replace(&target.comparable_properties(state), &target.desired)
             || !Safeguard::ReplaceAsPlanned.is_on();
         if Fault::from_error(&error) != Fault::NotUpdatable
             || !is_explained
@@ -324,7 +332,8 @@ impl<'d> Deploy<'d> {
             return self.fail_update(target, state, error).await;
         }
 
-        // If a fixed name prevents the replacement, the refusal of the update is the error to report.
+        // If a fixed name prevents the replacement, the refusal of the update is the error to report. AWS has not said
+        // which properties need the replacement, so that list is empty.
         stack_plan::check_identity(&target.schema, state, &target.desired, &[]).map_err(|_| error)?;
 
         // An earlier try of the update may have changed something.
@@ -369,6 +378,7 @@ impl<'d> Deploy<'d> {
         }
 
         stack_plan::values::regional_exports::check_removal(self.plan, &self.engine.record(), step)?;
+        // An export is *held* while another stack imports it. Withdrawing a held export fails.
         if !step.may_be_held() || !Safeguard::ScanBeforeReplacement.is_on() {
             return Ok(());
         }
@@ -388,7 +398,9 @@ impl<'d> Deploy<'d> {
         let is_deleted_first = stack_plan::is_deleted_first(target.policy_for_old(), old, target.type_name());
         if is_deleted_first {
             let policy = stack_plan::replacement_policy(target.policy_for_old(), old, target.type_name());
-            finish!(self.engine.dispose(&RecordedResource::live(target.address, old), policy).await?.end());
+            return_if_unfinished!(
+                self.engine.dispose(&RecordedResource::live(target.address, old), policy).await?.end()
+            );
         }
 
         Ok(self.create(step, target, (!is_deleted_first).then_some(old)).await?.did(Work::Replace))
@@ -399,8 +411,8 @@ impl<'d> Deploy<'d> {
     /// differs from the template.
     async fn fail_update(&self, target: &Target<'_>, state: &ResourceState, error: Error) -> Result<StepEnd> {
         let engine = self.engine;
-        let is_open = engine.has_open_call(target.address);
-        if error.code() != Code::ProvisioningFailed || is_open || !is_only_rollback(state, target) {
+        let has_open_call = engine.has_open_call(target.address);
+        if error.code() != Code::ProvisioningFailed || has_open_call || !is_only_rollback(state, target) {
             return Err(error);
         }
 
@@ -414,8 +426,8 @@ impl<'d> Deploy<'d> {
             }
         }
 
-        let mut state = target.noted(state);
-        state.note_failed_rollback(&engine.settings.budget.nonce);
+        let mut state = target.state_with_new_policies(state);
+        state.note_failed_rollback(engine.nonce_of_run());
         let message = format!(
             "an earlier deploy failed and may have changed this resource. That change could not be undone: \
              {}. This deploy continues, and the next one tries the undo again. To replace the resource \
@@ -423,7 +435,7 @@ impl<'d> Deploy<'d> {
             error.message()
         );
         engine.log.warn(target.address, message);
-        Ok(engine.change(vec![put(target.address, state)]).await?.did(Work::Note))
+        Ok(engine.change_record(vec![put(target.address, state)]).await?.did(Work::Note))
     }
 
     /// Writes the properties and the outputs of a nested stack to its state, after the resources in it have been deployed.
@@ -464,7 +476,7 @@ impl<'d> Deploy<'d> {
         if before.as_ref() == Some(&state) {
             return Ok(StepEnd::Unchanged);
         }
-        Ok(self.engine.change(vec![put(path, state)]).await?.did(match before {
+        Ok(self.engine.change_record(vec![put(path, state)]).await?.did(match before {
             _ if step.operation == Operation::Adopt => Work::Adopt,
             Some(_) => Work::Update,
             None => Work::Create,
@@ -475,7 +487,7 @@ impl<'d> Deploy<'d> {
     /// and AWS does not return this attribute yet.
     async fn target<'a>(&self, step: &'a Step, resource: &Resource) -> Result<Option<Target<'a>>> {
         let address = &step.address;
-        let by_type = choose(Subject::Type(&resource.type_name));
+        let provider_of_type = choose(Subject::Type(&resource.type_name));
         let schema = schema_of(&resource.type_name)?;
         let (path, id_in_template) = address.parts();
         let location = TemplateLocation::stack(self.tree.stack(&path)?.key.stack.as_str()).at(id_in_template);
@@ -486,6 +498,7 @@ impl<'d> Deploy<'d> {
             })
             .await?;
 
+        // Some resources cannot be adopted, and stay in their CloudFormation stack. Only these have an `Address`.
         let was_left_unadopted =
             step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
         let is_unadopted =
@@ -507,7 +520,7 @@ impl<'d> Deploy<'d> {
 
         Ok(Some(Target {
             address,
-            by_type,
+            provider_of_type,
             schema,
             desired: placeholders.stored(&body),
             body,
@@ -549,6 +562,7 @@ impl<'d> Deploy<'d> {
     /// could not know, and reads the attributes that the resource states lack.
     pub async fn evaluate<T>(&self, evaluation: impl Fn(ValueSources<'_>) -> Result<T>) -> Result<T> {
         loop {
+            // An evaluation collects the lookups that it lacks. It is repeated once the host has resolved them.
             let evaluated = {
                 let record = self.engine.record();
                 evaluation(ValueSources { resources: &Recorded(&record), imports: &self.plan.imports })
@@ -591,7 +605,7 @@ impl<'d> Deploy<'d> {
             has_found |=
                 schema::attribute(state.type_name(), &Value::Object(values.clone()), &name).is_some();
             state.set_attributes(values);
-            engine.change(vec![put(&logical_id, state)]).await?;
+            engine.change_record(vec![put(&logical_id, state)]).await?;
         }
         Ok(has_found)
     }
@@ -605,7 +619,8 @@ fn is_only_rollback(state: &ResourceState, target: &Target<'_>) -> bool {
         && state.changed_by_hand().next().is_none()
         && !state.is_incomplete()
         && state.type_name() == target.type_name()
-        && schema::changed(target.type_name(), &target.before(&as_deployed), &target.desired).is_empty()
+        && schema::changed(target.type_name(), &target.comparable_properties(&as_deployed), &target.desired)
+            .is_empty()
 }
 
 /// Whether the `live` model shows any of the changes that a failed update has attempted.
@@ -616,6 +631,8 @@ fn shows_attempt(target: &Target<'_>, state: &ResourceState, live: &Value) -> bo
             list.as_array().is_some_and(|list| list.iter().any(|other| schema::loosely_equal(other, item)))
         };
         let mut items = attempted.as_array().into_iter().flatten();
+        // Either a list has an item that only the failed update wanted, or the whole value is that of the failed
+        // update.
         let is_added =
             items.any(|item| contains(&live[name], item) && !contains(&target.desired[name], item));
 

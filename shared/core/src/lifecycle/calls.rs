@@ -4,13 +4,16 @@
 //! A state machine of [`crate::protocol::call`] decides what a call does next, and returns that as an [`Effect`]: write
 //! to the journal, send, poll or pause. This module carries out each effect with a provider or the host, and passes the
 //! reply back.
+//!
+//! A new call goes through `call`, `call_provider` and `drive`. An open call goes through `recover_calls_where` and
+//! `drive`. `drive` passes each effect to `carry_out`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::engine::{Engine, Locked, affected_identities, finish};
+use super::engine::{Engine, Locked, affected_identities, return_if_unfinished};
 use super::host::Pending;
 use crate::address::ResourceAddress;
 use crate::direct_calls::{self, Operation};
@@ -45,16 +48,17 @@ struct RunningCall {
     /// The journal entries of this call, which say whether it is open.
     journal: Journal,
     /// The id of the intent that was sent last.
-    sent: Option<String>,
+    last_sent_id: Option<String>,
     /// Lines that explain the last failure of the call.
     diagnosis: Vec<String>,
     /// Whether the provider has been asked to cancel the call, or nobody follows it any more.
     is_cancelled: bool,
     /// The lock on the resource's parent, such as its API or policy. It is held until AWS has answered the call.
-    turn: Locked,
+    parent_lock: Locked,
 }
 
 impl Engine<'_> {
+    /// Returns the time limits for a call, with the adjustments that a rollback or a clean-up has made.
     fn budget(&self) -> TimeBudget {
         let ends = self.waits_until.get();
         TimeBudget { ends, in_use_until: self.in_use_until.get(), ..self.settings.budget.clone() }
@@ -111,7 +115,7 @@ impl Engine<'_> {
             }
 
             if let Some(state) = state {
-                finish!(self.wait_for_given_up_request(&request.address, state).await?);
+                return_if_unfinished!(self.wait_for_given_up_request(&request.address, state).await?);
                 request.busy_until = state.busy_until();
             }
 
@@ -124,10 +128,10 @@ impl Engine<'_> {
                 provider,
                 state: state.cloned(),
                 journal: Journal::default(),
-                sent: None,
+                last_sent_id: None,
                 diagnosis: Vec::new(),
                 is_cancelled: false,
-                turn: Locked::new(),
+                parent_lock: Locked::new(),
             };
             let end = self.drive(Call::new(self.budget(), request), running).await;
 
@@ -150,12 +154,12 @@ impl Engine<'_> {
             if stabilization != Stabilization::No || self.is_out_of_time() {
                 return Ok(stabilization);
             }
-            self.pause(POLL_INTERVAL, false).await;
+            self.pause(POLL_INTERVAL).await;
         }
     }
 
     /// Finds out the outcome of the open calls for an address. With `may_fail`, a call that has failed permanently
-    /// makes this fail too.
+    /// makes this function fail too. Without it, the failure is only recorded.
     pub(super) async fn recover_calls(&self, address: &ResourceAddress, may_fail: bool) -> Result<End> {
         let is_for_address = |intent: &Intent| intent.address == address;
 
@@ -168,6 +172,12 @@ impl Engine<'_> {
 
         let _locked = self.lock(&identities).await;
         self.recover_calls_where(&is_for_address, may_fail).await
+    }
+
+    /// Continues the open calls of this run for an address, and fails if one of them has failed permanently.
+    pub(super) async fn resume_calls(&self, address: &ResourceAddress) -> Result<End> {
+        let may_fail = true;
+        self.recover_calls(address, may_fail).await
     }
 
     /// Locks physical resources for a step, and recovers the open calls that could change them. Returns `None` if the
@@ -202,7 +212,8 @@ impl Engine<'_> {
         let concerns = |intent: &Intent| {
             !identities.is_empty() && !self.identities_changed_by(intent).is_disjoint(&identities)
         };
-        let end = self.recover_calls_where(&concerns, false).await?;
+        let may_fail = false;
+        let end = self.recover_calls_where(&concerns, may_fail).await?;
         Ok((end == End::Done).then_some(locked))
     }
 
@@ -252,20 +263,22 @@ impl Engine<'_> {
                 provider,
                 state,
                 journal,
-                sent: Some(open.intent.id.clone()),
+                last_sent_id: Some(open.intent.id.clone()),
                 diagnosis: Vec::new(),
                 is_cancelled: false,
-                turn: Locked::new(),
+                parent_lock: Locked::new(),
             };
 
             let recover = if may_fail { Recover::within_same_run } else { Recover::new };
-            finish!(Box::pin(self.drive(recover(self.budget(), open), running)).await?);
+            return_if_unfinished!(Box::pin(self.drive(recover(self.budget(), open), running)).await?);
         }
     }
 
     /// Returns the resource state that an open call changes. Returns `None` for a call that changes only one part of a
     /// resource, such as one inline policy of an `AWS::IAM::Policy`.
     fn state_of_call(&self, intent: &Intent) -> Option<ResourceState> {
+        // `then` has the changes of the record after a success. The state of a new resource or of a pending delete is
+        // only found there.
         let named = intent.then.iter().find_map(|change| match change {
             Change::Put { state, .. } if intent.operation == Operation::Create => Some(state.clone()),
             Change::Forget(pending) => Some(pending.state.clone()),
@@ -297,7 +310,7 @@ impl Engine<'_> {
                 if let Effect::Pause { duration, jitter } = effect
                     && running.journal.open.iter().all(|open| open.request_token.is_some())
                 {
-                    self.interrupt.cut_short(self.pause(duration, jitter)).await;
+                    self.interrupt.cut_short(self.sleep_within_budget(duration, jitter)).await;
                     if self.interrupt.has_come() {
                         self.open.borrow_mut().append(&mut running.journal.open);
                         return Ok(End::Unfinished);
@@ -334,18 +347,19 @@ impl Engine<'_> {
                 return Ok(Reply::Number(self.intents.get()));
             }
             Effect::Send(intent) => {
-                let again = running.sent.replace(intent.id.clone()).as_ref() == Some(&intent.id);
+                // The call is a repetition if this intent was also the last one that was sent.
+                let again = running.last_sent_id.replace(intent.id.clone()).as_ref() == Some(&intent.id);
                 let call = Sent { intent: &intent, state, again };
                 let response = self.send(running.provider, call).await;
-                running.turn.clear();
+                running.parent_lock.clear();
                 return response.map(Reply::ProviderResult);
             }
             Effect::Poll { request_token } => {
                 let open = running.journal.open.first().ok_or_else(out_of_step)?;
                 let call = Sent { intent: &open.intent, state, again: true };
-                let turn = self.lock_parent(running.provider, state).await;
+                let parent_lock = self.lock_parent(running.provider, state).await;
                 let mut status = provider.follow(call, &request_token).await?;
-                drop(turn);
+                drop(parent_lock);
 
                 if self.giving_up.concerns(&open.intent, running.provider) {
                     status = self
@@ -377,10 +391,10 @@ impl Engine<'_> {
                 return Ok(Reply::Discarded(end.is_some()));
             }
             Effect::Append(entries) => self.write_entries(entries, running).await?,
-            Effect::Pause { duration, jitter } => self.pause(duration, jitter).await,
+            Effect::Pause { duration, jitter } => self.sleep_within_budget(duration, jitter).await,
             Effect::WaitForTurn { type_name } => {
                 self.host.wait_for_turn(running.provider, &type_name).await;
-                running.turn = self.lock_parent(running.provider, state).await;
+                running.parent_lock = self.lock_parent(running.provider, state).await;
             }
             Effect::Warn { address, error, .. } => self.log.warn(&address, error.message().to_owned()),
             _ => return Err(out_of_step()),
@@ -460,7 +474,8 @@ impl Engine<'_> {
         }
 
         // The entry that AWS has accepted a call can usually be stored later. If it is lost, the call is sent again
-        // with the same client token, and gets the same response.
+        // with the same client token, and gets the same response. That does not work if the call goes on to remove the
+        // mark by which a repetition would recognize the resource.
         let removes_mark = running.provider == ProviderKind::Service
             && running
                 .state
@@ -499,7 +514,8 @@ impl Engine<'_> {
             tries += 1;
             match read().await {
                 Err(refused) if refused.is_retryable() && tries < MAX_READ_TRIES => {
-                    self.pause(backoff(tries), true).await;
+                    let jitter = true;
+                    self.sleep_within_budget(backoff(tries), jitter).await;
                 }
                 response => return response.map_err(|refused| refused.error),
             }

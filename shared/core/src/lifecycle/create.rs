@@ -2,11 +2,15 @@
 //!
 //! [`Deploy::create`] chooses between a new resource and the reuse of an earlier one, and generates the name.
 //! [`Engine::create`] builds the request. [`Engine::send_create`] checks that the name is free, and sends the request.
+//!
+//! In this file, `old` is the resource that the new one replaces. `later` are changes of the record that are stored
+//! together with the new resource. They turn `old` into a *pending delete*, which stays in the record until the
+//! clean-up.
 
 use serde_json::{Value, json};
 
 use super::apply::Deploy;
-use super::engine::{Engine, finish};
+use super::engine::{Engine, return_if_unfinished};
 use super::target::Target;
 use crate::address::ResourceAddress;
 use crate::direct_calls::{self, Operation};
@@ -39,7 +43,7 @@ pub(super) enum Name {
 }
 
 /// Returns the change that leaves a replaced resource to the clean-up, which deletes or retains it.
-pub(super) fn superseded(target: &Target<'_>, old: &ResourceState) -> Change {
+pub(super) fn schedule_delete_of_old(target: &Target<'_>, old: &ResourceState) -> Change {
     let mut state = old.clone();
     let policy = if target.keeps_old {
         DeletionPolicy::Retain
@@ -71,23 +75,27 @@ impl Deploy<'_> {
         };
         Box::pin(engine.check_departures(target.address, &is_displaced)).await?;
 
-        // An earlier resource that still waits for its delete is reused, if it fits the template.
+        // An earlier resource that still waits for its delete is reused, if it fits the template. A *spared leftover*
+        // is a resource whose delete has failed, and is not tried again. It is reused only if the plan has a step for
+        // it.
         let is_unfit = |state: &ResourceState| {
             let is_unknown_to_plan = self.plan.spared_leftovers.has(target.address, state)
                 && self.plan.delete_of(target.address, state).is_none();
             step.is_forced() || self.is_outdated(target, state) || is_displaced(state) || is_unknown_to_plan
         };
-        if let Some(earlier) = engine.revivable(target, &is_unfit).await? {
+        if let Some(earlier) = engine.reusable_pending_delete(target, &is_unfit).await? {
             return engine.reuse(target, earlier, old).await;
         }
 
-        if target.by_type.takes_all_properties() {
-            finish!(Box::pin(engine.discard_tainted(target.address)).await?);
+        // For a custom resource, the remains of failed creates are deleted first. Afterwards, that delete could hit
+        // the new resource.
+        if target.provider_of_type.takes_all_properties() {
+            return_if_unfinished!(Box::pin(engine.discard_tainted(target.address)).await?);
         }
 
         let (mut state, name) = self.new_resource(step, target, old)?;
         Box::pin(engine.note_served_deployment(&mut state)).await?;
-        let later: Vec<Change> = old.map(|old| superseded(target, old)).into_iter().collect();
+        let later: Vec<Change> = old.map(|old| schedule_delete_of_old(target, old)).into_iter().collect();
         let refusal = match engine.create(target, state, name, later).await {
             Ok(end) => return Ok(end),
             Err(refusal) => refusal,
@@ -108,7 +116,7 @@ impl Deploy<'_> {
         old: Option<&ResourceState>,
     ) -> Result<(ResourceState, Option<Name>)> {
         let engine = self.engine;
-        let nonce = &engine.settings.budget.nonce;
+        let nonce = engine.nonce_of_run();
         let generation = self.next_generation(target);
         let (path, logical_id) = target.address.parts();
         let stack = self.tree.stack(&path)?;
@@ -121,17 +129,19 @@ impl Deploy<'_> {
             logical_id: &logical_id.parse()?,
             generation,
         };
-        let former_name = self.former_name(step, target, old, generation == 0);
+        let is_first = generation == 0;
+        let former_name = self.former_name(step, target, old, is_first);
         let name = schema::physical_name(&target.schema, &seed, &target.desired)
             .map(|(_, new_name)| former_name.map_or(Name::New(new_name), Name::Former));
 
-        let mut state = target.after(&ResourceState::new(target.type_name(), ""));
+        let no_id_yet = "";
+        let mut state = target.state_after(&ResourceState::new(target.type_name(), no_id_yet));
         state.set_generation(generation);
 
         // A stack policy protects a logical id, whichever resource has it.
         state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
 
-        let mark = if target.by_type.can_import() {
+        let mark = if target.provider_of_type.can_import() {
             None
         } else {
             Some(digest(&json!([nonce, stack.key.stack, logical_id, generation])))
@@ -140,6 +150,7 @@ impl Deploy<'_> {
 
         self.note_sources(target, &mut state);
         engine.outrank_deployments(&mut state);
+        // A type that cdkd splits into parts, such as `AWS::IAM::Policy`, gets no physical id from AWS.
         if let Some(physical_id) = schema::expanded_reference(target.type_name(), &seed, &target.desired) {
             state.set_physical_id(PhysicalId::borrowed(&physical_id));
         }
@@ -204,12 +215,12 @@ impl Engine<'_> {
         later: Vec<Change>,
     ) -> Result<End> {
         // Some types are made of several parts in AWS, and others are a setting that several resources share.
-        if target.by_type.has_parts() {
+        if target.provider_of_type.has_parts() {
             state.set_parts(Vec::new());
             return self.write_parts(target, &state, later).await;
         }
         if let Some(shared) = self.shared_attachment(target, &state) {
-            return self.write_whole(target, &state, &shared, later).await;
+            return self.write_shared_attachment(target, &state, &shared, later).await;
         }
 
         let mut request = Request {
@@ -226,6 +237,7 @@ impl Engine<'_> {
         } else {
             provider.provisioned_by()
         });
+        // A custom resource is created by its handler.
         if provider.takes_all_properties() {
             return self.ask_handler(target, None, state, later).await;
         }
@@ -258,10 +270,12 @@ impl Engine<'_> {
     ) -> Result<End> {
         let wanted =
             Described::from_properties(&request.type_name, request.placeholders.stored(&request.body));
-        finish!(Box::pin(self.make_room(&request, wanted.as_ref())).await?);
+        return_if_unfinished!(Box::pin(self.make_room(&request, wanted.as_ref())).await?);
         let mut provider = Box::pin(self.provider_for_create(&request, new_ids)).await?;
 
-        // A create must not overwrite a resource, or collide with one. If none exists, a failed create may delete what has this name.
+        // A create must not overwrite a resource, or collide with one. `unused_name` notes that none has existed, so
+        // the clean-up after a failed create may delete what has this name. An "opaque" provider, such as
+        // CloudFormation, chooses the name by itself.
         if !provider.is_opaque()
             && let Some(wanted) = wanted
         {
@@ -269,7 +283,7 @@ impl Engine<'_> {
             // A name that contains an id from this run cannot have existed before, which saves the existence
             // check.
             let is_new = new_ids.iter().any(|id| name.contains(&id.to_lowercase()));
-            if is_new || self.is_vacant(&request.address, &wanted, provider, state).await? {
+            if is_new || self.check_vacancy(&request.address, &wanted, provider, state).await? {
                 request.unused_name =
                     Some(wanted.identifier.as_ref().unwrap_or(PhysicalId::unknown()).clone());
             }
@@ -297,6 +311,7 @@ impl Engine<'_> {
             }
         }
 
+        // A call for one part, such as one inline policy, has no resource state of its own.
         let changed_state = request.part.is_empty().then_some(state);
         match self.call_provider(provider, request.clone(), changed_state).await {
             Err(error) if self.goes_to_cloud_control(provider, &request, None, &error) => {
@@ -319,6 +334,8 @@ impl Engine<'_> {
             return Ok(ProviderKind::CloudControl);
         }
 
+        // A direct create of some children of an API is safe only if no equal child exists. That is certain in a new
+        // parent.
         if !direct_calls::children::needs_vacancy(&request.type_name) {
             return Ok(provider);
         }
@@ -365,7 +382,7 @@ impl Engine<'_> {
                         ));
                     }
                 }
-                end => finish!(end?),
+                end => return_if_unfinished!(end?),
             }
         }
         Ok(End::Done)
@@ -392,7 +409,7 @@ impl Engine<'_> {
 
     /// Whether it is proven that a physical resource does not exist. Fails if a create would overwrite it, or
     /// collide with it.
-    pub(super) async fn is_vacant(
+    pub(super) async fn check_vacancy(
         &self,
         address: &ResourceAddress,
         wanted: &Described,

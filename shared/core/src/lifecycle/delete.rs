@@ -1,13 +1,16 @@
 //! Deletes or retains resources, and removes them from the state record. Clean-up, replacement, rollback, recovery and
-//! destroy all end in [`Engine::give_up`], which deletes a resource only if its policy allows that, nothing else uses
+//! destroy all end in [`Engine::dispose_physical`], which deletes a resource only if its policy allows that, nothing else uses
 //! it, and this stack owns it.
 //!
 //! A *pending delete* is an old resource that the record lists beside the current one of its logical id. A *tainted*
 //! resource is the remains of a failed create.
+//!
+//! The order of the calls is `delete` (one step), `dispose` (one entry of the record, a [`RecordedResource`]),
+//! `dispose_physical` (each physical resource of that entry) and `send_delete`.
 
 use serde_json::Value;
 
-use super::engine::{Engine, affected_identities, finish};
+use super::engine::{Engine, affected_identities, return_if_unfinished};
 use super::host::Reach;
 use super::steps::StepEnd;
 use super::target::with_placeholders;
@@ -32,7 +35,8 @@ use crate::template::DeletionPolicy;
 
 impl RecordedResource {
     /// Returns the resource that a step of a clean-up is about.
-    pub(crate) fn to_delete(step: &Step) -> Option<Self> {
+    pub(crate) fn from_delete_step(step: &Step) -> Option<Self> {
+        // The id of a step is its address. Only for a pending delete, the id has a number added.
         Some(Self { is_pending: step.id != step.address, ..Self::live(&step.address, step.before.as_ref()?) })
     }
 
@@ -46,9 +50,9 @@ impl Engine<'_> {
     /// Carries out one step of a clean-up or a destroy.
     pub(super) async fn delete(&self, step: &Step) -> Result<StepEnd> {
         let address = &step.address;
-        let Some(planned) = RecordedResource::to_delete(step) else { return Ok(StepEnd::Unchanged) };
+        let Some(planned) = RecordedResource::from_delete_step(step) else { return Ok(StepEnd::Unchanged) };
 
-        finish!(self.recover_calls(address, true).await?);
+        return_if_unfinished!(self.resume_calls(address).await?);
         let Some(_locked) = self.lock_and_recover(&affected_identities(address, &planned.state)).await?
         else {
             return Ok(StepEnd::Unfinished);
@@ -56,20 +60,22 @@ impl Engine<'_> {
 
         // An earlier invocation, or a call that was just recovered, may have taken the resource off the
         // record.
-        let Some(recorded) = self.current(&planned) else { return Ok(StepEnd::Unchanged) };
+        let Some(recorded) = self.latest_entry(&planned) else { return Ok(StepEnd::Unchanged) };
 
         // A resource that has moved to another stack is listed as a pending delete, but must not be deleted.
         if let Some(destination) = recorded.state.destination()
             && recorded.is_pending
         {
             return match step.operation {
-                stack_plan::Operation::Retain => Ok(self.change(recorded.leaves()).await?.did(Work::Retain)),
+                stack_plan::Operation::Retain => {
+                    Ok(self.change_record(recorded.leaves()).await?.did(Work::Retain))
+                }
                 _ => Box::pin(self.forget_moved_resource(&recorded, &destination)).await,
             };
         }
 
         match step.operation {
-            stack_plan::Operation::Note => Ok(self.change(recorded.leaves()).await?.did(Work::Note)),
+            stack_plan::Operation::Note => Ok(self.change_record(recorded.leaves()).await?.did(Work::Note)),
             stack_plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
             // The resource state stays, because the resources in the nested stack are found through it (requirement E8).
             _ if planned.state.type_name() == NESTED && self.has_resources_inside(address) => {
@@ -96,17 +102,17 @@ impl Engine<'_> {
         self.host.log_failure(&tainted.address, &error);
         self.log.warn(&tainted.address, error.message().to_owned());
 
-        let Some(mut tainted) = self.current(tainted) else { return Ok(None) };
+        let Some(mut tainted) = self.latest_entry(tainted) else { return Ok(None) };
         if !choose(Subject::Existing(&tainted.state)).is_opaque() {
             // Before a later run tries again, somebody else may reuse the name. A doubtful resource is read before it
             // is used.
             tainted.state.set_doubtful(true);
         }
         if tainted.state.failed_delete().is_none() {
-            tainted.state.set_failed_delete(Some(&self.settings.budget.nonce));
+            tainted.state.set_failed_delete(Some(self.nonce_of_run()));
         }
 
-        self.change(tainted.becomes(tainted.state.clone())).await?;
+        self.change_record(tainted.becomes(tainted.state.clone())).await?;
         Ok(None)
     }
 
@@ -115,7 +121,7 @@ impl Engine<'_> {
     pub(super) async fn discard_tainted(&self, address: &ResourceAddress) -> Result<End> {
         for recorded in self.resources_of(address) {
             if recorded.taint().is_some() && recorded.state.failed_delete().is_none() {
-                finish!(self.discard(&recorded).await?.unwrap_or(End::Done));
+                return_if_unfinished!(self.discard(&recorded).await?.unwrap_or(End::Done));
             }
         }
         Ok(End::Done)
@@ -131,12 +137,12 @@ impl Engine<'_> {
             && tainted.taint() == Some(Taint::Unproven)
         {
             match self.ownership(&tainted, &physical).await? {
-                Ownership::Gone => return self.change(tainted.leaves()).await,
+                Ownership::Gone => return self.change_record(tainted.leaves()).await,
                 Ownership::Own => Taint::Proven.note(&mut tainted.state),
                 Ownership::Foreign(why) => {
                     self.warn_that_it_stays(&tainted, &physical, &why);
                     tainted.state.set_deletion_policy(Some(DeletionPolicy::Retain));
-                    return self.change(tainted.becomes(tainted.state.clone())).await;
+                    return self.change_record(tainted.becomes(tainted.state.clone())).await;
                 }
             }
         }
@@ -144,6 +150,7 @@ impl Engine<'_> {
         Ok(self.dispose(&tainted, stack_plan::policy_of(&tainted.state)).await?.end())
     }
 
+    /// Warns that a physical resource is not deleted. `why` continues the sentence after "because".
     pub(super) fn warn_that_it_stays(
         &self,
         RecordedResource { address: logical_id, .. }: &RecordedResource,
@@ -169,11 +176,17 @@ impl Engine<'_> {
         let is_deleted = stack_plan::is_deleting(policy, recorded.state.type_name());
 
         if is_deleted {
-            finish!(Box::pin(self.hand_stage_over(&recorded.address, &recorded.state, None)).await?);
-            finish!(Box::pin(self.take_out_of_stack(&recorded.state)).await?);
+            // An API deployment first passes its stage on, and a custom resource leaves its adopted CloudFormation
+            // stack. These calls do nothing for other resources.
+            return_if_unfinished!(
+                Box::pin(self.hand_stage_over(&recorded.address, &recorded.state, None)).await?
+            );
+            return_if_unfinished!(Box::pin(self.take_out_of_stack(&recorded.state)).await?);
 
-            if let Some(state) = Box::pin(self.outside_of_stack(&recorded.state, Operation::Delete)).await? {
-                finish!(self.change(recorded.becomes(state.clone())).await?);
+            if let Some(state) =
+                Box::pin(self.state_if_stack_has_lost_it(&recorded.state, Operation::Delete)).await?
+            {
+                return_if_unfinished!(self.change_record(recorded.becomes(state.clone())).await?);
                 recorded.state = state;
             }
         } else {
@@ -189,12 +202,12 @@ impl Engine<'_> {
         // Shared parts go first, so that the last part says what the step has done, also if it takes several
         // invocations.
         physical_resources
-            .sort_by_cached_key(|physical| self.other_users(&physical.identity, &recorded).is_empty());
+            .sort_by_cached_key(|physical| self.other_entries_for(&physical.identity, &recorded).is_empty());
 
         let last = if recorded.state.type_name() == NESTED { None } else { physical_resources.pop() };
         let Some(last) = last else {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
-            return Ok(self.change(recorded.leaves()).await?.did(work));
+            return Ok(self.change_record(recorded.leaves()).await?.did(work));
         };
 
         // The state loses its parts one by one and leaves the record with the last, so another invocation can
@@ -206,16 +219,20 @@ impl Engine<'_> {
                 rest.set_incomplete(true);
             }
 
-            finish!(self.give_up(&recorded, &physical, policy, recorded.becomes(rest.clone())).await?.end());
+            return_if_unfinished!(
+                self.dispose_physical(&recorded, &physical, policy, recorded.becomes(rest.clone()))
+                    .await?
+                    .end()
+            );
             recorded.state = rest;
         }
-        self.give_up(&recorded, &last, policy, recorded.leaves()).await
+        self.dispose_physical(&recorded, &last, policy, recorded.leaves()).await
     }
 
     /// Ends the claim of a recorded resource to one physical resource, and then applies the changes `then` to the
     /// record. The physical resource is deleted only if the policy says so, no other entry of the record uses it
     /// (requirement P11), and this stack owns it (requirement P2).
-    pub(super) async fn give_up(
+    pub(super) async fn dispose_physical(
         &self,
         recorded: &RecordedResource,
         physical: &PhysicalResource,
@@ -233,9 +250,11 @@ impl Engine<'_> {
         }
 
         if Safeguard::KeepSharedResources.is_on()
-            && !self.other_users(&physical.identity, recorded).is_empty()
+            && !self.other_entries_for(&physical.identity, recorded).is_empty()
         {
-            return Ok(Box::pin(self.hand_over(recorded, physical, request)).await?.did(Work::Note));
+            return Ok(Box::pin(self.leave_to_other_users(recorded, physical, request))
+                .await?
+                .did(Work::Note));
         }
 
         if !stack_plan::is_deleting(policy, state.type_name()) {
@@ -243,11 +262,13 @@ impl Engine<'_> {
                 // The physical id of the resource state may not name this part.
                 self.warn_that_it_stays(recorded, physical, "its removal policy retains it");
             }
-            return Ok(self.change(request.then).await?.did(Work::Retain));
+            return Ok(self.change_record(request.then).await?.did(Work::Retain));
         }
 
+        // The delete is skipped if it would harm a resource that stays: by revoking a rule of a security group, or by
+        // letting a custom resource empty a bucket, for example.
         if self.is_inline_rule_too(state) || Box::pin(self.would_empty_what_stays(recorded)).await? {
-            return Ok(self.change(request.then).await?.did(Work::Note));
+            return Ok(self.change_record(request.then).await?.did(Work::Note));
         }
 
         Box::pin(self.check_former_stack(recorded)).await?;
@@ -257,10 +278,10 @@ impl Engine<'_> {
                 let takes_snapshot = policy == DeletionPolicy::Snapshot;
                 Ok(Box::pin(self.send_delete(state, request, takes_snapshot)).await?.did(Work::Delete))
             }
-            Ownership::Gone => Ok(self.change(request.then).await?.did(Work::Delete)),
+            Ownership::Gone => Ok(self.change_record(request.then).await?.did(Work::Delete)),
             Ownership::Foreign(why) => {
                 self.warn_that_it_stays(recorded, physical, &why);
-                Ok(self.change(request.then).await?.did(Work::Retain))
+                Ok(self.change_record(request.then).await?.did(Work::Retain))
             }
         }
     }
@@ -278,8 +299,9 @@ impl Engine<'_> {
             return Ok(Ownership::Own);
         }
 
-        // Nobody else can get an id that was generated. A name from a template may have been freed and taken
-        // again.
+        // Nobody else can get an id that was generated. A name from a template may have been freed and taken again. So
+        // the record alone does not prove that a tainted resource, or a *doubtful* one (which may be gone), is this
+        // stack's.
         let is_unique = has_generated_id(state);
         let is_unproven = taint == Some(Taint::Unproven);
         let is_unsure = is_unproven || !is_unique && (taint.is_some() || state.is_doubtful());
@@ -345,6 +367,7 @@ impl Engine<'_> {
         takes_snapshot: bool,
     ) -> Result<End> {
         let provider = choose(Subject::Existing(state));
+        // The handler of a custom resource gets the recorded properties, as far as their secrets can still be read.
         if provider.takes_all_properties() {
             let properties = self.host.readable(custom::written(&state.lifted())).await?;
             let (body, placeholders) = with_placeholders(&custom::body(&properties, None))?;
@@ -358,22 +381,27 @@ impl Engine<'_> {
             ..Request::new(operation, &request.address, state.type_name(), Vec::new())
         };
 
+        // `body` is an object only for a delete with options. Some of these deletes need an update first.
         if body.is_object()
             && let Some(patch) = deletes::preparation(state.type_name(), state.properties())
         {
             match self.call(request_by_physical_id(Operation::Update, patch), None).await {
                 // An earlier try has made the update, or the resource is gone.
                 Err(error) if matches!(Fault::from_error(&error), Fault::NotUpdatable | Fault::NotFound) => {}
-                end => finish!(end?),
+                end => return_if_unfinished!(end?),
             }
         }
 
+        // CloudFormation manages the resource in a stack of its own. The delete with the final snapshot bypasses that
+        // stack.
         if takes_snapshot && provider.has_own_stack() {
-            finish!(self.call(request_by_physical_id(Operation::Delete, body), None).await?);
+            return_if_unfinished!(self.call(request_by_physical_id(Operation::Delete, body), None).await?);
             // CloudFormation deletes the stack, and accepts that its resource is gone.
             return self.call(request, Some(state)).await;
         }
 
+        // Some options of a delete work only through CloudFormation. The request has another type than the state if it
+        // is for one part.
         let is_whole = request.type_name == state.type_name();
         let request = Request { body, ..request };
         if is_whole

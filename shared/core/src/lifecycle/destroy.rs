@@ -5,7 +5,7 @@
 
 use super::engine::Engine;
 use super::phases::Worked;
-use super::rollback::orphaned;
+use super::rollback::state_of_retained;
 use super::steps::StepEnd;
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
@@ -61,7 +61,7 @@ impl Engine<'_> {
                 if retained.contains(&step.id) {
                     self.hold_back(step).await
                 } else {
-                    self.delete_or_give_up(step).await
+                    self.delete_or_abandon(step).await
                 }
             };
             let worked = self.delete_all(deletes.clone(), delete_others).await?;
@@ -70,7 +70,7 @@ impl Engine<'_> {
             }
         }
 
-        self.delete_all(deletes, async |step| self.delete_or_give_up(step).await).await
+        self.delete_all(deletes, async |step| self.delete_or_abandon(step).await).await
     }
 
     /// Whether the deletion policy of a step's resource, or of a nested stack around it, retains it. A resource that
@@ -80,6 +80,7 @@ impl Engine<'_> {
             self.resource(address).is_some_and(|state| !stack_plan::is_deleted(&state))
         };
 
+        // The id differs from the address for a pending delete (an old resource that waits for a clean-up).
         step.id == step.address && (retains(&step.id) || step.id.ancestors().any(|stack| retains(&stack)))
     }
 
@@ -88,9 +89,9 @@ impl Engine<'_> {
     async fn hold_back(&self, step: &Step) -> Result<StepEnd> {
         let Some(state) = self.resource(&step.id) else { return Ok(StepEnd::Unchanged) };
 
-        let held_back = orphaned(&step.id, &state);
+        let held_back = state_of_retained(&step.id, &state);
         if held_back != state {
-            self.change(RecordedResource::live(&step.id, &state).becomes(held_back)).await?;
+            self.change_record(RecordedResource::live(&step.id, &state).becomes(held_back)).await?;
         }
         Ok(StepEnd::Unchanged)
     }

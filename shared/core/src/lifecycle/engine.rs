@@ -41,10 +41,13 @@ pub struct Settings {
 
 /// Carries out the steps of one invocation on one stack.
 pub struct Engine<'h> {
+    /// Everything outside of the engine: the clock, the journal and the providers.
     pub(super) host: &'h dyn Host,
     pub(super) settings: Settings,
     pub log: StepLog,
+    /// A signal that ends the work before the time budget does.
     pub(super) interrupt: Interrupt,
+    /// Which calls are no longer waited for, after a cancellation or in a rollback.
     pub(super) giving_up: GivingUp,
     /// When steps stop waiting for their calls, and leave them open. This is the end of the time budget, unless a
     /// rollback shortens it to do other work.
@@ -70,6 +73,7 @@ pub struct Engine<'h> {
     pub(super) to_delete: RefCell<Vec<RecordedResource>>,
     /// For each physical resource, the logical ids that refer or have referred to it. The index is built on first use.
     index: RefCell<Option<HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>>>,
+    /// One lock for each physical resource that a step has worked on.
     locks: RefCell<HashMap<ResourceIdentity, Arc<Mutex<()>>>>,
     /// A cache of the physical resources of other stacks, each with its stack.
     elsewhere: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
@@ -121,8 +125,14 @@ impl<'h> Engine<'h> {
         }
     }
 
+    /// Returns the name and the region of the stack.
     pub(super) fn key(&self) -> &RecordKey {
         &self.settings.budget.key
+    }
+
+    /// Returns the random value that identifies this run. The record uses it to say which run has done something.
+    pub(super) fn nonce_of_run(&self) -> &str {
+        &self.settings.budget.nonce
     }
 
     pub(super) fn record(&self) -> Ref<'_, Record> {
@@ -151,7 +161,7 @@ impl<'h> Engine<'h> {
     }
 
     /// Looks a resource up in the record again, to get its latest state.
-    pub(super) fn current(&self, recorded: &RecordedResource) -> Option<RecordedResource> {
+    pub(super) fn latest_entry(&self, recorded: &RecordedResource) -> Option<RecordedResource> {
         self.resources_of(&recorded.address).into_iter().find(|other| other.is(recorded))
     }
 
@@ -188,13 +198,20 @@ impl<'h> Engine<'h> {
     }
 
     /// Waits, but not past the end of the time budget.
-    pub(super) async fn pause(&self, duration: Duration, jitter: bool) {
+    pub(super) async fn pause(&self, duration: Duration) {
+        let jitter = false;
+        self.sleep_within_budget(duration, jitter).await;
+    }
+
+    /// Waits like [`Self::pause`]. With `jitter`, it waits only for a random part of the time.
+    pub(super) async fn sleep_within_budget(&self, duration: Duration, jitter: bool) {
         let left = self.waits_until.get().since(self.host.now());
         self.host.sleep(duration.min(left), jitter && duration <= left).await;
     }
 
-    /// Stores changes of the record that need no call.
-    pub(super) async fn change(&self, changes: Vec<Change>) -> Result<End> {
+    /// Stores changes of the record that need no call. A success is always [`End::Done`], so that a step can return it
+    /// as its own result.
+    pub(super) async fn change_record(&self, changes: Vec<Change>) -> Result<End> {
         self.append(changes.into_iter().map(Entry::Change).collect()).await.map(|()| End::Done)
     }
 
@@ -210,6 +227,7 @@ impl<'h> Engine<'h> {
                 add_to_index(index, logical_id, state);
             }
 
+            // A resource that goes on record while its create still runs can be used by the steps that depend on it.
             if matches!(change, Change::Put { .. })
                 && state.is_unfinished()
                 && let Some(usable) = &*self.usable.borrow()
@@ -221,6 +239,7 @@ impl<'h> Engine<'h> {
         Ok(())
     }
 
+    /// Returns the index, and builds it if this is its first use.
     fn index(&self) -> RefMut<'_, HashMap<ResourceIdentity, BTreeSet<ResourceAddress>>> {
         RefMut::map(self.index.borrow_mut(), |index| {
             index.get_or_insert_with(|| {
@@ -240,7 +259,7 @@ impl<'h> Engine<'h> {
 
     /// Returns the entries of the record that stand for a physical resource, apart from `excluded`. The remains of
     /// failed creates, and resources that have moved to another stack, are left out.
-    pub(super) fn other_users(
+    pub(super) fn other_entries_for(
         &self,
         identity: &ResourceIdentity,
         excluded: &RecordedResource,
@@ -275,12 +294,14 @@ impl<'h> Engine<'h> {
 
         let mut identities = BTreeMap::new();
         let mut visit = |key: &RecordKey, record: &Record| {
-            let certain = all_recorded(record)
+            let certain_entries = all_recorded(record)
                 .into_iter()
                 .filter(|recorded| !recorded.state.is_doubtful() && recorded.taint().is_none());
-            let held = certain.flat_map(|recorded| identity::identities(&recorded.address, &recorded.state));
+            let owned =
+                certain_entries.flat_map(|recorded| identity::identities(&recorded.address, &recorded.state));
             identities.extend(
-                held.filter(|identity| identity.is_global() || key.region == self.key().region)
+                owned
+                    .filter(|identity| identity.is_global() || key.region == self.key().region)
                     .map(|identity| (identity, key.clone())),
             );
         };
@@ -331,11 +352,11 @@ fn add_to_index(
 
 /// Like `?` for the time limit: returns `Unfinished` from the enclosing function if a call or step has not ended in
 /// this invocation.
-macro_rules! finish {
+macro_rules! return_if_unfinished {
     ($end:expr) => {
         if $end == $crate::protocol::call::End::Unfinished {
             return Ok($crate::protocol::call::End::Unfinished.into());
         }
     };
 }
-pub(super) use finish;
+pub(super) use return_if_unfinished;

@@ -31,6 +31,7 @@ pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
         .detail("logicalId", id))
 }
 
+/// Whether a call with this body would make a provider write a placeholder.
 fn writes_placeholder(provider: ProviderKind, operation: Operation, body: &Node) -> bool {
     if provider == ProviderKind::TemporaryStack {
         // The template that imports the resource into the temporary stack may be written to AWS, even for a delete.
@@ -47,6 +48,8 @@ fn writes_placeholder(provider: ProviderKind, operation: Operation, body: &Node)
     operation != Operation::Delete && contains_placeholder(written, provider)
 }
 
+/// Whether a value has a placeholder that nothing will replace: in a key, in plain text, or for an unknown value.
+/// `named_in` finds a reference to an attribute store, where cdkd keeps the secret attributes of custom resources.
 fn contains_placeholder(node: &Node, provider: ProviderKind) -> bool {
     match node {
         Node::Map(members) => members.iter().any(|(key, member)| {

@@ -4,6 +4,11 @@
 //! template can differ although both stand for the same value. Before a step, cdkd compares the real values. If they
 //! are equal, it *respells* the recorded value: it stores the template's form without calling AWS. A rollback undoes
 //! that.
+//!
+//! A deploy calls `compare_masked_values` before each step. A rollback calls `restore_plain_texts` first, works with
+//! the plan from `with_respelled_values`, and calls `restore_stored_forms` last. A *snapshot* is a resource that
+//! captures another one, such as a Lambda version. Its recorded digest has to follow each respelling, or it would look
+//! outdated.
 
 use serde_json::Value;
 
@@ -49,6 +54,8 @@ impl Deploy<'_> {
         let comparisons =
             engine.host.compare_live_forms(can_read.then_some(address), &target.desired, &values).await?;
 
+        // The JSON pointers of the values, by the result of their comparison. `SameToday` means that a reference
+        // resolves to the same value now, which says nothing about the time of the last deploy.
         let mut same = Vec::new();
         let mut different = Vec::new();
         let mut unknown = Vec::new();
@@ -72,12 +79,13 @@ impl Deploy<'_> {
         }
 
         if !same.is_empty() {
-            state.respell(&target.node(), &same, &engine.settings.budget.nonce);
+            state.respell(&target.desired_node(), &same, engine.nonce_of_run());
             let is_wanted = |address: &ResourceAddress| stack_plan::is_wanted_in(self.tree, address);
-            engine.change(engine.put_with_snapshots(target.address, &state, &is_wanted)).await?;
+            engine.change_record(engine.put_with_snapshots(target.address, &state, &is_wanted)).await?;
             engine.repair_attributes_from_aws(target.address).await?;
         }
 
+        // A replacement that the plan has shown needs no protection.
         if step.operation == Operation::Replace {
             return Ok(());
         }
@@ -106,19 +114,19 @@ impl Engine<'_> {
     /// Begins a rollback by recording the plain texts from before the run again, so that the rollback's calls send
     /// these texts. A reference would be resolved anew, and its secret may have been rotated since.
     pub(super) async fn restore_plain_texts(&self, plan: &Plan) -> Result<()> {
-        let nonce = &self.settings.budget.nonce;
+        let nonce = self.nonce_of_run();
         if self.record().resource_states().all(|(_, state)| state.respelled_by(nonce).is_empty()) {
             return Ok(());
         }
-        let respelled = self.with_respelled_values(plan);
+        let respelled_plan = self.with_respelled_values(plan);
 
         // A snapshot (such as a Lambda version) has a digest of its source. To update that digest, this builds the
         // record as the rollback will leave it, once with references and once with plain texts.
         let mut with_references = self.record().clone();
         let mut with_plain_texts = with_references.clone();
         let mut changes = Vec::new();
-        for (step, respelled) in plan.applies.iter().zip(respelled.applies) {
-            let (Some(before), Some(respelled)) = (&step.before, respelled.before) else { continue };
+        for (step, respelled_step) in plan.applies.iter().zip(respelled_plan.applies) {
+            let (Some(before), Some(respelled)) = (&step.before, respelled_step.before) else { continue };
             let mut after_rollback = respelled.clone();
 
             let present = self.resource(&step.id);
@@ -133,14 +141,15 @@ impl Engine<'_> {
             return Ok(());
         }
 
-        changes.extend(keep_snapshots_current(&with_references, &with_plain_texts, &|_| true));
-        self.change(changes).await.map(drop)
+        let every_resource_stays = |_: &ResourceAddress| true;
+        changes.extend(keep_snapshots_current(&with_references, &with_plain_texts, &every_resource_stays));
+        self.change_record(changes).await.map(drop)
     }
 
     /// Returns the plan with this run's respellings applied to the earlier states, so that a rollback sends no mask to
     /// AWS.
     pub(super) fn with_respelled_values(&self, plan: &Plan) -> Plan {
-        let nonce = &self.settings.budget.nonce;
+        let nonce = self.nonce_of_run();
         let mut plan = plan.clone();
         for step in &mut plan.applies {
             let Some(before) = &mut step.before else { continue };
@@ -159,14 +168,15 @@ impl Engine<'_> {
     /// The forms meant the same only at the time of the run. If a reference stayed on record, the next deploy of the same template would
     /// see no change, although the secret may have been rotated since.
     pub(super) async fn restore_stored_forms(&self, plan: &Plan) -> Result<()> {
-        let nonce = &self.settings.budget.nonce;
+        let nonce = self.nonce_of_run();
 
         for step in &plan.applies {
             let (Some(before), Some(state)) = (&step.before, self.resource(&step.id)) else { continue };
             let Some(restored) = state.with_forms_of(before, nonce) else { continue };
 
             // After a rollback, no resource on record is about to be deleted.
-            self.change(self.put_with_snapshots(&step.id, &restored, &|_| true)).await?;
+            let every_resource_stays = |_: &ResourceAddress| true;
+            self.change_record(self.put_with_snapshots(&step.id, &restored, &every_resource_stays)).await?;
         }
         Ok(())
     }
@@ -189,6 +199,7 @@ impl Engine<'_> {
     }
 }
 
+/// Returns the warning that a value is assumed to be unchanged, without proof.
 fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
     format!(
         "{} of `{address}` is treated as unchanged. cdkd cannot compare it, because a secret scan (scrub) \
@@ -216,7 +227,7 @@ fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<Undecided
     }
 
     let recorded = state.lifted();
-    let desired = target.node();
+    let desired = target.desired_node();
     let values = pointers.into_iter().filter_map(|pointer| {
         let recorded = recorded.pointer(&pointer)?.scalar_text()?;
         let desired = desired.pointer(&pointer)?.scalar_text()?;
@@ -242,7 +253,7 @@ fn refuse_loss(
         stack_plan::changed_generator(target.type_name(), before, desired).map(|_| "generate a new secret")
     };
 
-    let before = target.before(state);
+    let before = target.comparable_properties(state);
     let Some(loss) = loss_from(&before) else { return Ok(()) };
     if loss_from(&assume_same(&before, desired, pointers)).is_some() {
         return Ok(());

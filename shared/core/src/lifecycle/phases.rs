@@ -67,8 +67,11 @@ impl Worked {
 
 /// The settings of the run that apply to the deploy of one stack.
 pub struct DeployOptions<'a> {
+    /// The Step Functions execution of the run.
     pub execution: &'a str,
+    /// Whether a failed deploy is rolled back.
     pub rollback: bool,
+    /// Whether the run waits until AWS has finished each resource, or only until others can use it.
     pub wait: Wait,
     /// Whether the stack reads values of other stacks of the run.
     pub reads_from_run: bool,
@@ -76,6 +79,7 @@ pub struct DeployOptions<'a> {
     pub adoption: Option<Adoption<'a>>,
     /// What the stack goes back to, if the run is a rollback.
     pub rollback_resources: Option<&'a RollbackResources>,
+    /// How the results of macros are checked once the real values of their parameters are known.
     pub macro_check: MacroCheck,
     /// See [`crate::protocol::journal::Journal::run_in_rollback`].
     pub run_in_rollback: Option<&'a RunInRollback>,
@@ -128,6 +132,7 @@ impl Engine<'_> {
         Ok(Worked::Failed(error, state))
     }
 
+    /// Does the work of [`Self::apply`], apart from improving the error.
     async fn apply_or_roll_back(
         &self,
         tree: &StackTree<'_>,
@@ -146,7 +151,7 @@ impl Engine<'_> {
 
         // Nested stacks are put on record before anything is created in them.
         let nested = begin_nested(plan, &self.record());
-        self.change(nested).await?;
+        self.change_record(nested).await?;
 
         // After a failure, the earlier version is restored without waiting for slow creates.
         let has_earlier_version = plan.applies.iter().any(|step| step.before.is_some());
@@ -159,6 +164,7 @@ impl Engine<'_> {
         self.giving_up.is_applying.set(false);
         self.dispensable.take();
 
+        // A cancellation during the steps makes the apply fail, whatever they have returned.
         if let Some(noticed_at) = self.giving_up.interrupted_at.get() {
             applied =
                 Err(cancellation::with_time(applied.err().unwrap_or_else(cancellation::error), noticed_at));
@@ -211,12 +217,12 @@ impl Engine<'_> {
         }
 
         // After an alarm, all stacks are restored before any of them deletes its new resources.
-        let scope = if error.code() == Code::AlarmTriggered {
+        let extent = if error.code() == Code::AlarmTriggered {
             RollbackExtent::Restore
         } else {
             RollbackExtent::Whole
         };
-        self.roll_back(plan, options, error, scope).await
+        self.roll_back(plan, options, error, extent).await
     }
 
     /// Stores the decision for a rollback, so that a later invocation goes on with it and does not apply the plan again.
@@ -234,7 +240,7 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
         error: Error,
-        scope: RollbackExtent,
+        extent: RollbackExtent,
     ) -> Result<Worked> {
         let is_resumed = options.cause_of_rollback().is_some();
         self.note_rollback(options, &error).await?;
@@ -242,14 +248,16 @@ impl Engine<'_> {
             self.give_up_calls(noticed_at);
         }
 
+        // The run may have changed only the stored form of masked values (see `masked`). The rollback needs the forms
+        // that it can send, and puts the earlier ones back at its end.
         Box::pin(self.restore_plain_texts(plan)).await?;
         let respelled = self.with_respelled_values(plan);
-        let rollback = Rollback::new(self, &respelled, options.rollback_resources, scope);
+        let rollback = Rollback::new(self, &respelled, options.rollback_resources, extent);
         let rollback_error = match Box::pin(rollback.run(is_resumed)).await {
             Ok(End::Unfinished) => return Ok(Worked::Unfinished { deletes: 0 }),
             Err(rollback_error) if is_raised(&rollback_error) => return Err(rollback_error),
             // The rest of the rollback tries again what has failed, and reports it.
-            _ if scope == RollbackExtent::Restore => return Ok(Worked::Restored(error)),
+            _ if extent == RollbackExtent::Restore => return Ok(Worked::Restored(error)),
             end => end.err(),
         };
         Box::pin(self.restore_stored_forms(plan)).await?;
@@ -272,6 +280,7 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         self.log.plan(plan.applies.iter().map(|step| (step.id.clone(), step)));
+        // For each step, the steps that it has to wait for, in the order of `plan.applies`.
         let needs_by_step = stack_plan::early_needs(&plan.applies, |address| tree.depends_on(address));
 
         // Unless the run waits for everything, some resources may still be stabilizing when it ends.
@@ -311,12 +320,12 @@ impl Engine<'_> {
             }
 
             let end = deploy.apply(step).await?;
-            offers.after(step, end).await?;
+            offers.after_step(step, end).await?;
             Ok(end)
         };
         let steps =
             plan.applies.iter().zip(needs_by_step).map(|(step, needs)| (step.id.clone(), needs, step.weight));
-        if self.run(OtherSteps::Stop, steps, apply_step).await? == End::Unfinished {
+        if self.run_steps(OtherSteps::Stop, steps, apply_step).await? == End::Unfinished {
             return Ok(End::Unfinished);
         }
 
@@ -347,7 +356,7 @@ impl Engine<'_> {
         self.log.plan(plan.deletes.iter().map(|step| (step.id.clone(), step)));
 
         let steps = plan.deletes.iter().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
-        let end = self.run(OtherSteps::GoOn, steps, async |id| delete(plan.step(id)?).await).await?;
+        let end = self.run_steps(OtherSteps::GoOn, steps, async |id| delete(plan.step(id)?).await).await?;
         Ok(Worked::from_end(end, plan.deletes.len()))
     }
 

@@ -32,7 +32,7 @@ impl Engine<'_> {
                 &address,
                 concealed.unwrap_or_else(|| state.attributes()),
             );
-            self.change(changes).await?;
+            self.change_record(changes).await?;
         }
         Ok(())
     }
@@ -68,7 +68,7 @@ impl Engine<'_> {
             return Ok(());
         }
         state.set_attributes(attributes);
-        self.change(vec![put(address, state)]).await.map(drop)
+        self.change_record(vec![put(address, state)]).await.map(drop)
     }
 
     /// Records the attributes of a custom resource as the plan has reconstructed them.
@@ -78,7 +78,7 @@ impl Engine<'_> {
 
         if let Some(attributes) = self.host.conceal_attributes(&state, &restored).await? {
             state.set_own_attributes(attributes);
-            self.change(vec![put(address, state)]).await?;
+            self.change_record(vec![put(address, state)]).await?;
         }
         Ok(())
     }

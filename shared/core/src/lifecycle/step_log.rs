@@ -60,6 +60,7 @@ impl StepLog {
         let started = self.running.borrow_mut().remove(id).unwrap_or(now);
         let planned = self.planned.borrow().get(id).cloned();
 
+        // A deleted or retained resource has left the record, so only the plan knows its type and its physical id.
         let state = if matches!(did, Some(Work::Delete | Work::Retain)) {
             None
         } else {
@@ -118,6 +119,7 @@ impl StepLog {
         self.schedule.borrow_mut().had_nothing_to_do(address);
     }
 
+    /// Adds a warning to those of a resource, unless it is there already.
     pub(super) fn warn(&self, address: &ResourceAddress, warning: String) {
         let mut warnings = self.warnings.borrow_mut();
         match warnings.get_mut(address) {

@@ -1,7 +1,7 @@
 //! Runs steps concurrently, in the order of their dependencies, until all have ended or the invocation runs out of
 //! time.
 //!
-//! Apply, clean-up, rollback and recovery all use [`Engine::run`]. Each passes its steps and a function that carries
+//! Apply, clean-up, rollback and recovery all use [`Engine::run_steps`]. Each passes its steps and a function that carries
 //! out one step.
 
 use futures::StreamExt as _;
@@ -35,10 +35,12 @@ pub(crate) enum StepEnd {
     Postponed,
     /// There was nothing to do.
     Unchanged,
+    /// The step has done this work.
     Did(Work),
 }
 
 impl StepEnd {
+    /// Reduces the result to whether a later invocation has to continue the step.
     pub fn end(self) -> End {
         if self == Self::Unfinished { End::Unfinished } else { End::Done }
     }
@@ -76,7 +78,7 @@ impl Engine<'_> {
     /// Runs `work` for each step as soon as its dependencies are done or usable, for at most [`MOST_STEPS`] at a time.
     /// Each of the `steps` is an id, its dependencies and its weight in the schedule. Near the time limit, no new step
     /// starts. `others` says what the other steps do after a failure.
-    pub(super) async fn run<N: Into<Needs>>(
+    pub(super) async fn run_steps<N: Into<Needs>>(
         &self,
         others: OtherSteps,
         steps: impl IntoIterator<Item = (ResourceAddress, N, u64)>,
@@ -89,6 +91,7 @@ impl Engine<'_> {
         let schedule = &self.log.schedule;
         schedule.replace(Schedule::new(steps));
 
+        // The log may list failures of an earlier phase of this invocation.
         let failed_earlier = self.log.failed.borrow().len();
         let mut running = FuturesUnordered::new();
         let mut results = StepResults::default();

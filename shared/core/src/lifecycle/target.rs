@@ -26,13 +26,14 @@ use crate::state::{Change, ProvisionedBy, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::value::{Node, Reason};
 
+/// The desired state of one resource.
 #[derive(Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct Target<'a> {
     /// For a resource of a nested stack, this begins with the path of that stack.
     pub address: &'a ResourceAddress,
     /// The provider that the resource's type alone suggests. A single call may use another one.
-    pub by_type: ProviderKind,
+    pub provider_of_type: ProviderKind,
     pub schema: Cow<'static, TypeSchema>,
     /// The desired properties as the record stores them, with dynamic references instead of secrets. They include the
     /// tags of the stack, but not the name and the tags that cdkd adds to a create.
@@ -71,6 +72,7 @@ pub(super) fn with_placeholders(node: &Node) -> Result<(Value, SecretPlaceholder
     SecretPlaceholders::substitute(node).map_err(|reason| not_known(&reason))
 }
 
+/// Returns the error for a value that should be known by the time of its step.
 pub(super) fn not_known(reason: &Reason) -> Error {
     Error::new(
         Code::InternalError,
@@ -81,14 +83,14 @@ pub(super) fn not_known(reason: &Reason) -> Error {
 impl<'a> Target<'a> {
     /// Returns the target that brings a resource back to a recorded state.
     pub fn from_state(address: &'a ResourceAddress, state: &'a ResourceState) -> Result<Self> {
-        let by_type = choose(Subject::Type(state.type_name()));
+        let provider_of_type = choose(Subject::Type(state.type_name()));
         let schema = schema_of(state.type_name())?;
         let (mut body, placeholders) = with_placeholders(&state.lifted())?;
         schema::coerce(&schema, &mut body);
 
         Ok(Self {
             address,
-            by_type,
+            provider_of_type,
             schema,
             desired: state.properties().clone(),
             body,
@@ -98,6 +100,7 @@ impl<'a> Target<'a> {
             update_replace_policy: state.update_replace_policy(),
             // The rollback may have changed roles and policies back just before, and services learn of that late.
             has_new_permissions: true,
+            // The number of steps that wait for permissions is not known here, so the largest one is assumed.
             permission_interval: permission_interval(usize::MAX),
             has_new_dependencies: false,
             new_ids: Vec::new(),
@@ -120,13 +123,13 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the desired properties as a tree in which the secrets are marked.
-    pub fn node(&self) -> Node {
+    pub fn desired_node(&self) -> Node {
         self.placeholders.node(&self.body)
     }
 
     /// Returns the properties of a resource state, as they are compared with the desired ones.
-    pub fn before(&self, state: &ResourceState) -> Value {
-        stack_plan::comparable(state, &self.node()).into_owned()
+    pub fn comparable_properties(&self, state: &ResourceState) -> Value {
+        stack_plan::comparable(state, &self.desired_node()).into_owned()
     }
 
     /// Decides what has to be done with a resource on record.
@@ -134,7 +137,7 @@ impl<'a> Target<'a> {
         let type_name = self.type_name();
         let desired = &self.desired;
         let provider = choose(Subject::Planned { type_name, properties: desired, state: Some(state) });
-        PropertyChange { provider, schema: &self.schema, before: &self.before(state), desired }
+        PropertyChange { provider, schema: &self.schema, before: &self.comparable_properties(state), desired }
             .required_for(state)
     }
 
@@ -152,11 +155,12 @@ impl<'a> Target<'a> {
     }
 
     /// Returns a resource state with the dependencies and policies of the target, and with its properties unchanged.
-    pub fn noted(&self, before: &ResourceState) -> ResourceState {
+    pub fn state_with_new_policies(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
+        // The template wants the resource, so it is no longer about to be moved to another stack, or to be deleted.
         state.cancel_departure();
         state.set_failed_delete(None);
-        state.change_cdkd_metadata(|own| own.undone_by.set(None));
+        state.change_cdkd_metadata(|metadata| metadata.undone_by.set(None));
         state.set_dependencies(&self.dependencies);
         state.set_deletion_policy(self.deletion_policy);
         state.set_update_replace_policy(self.update_replace_policy);
@@ -164,19 +168,24 @@ impl<'a> Target<'a> {
     }
 
     /// Returns the resource state as it will be once the resource has the desired properties.
-    pub fn after(&self, before: &ResourceState) -> ResourceState {
-        let mut state = self.noted(before);
+    pub fn state_after(&self, before: &ResourceState) -> ResourceState {
+        let mut state = self.state_with_new_policies(before);
         state.clear_deviations();
+        // A handler that has never answered an earlier update may still carry it out, so that note stays.
         if self.goes_back {
             state.keep_unanswered_update(before);
         }
 
+        // This stores the properties, with notes on which parts of them are secrets.
         state.set_marked(&self.body, &self.placeholders);
         forget_found_values(&mut state, &self.desired);
 
         if self.restores.is_none() {
+            // The flag tells these dynamic references from those that a scrub has put in the place of plain secrets.
             let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
-            state.change_cdkd_metadata(|own| own.references_are_sent.set(has_references.then_some(true)));
+            state.change_cdkd_metadata(|metadata| {
+                metadata.references_are_sent.set(has_references.then_some(true))
+            });
         }
 
         if state.provisioned_by().is_none() {
@@ -190,12 +199,12 @@ impl<'a> Target<'a> {
         }
 
         // The residue is the properties that a rollback cannot remove from the resource in AWS.
-        state.change_cdkd_metadata(|own| own.residue.set(None));
+        state.change_cdkd_metadata(|metadata| metadata.residue.set(None));
         if let Some(restored) = self.restores {
             state.set_rank(restored.rank());
             let kept = stack_plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
             if before.stack().is_none() {
-                state.change_cdkd_metadata(|own| own.residue.set_items(kept));
+                state.change_cdkd_metadata(|metadata| metadata.residue.set_items(kept));
             }
         }
         state

@@ -51,10 +51,13 @@ impl Engine<'_> {
     pub(super) async fn route_update(&self, update: &Update<'_>) -> Result<End> {
         let Update { target, state, patch, .. } = update;
         let id = target.address;
-        let before = target.before(state);
+        // This function sends a patch only if no temporary stack can follow it.
+        let has_fallback = false;
+
+        let before = target.comparable_properties(state);
         let is_unchanged = schema::changed(target.type_name(), &before, &target.desired).is_empty();
-        if is_unchanged || !self.updater(target, state, patch).can_import() {
-            return self.send_patch(update, false).await;
+        if is_unchanged || !self.provider_for_patch(target, state, patch).can_import() {
+            return self.send_patch(update, has_fallback).await;
         }
 
         let route = Route::choose(&target.schema, &before, &target.desired);
@@ -80,6 +83,8 @@ impl Engine<'_> {
             ));
         }
 
+        // The temporary stack was only the first choice. A patch makes the update too, but cannot remove every
+        // setting.
         let kept = update_route::removed_by_stack(&target.schema, &before, &target.desired).join(", ");
         if !kept.is_empty() {
             self.log.warn(
@@ -91,7 +96,7 @@ impl Engine<'_> {
                 ),
             );
         }
-        self.send_patch(update, false).await.map_err(|error| without_stack(error, &reason))
+        self.send_patch(update, has_fallback).await.map_err(|error| without_stack(error, &reason))
     }
 
     /// Sends the patch, and falls back to a temporary stack if Cloud Control refuses it in a way that CloudFormation
@@ -100,7 +105,8 @@ impl Engine<'_> {
         let has_fallback = update_route::may_be_imported(update.target.type_name());
         let take_refusal = || self.refused_patches.borrow_mut().remove(update.target.address);
 
-        // An earlier invocation may have sent the patch already.
+        // `note_refused_patch` stores a refusal when the outcome of the patch is written. One is there already if this
+        // invocation has recovered a patch that an earlier one has sent.
         let refusal = match take_refusal() {
             Some(refusal) => refusal,
             None => match (self.send_patch(update, has_fallback).await, take_refusal()) {
@@ -132,7 +138,7 @@ impl Engine<'_> {
     /// Imports the resource into a temporary stack, and updates it there.
     async fn update_in_stack(&self, update: &Update<'_>) -> Result<Attempt> {
         let Update { target, state, .. } = update;
-        if !fits_template(&target.node()) {
+        if !fits_template(&target.desired_node()) {
             return Ok(Attempt::Impossible(
                 "its template would contain a secret of the resource; pass the secret through Secrets \
                  Manager in this account and region"
@@ -158,12 +164,13 @@ impl Engine<'_> {
         };
 
         let mut after = update.after.clone();
+        // A rollback records the properties that it cannot remove again (the *residue*), and reports them at its end.
         if target.restores.is_some() {
             let kept = update_route::irremovable(&target.schema, state.properties(), &target.desired);
-            after.change_cdkd_metadata(|own| own.residue.set_items(kept));
+            after.change_cdkd_metadata(|metadata| metadata.residue.set_items(kept));
         }
         if schema::changed(target.type_name(), &before, &target.placeholders.stored(&desired)).is_empty() {
-            return self.change(vec![put(target.address, after)]).await.map(Attempt::Sent);
+            return self.change_record(vec![put(target.address, after)]).await.map(Attempt::Sent);
         }
 
         after.set_stabilizing(None);
@@ -172,6 +179,7 @@ impl Engine<'_> {
         let request = Request { identifier: Some(identifier), ..request };
         match self.call_provider(ProviderKind::TemporaryStack, request, Some(state)).await {
             Err(error) if is_failed_import(&error) => {
+                // The reason follows the error code in the message.
                 let reason = error.message().rsplit(CANNOT_IMPORT).next().unwrap_or_default();
                 Ok(Attempt::Impossible(format!("its import failed{reason}")))
             }
@@ -188,7 +196,7 @@ impl Engine<'_> {
         delete: &DeleteWithTemplate,
     ) -> Result<End> {
         let Some(live) = self.live_model(state, &self.identifier(state)).await? else {
-            return self.change(plain.then).await;
+            return self.change_record(plain.then).await;
         };
 
         let type_name = state.type_name();
@@ -243,6 +251,7 @@ impl Engine<'_> {
         found.carry_over(&mut desired, &patched);
         let mut before = found.properties;
 
+        // A value that AWS cannot lower again stays as it is in both templates.
         let mut possible = patch.clone();
         self.drop_irreversible(target, state, live, &mut possible);
         for operation in patch {

@@ -3,13 +3,17 @@
 //! Most updates are a JSON Patch from the recorded to the desired properties. Tags and list items that others have
 //! added in AWS are kept. Custom resources get all properties instead, and some changes, such as several new indexes of
 //! a table, take several patches.
+//!
+//! A patch goes through `send_patches`, `update_once`, `route_update` (which may choose CloudFormation instead) and
+//! `send_patch`. Throughout, `state` is the resource on record, `target` is its desired state, and `after` is the state
+//! that goes on record if the update succeeds.
 
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::create::superseded;
-use super::engine::{Engine, finish};
+use super::create::schedule_delete_of_old;
+use super::engine::{Engine, return_if_unfinished};
 use super::rollback::found_values::restore_found_values;
 use super::target::{Target, with_placeholders};
 use super::temporary_stack::Update;
@@ -32,7 +36,7 @@ impl Target<'_> {
     /// Returns the rule for intermediate states, if a property changes that may need several updates.
     fn intermediate_state_rule(&self, state: &ResourceState) -> Option<IntermediateState> {
         let rule = facts(self.type_name()).update.intermediate_state?;
-        schema::changed(self.type_name(), &self.before(state), &self.desired)
+        schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired)
             .iter()
             .any(|name| name == rule.property)
             .then_some(rule)
@@ -40,8 +44,10 @@ impl Target<'_> {
 
     /// Returns the patch for a resource on record, with placeholders for secrets.
     pub(super) fn patch(&self, state: &ResourceState) -> Vec<Value> {
-        let mut patch = stack_plan::patch(&self.schema, &self.before(state), &self.desired);
-        stack_plan::refresh_secrets(&self.schema, &self.node(), &mut patch);
+        let mut patch = stack_plan::patch(&self.schema, &self.comparable_properties(state), &self.desired);
+        stack_plan::refresh_secrets(&self.schema, &self.desired_node(), &mut patch);
+        // The patch was computed from the stored form. The values to send come from `body`, which has the
+        // placeholders.
         for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
             let name = schema::patched(operation).unwrap_or_default();
             if let Some(value) = self.body.get(&name) {
@@ -57,7 +63,7 @@ impl Target<'_> {
     /// Drops operations that only repeat an unchanged property with a secret that nobody but the handler of a custom resource
     /// knows. The resource has it already (requirement S18).
     fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
-        let changed = schema::changed(self.type_name(), &self.before(state), &self.desired);
+        let changed = schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired);
         let is_of_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
         patch.retain(|operation| {
             let value = self.placeholders.node(&operation["value"]);
@@ -84,20 +90,24 @@ fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
 impl Engine<'_> {
     /// Brings a resource on record to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
-        finish!(Box::pin(self.wait_for_earlier_changes(target, state)).await?);
-        finish!(Box::pin(self.take_out_for_update(target, state)).await?);
-        let outside = Box::pin(self.outside_of_stack(state, Operation::Update)).await?;
+        return_if_unfinished!(Box::pin(self.wait_for_earlier_changes(target, state)).await?);
+        // A resource that has stayed in an adopted CloudFormation stack may have to leave that stack, or has left it
+        // already.
+        return_if_unfinished!(Box::pin(self.take_out_for_update(target, state)).await?);
+        let outside = Box::pin(self.state_if_stack_has_lost_it(state, Operation::Update)).await?;
         if let Some(state) = &outside {
-            finish!(self.change(vec![put(target.address, state.clone())]).await?);
+            return_if_unfinished!(self.change_record(vec![put(target.address, state.clone())]).await?);
         }
 
         let state = outside.as_ref().unwrap_or(state);
-        if target.by_type.has_parts() {
+        // The four cases are a resource of several parts (`AWS::IAM::Policy`), a custom resource, a setting that
+        // several logical ids share (a bucket policy), and any other resource.
+        if target.provider_of_type.has_parts() {
             Box::pin(self.write_parts(target, state, Vec::new())).await
-        } else if target.by_type.takes_all_properties() {
+        } else if target.provider_of_type.takes_all_properties() {
             self.update_custom(target, state).await
         } else if let Some(shared) = self.shared_attachment(target, state) {
-            Box::pin(self.write_whole(target, state, &shared, Vec::new())).await
+            Box::pin(self.write_shared_attachment(target, state, &shared, Vec::new())).await
         } else {
             Box::pin(self.send_patches(target, state)).await
         }
@@ -109,21 +119,22 @@ impl Engine<'_> {
         let mut state = self.note_found_values(target, state).await?;
 
         while let Some(rule) = target.intermediate_state_rule(&state) {
-            finish!(self.wait_for_indexes(target, &state).await);
+            return_if_unfinished!(self.wait_for_indexes(target, &state).await);
             let Some(next) = self.intermediate_target(target, &state, rule).await? else { break };
 
-            finish!(self.update_once(&next, &state).await?);
+            return_if_unfinished!(self.update_once(&next, &state).await?);
             state = self.resource(target.address).unwrap_or(state);
         }
         self.update_once(target, &state).await
     }
 
+    /// Waits until a table has finished the changes of its indexes.
     async fn wait_for_indexes(&self, target: &Target<'_>, state: &ResourceState) -> End {
         let service = self.host.provider(ProviderKind::Service);
         let table = self.identifier(state);
 
         while service.has_changing_indexes(&table, &target.desired).await {
-            self.interrupt.cut_short(self.pause(INDEX_POLL, false)).await;
+            self.interrupt.cut_short(self.pause(INDEX_POLL)).await;
             if self.is_out_of_time() || self.interrupt.has_come() {
                 return End::Unfinished;
             }
@@ -146,6 +157,7 @@ impl Engine<'_> {
         Ok((!next.patch(state).is_empty()).then_some(next))
     }
 
+    /// Builds the request for a patch. `then` are the changes of the record if the call succeeds.
     fn patch_request(
         &self,
         target: &Target<'_>,
@@ -164,7 +176,7 @@ impl Engine<'_> {
     }
 
     /// Returns the provider that applies a patch.
-    pub(super) fn updater(
+    pub(super) fn provider_for_patch(
         &self,
         target: &Target<'_>,
         state: &ResourceState,
@@ -173,11 +185,14 @@ impl Engine<'_> {
         self.provider_for(&self.patch_request(target, state, patch, &[]), Some(state))
     }
 
+    /// Brings a resource to the target with a single update.
     async fn update_once(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
+        // What is sent differs from the target if a list has items that other logical ids share, as the policies of a
+        // role.
         let mut sent = target.clone();
-        let mut after = target.after(state);
+        let mut after = target.state_after(state);
         let mut state = state.clone();
-        self.share_embedded(&mut sent, &mut state, &mut after).await?;
+        self.merge_shared_items(&mut sent, &mut state, &mut after).await?;
 
         let patch = sent.patch(&state);
         Box::pin(self.route_update(&Update { target: &sent, state: &state, after, patch })).await
@@ -189,7 +204,7 @@ impl Engine<'_> {
         let mut patch = update.patch.clone();
         let mut after = update.after.clone();
 
-        let provider = self.updater(target, state, &patch);
+        let provider = self.provider_for_patch(target, state, &patch);
         if provider.patches_live_model()
             && needs_model(target, &patch)
             && let Some(live) = self.live_model(state, &self.identifier(state)).await?
@@ -197,7 +212,7 @@ impl Engine<'_> {
             self.fit_to_model(target, state, &live, &mut patch)?;
         }
         if patch.is_empty() {
-            return self.change(vec![put(target.address, after)]).await;
+            return self.change_record(vec![put(target.address, after)]).await;
         }
 
         // The call waits until AWS has finished the resource.
@@ -276,22 +291,24 @@ impl Engine<'_> {
         });
     }
 
+    /// Updates a custom resource by calling its handler, directly or through CloudFormation.
     async fn update_custom(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
-        let after = target.after(state);
+        let after = target.state_after(state);
         // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another physical id,
         // and then delete the resource that is still in use.
         let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
-        let changed = schema::changed(target.type_name(), &target.before(state), &target.desired);
+        let changed =
+            schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
         // If the resource has stayed in a CloudFormation stack, that stack's template is updated even then. Otherwise
         // CloudFormation would call the handler when the stack is released to it.
         if changed.is_empty() || changed.iter().all(is_of_request) && state.stack().is_none() {
-            return self.change(vec![put(target.address, after)]).await;
+            return self.change_record(vec![put(target.address, after)]).await;
         }
 
         // If the handler returns another physical id, the clean-up deletes the old resource.
         let mut old = state.clone();
         old.leave_stack();
-        let later = superseded(target, &old);
+        let later = schedule_delete_of_old(target, &old);
         if state.stack().is_none() {
             return self.ask_handler(target, Some(state), after, vec![later]).await;
         }
@@ -308,7 +325,7 @@ impl Engine<'_> {
     /// Waits until all of AWS knows the roles and policies that this run has changed.
     pub(super) async fn wait_for_permissions(&self) {
         let visible_at = self.permissions_changed.get() + self.settings.permission_delay;
-        self.pause(visible_at.since(self.host.now()), false).await;
+        self.pause(visible_at.since(self.host.now())).await;
     }
 
     /// Asks the handler of a custom resource to create it, or to update it if there is a resource state `before`.
@@ -329,7 +346,7 @@ impl Engine<'_> {
             Some(before) => Some(self.host.readable(custom::written(&before.last_sent())).await?),
             None => None,
         };
-        let (body, placeholders) = with_placeholders(&custom::body(&target.node(), old.as_ref()))?;
+        let (body, placeholders) = with_placeholders(&custom::body(&target.desired_node(), old.as_ref()))?;
 
         let then = [vec![put(target.address, after)], later].concat();
         let operation = if before.is_some() { Operation::Update } else { Operation::Create };

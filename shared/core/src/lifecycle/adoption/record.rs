@@ -57,6 +57,7 @@ impl<'a> Adoption<'a> {
             return None;
         }
 
+        // These texts are public anyway, so an attribute that only repeats one of them is no secret.
         let mut visible = KnownTexts::default();
         visible.add_all(&json!([stack_id, self.stack.resources, state.properties(), true, false]));
         let stacks = [stack_id, self.stack.stack_id.as_str()].into();
@@ -67,6 +68,7 @@ impl<'a> Adoption<'a> {
     /// stores.
     fn address(self, resource: &ResourceAddress) -> String {
         let (path, logical_id) = resource.parts();
+        // A stack id ends in `stack/<name>/<uuid>`.
         let stack = self.stack.stack_id_at(&path).split('/').nth(1).unwrap_or_default();
         Address { stack, logical_id: &logical_id }.to_string()
     }
@@ -84,7 +86,7 @@ impl Engine<'_> {
     ) -> Result<StepEnd> {
         // The record keeps CloudFormation's physical id, even if Cloud Control uses another identifier.
         let physical_id = step.existing_id()?;
-        let mut state = target.after(&ResourceState::new(target.type_name(), physical_id));
+        let mut state = target.state_after(&ResourceState::new(target.type_name(), physical_id));
 
         let is_already_recorded = self.resource(target.address).is_some_and(|recorded| {
             recorded.has_same_id(&state) && recorded.properties() == state.properties()
@@ -115,7 +117,7 @@ impl Engine<'_> {
         } else if step.provisioner.has_parts() {
             self.import_parts(step, target, &mut state).await?;
         }
-        Ok(self.change(vec![put(target.address, state)]).await?.did(Work::Adopt))
+        Ok(self.change_record(vec![put(target.address, state)]).await?.did(Work::Adopt))
     }
 
     /// Records the properties in which an imported resource (`model`) differs from the template, and warns that the
@@ -123,6 +125,7 @@ impl Engine<'_> {
     fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) -> Result<()> {
         let id = target.address;
         let wanted = deployed(state);
+        // A difference in the billing mode concerns two properties: the mode and the capacity.
         let on_demand = OnDemand::find(target.type_name(), &wanted, model);
 
         let mut names = unconfirmed_properties(&target.schema, &wanted, model);
@@ -134,6 +137,7 @@ impl Engine<'_> {
             return Ok(());
         }
 
+        // The property, if any, whose difference only a replacement can remove.
         let fixed =
             facts(target.type_name()).update.replaced_because.and_then(|because| because(model, &wanted));
         if let Some(fixed) = fixed.filter(|fixed| names.iter().any(|name| name == fixed)) {
@@ -236,11 +240,13 @@ impl Engine<'_> {
 
         // CloudFormation passes a dynamic reference in the template to the handler unresolved, but resolves one in a
         // parameter.
-        let lifted = state.lifted();
+        let properties = state.lifted();
+        // So each secret of a property has to stand in its template as a reference. Secrets in cdkd's own attribute
+        // stores (`is_kept`) are exempt.
         let has_same_references =
             resource.properties.as_object().into_iter().flatten().all(|(name, expression)| {
                 let secrets =
-                    lifted.pointer(&format!("/{name}")).map(|value| value.secrets()).unwrap_or_default();
+                    properties.pointer(&format!("/{name}")).map(|value| value.secrets()).unwrap_or_default();
                 secrets.iter().filter(|secret| !is_kept(secret)).count()
                     <= expression.to_string().matches(HEAD).count()
             });
@@ -249,7 +255,7 @@ impl Engine<'_> {
         let record = self.record();
         let can_remain = has_same_references
             && Address::parse(&stack_address).is_some_and(|stack_address| {
-                handler_properties(&lifted, stack_address.stack, &record).is_some()
+                handler_properties(&properties, stack_address.stack, &record).is_some()
             });
         if !can_remain {
             let warning = format!(
@@ -303,6 +309,7 @@ impl Engine<'_> {
         attributes.extend(state.attributes());
         state.set_response_data(attributes);
 
+        // CDK's `CfnJson` only returns its property `Value`, parsed as JSON. So cdkd can compute the attribute.
         if state.type_name() == CFN_JSON {
             let parsed = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
             state.set_attributes(Map::from_iter([(
@@ -320,6 +327,7 @@ impl Engine<'_> {
         for key in hidden_keys(state) {
             let text = pieces(&key);
             let revealed = self.read_new_secret(|| self.host.reveal(&text)).await?;
+            // The key is replaced in the JSON text. The quotes and the colon make it match only as a key.
             let [key, revealed] = [key, revealed].map(|text| format!("{}:", Value::from(text)));
 
             let attributes = Value::from(state.attributes()).to_string().replace(&key, &revealed);

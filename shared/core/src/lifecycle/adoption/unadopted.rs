@@ -5,8 +5,12 @@
 //! The stack no longer has the resource, because somebody has deleted the stack (which retains its resources), or
 //! because CloudFormation has failed to delete the resource. Or a custom resource needs a change that CloudFormation
 //! cannot make, and has to leave the stack.
+//!
+//! An [`Address`] names the CloudFormation stack and the logical id of such a resource. A read with the address as
+//! identifier says whether that stack still has the resource. To `retain` the resource takes it out of the stack
+//! without deleting it.
 
-use crate::lifecycle::engine::{Engine, finish};
+use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::target::Target;
 use crate::protocol::recorded::put;
 
@@ -32,7 +36,7 @@ impl Engine<'_> {
     /// # Errors
     ///
     /// Returns `ProvisioningFailed` if only CloudFormation can carry out the `operation`.
-    pub(crate) async fn outside_of_stack(
+    pub(crate) async fn state_if_stack_has_lost_it(
         &self,
         state: &ResourceState,
         operation: Operation,
@@ -66,7 +70,7 @@ impl Engine<'_> {
 
         let why = if state.properties()["ServiceToken"] != target.desired["ServiceToken"] {
             "its `ServiceToken` changes"
-        } else if handler_properties(&target.node(), address.stack, &self.record()).is_none() {
+        } else if handler_properties(&target.desired_node(), address.stack, &self.record()).is_none() {
             "its properties contain a secret"
         } else if state.attributes().values().any(|value| value == MASK) {
             "it has an attribute that CloudFormation cannot return"
@@ -94,10 +98,10 @@ impl Engine<'_> {
         };
         let Some(mut current) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
 
-        finish!(self.take_out_of_stack(&current).await?);
+        return_if_unfinished!(self.take_out_of_stack(&current).await?);
         self.warn_of_leaving(id, "its replacement is undone");
         current.leave_stack();
-        self.change(vec![put(id, current)]).await
+        self.change_record(vec![put(id, current)]).await
     }
 
     fn warn_of_leaving(&self, id: &ResourceAddress, why: &str) {
@@ -152,6 +156,7 @@ fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
     is_needed(type_name, state.properties()) && !has_own_delete && type_name != WAIT_CONDITION
 }
 
+/// Returns the error for a resource that only CloudFormation can change, and that has left its stack.
 fn out_of_reach(key: &RecordKey, Address { stack, logical_id }: Address<'_>, state: &ResourceState) -> Error {
     let message = format!(
         "cdkd cannot change or delete `{}`. It manages this resource through the CloudFormation stack \

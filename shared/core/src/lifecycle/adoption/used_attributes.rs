@@ -65,8 +65,11 @@ impl Deploy<'_> {
                 used_in_names.extend(unknowns(&names_in(&step.type_name, &properties.into_preview())));
             }
         }
+        // The outputs are evaluated only so that the listener sees the attributes that they read.
         let _outputs = self.tree.outputs(&address.parts().0, sources());
 
+        // The earlier attributes and the new properties decide which attributes are secrets. A new resource has no
+        // physical id yet.
         let mut state =
             self.engine.resource(address).unwrap_or_else(|| ResourceState::new(&step.type_name, ""));
         state.set_properties(step.desired.clone());

@@ -16,7 +16,7 @@ use super::offers::Offers;
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::lifecycle::apply::Deploy;
-use crate::lifecycle::engine::{Engine, finish};
+use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::phases::DeployOptions;
 use crate::lifecycle::steps::StepEnd;
 use crate::protocol::call::End;
@@ -66,7 +66,7 @@ impl Engine<'_> {
         self.log.plan(steps().map(|step| (step.id.clone(), step)));
 
         let deploy = Deploy::new(self, tree, plan, options)?;
-        finish!(self.wait_for_imports(&plan.imports).await?);
+        return_if_unfinished!(self.wait_for_imports(&plan.imports).await?);
         let offers = Offers::begin(&deploy).await?;
 
         let create = async |address: &ResourceAddress| {
@@ -76,7 +76,7 @@ impl Engine<'_> {
             }
 
             match deploy.apply(step).await {
-                Ok(end) => offers.after(step, end).await.map(|()| end),
+                Ok(end) => offers.after_step(step, end).await.map(|()| end),
                 Err(error) if is_raised(&error) => Err(error),
                 Err(error) => {
                     self.note_early_failure(address, &error);
@@ -87,10 +87,12 @@ impl Engine<'_> {
 
         // Nothing builds on an unfinished resource here, because its create may fail and be repeated.
         let schedule = steps().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
-        let end = self.run(OtherSteps::GoOn, schedule, create).await?;
+        let end = self.run_steps(OtherSteps::GoOn, schedule, create).await?;
+        // Unless the time is up, the early phase is over, and the stack's turn does whatever is left.
         Ok(if self.is_out_of_time() { end } else { End::Done })
     }
 
+    /// Warns that an early create has failed, and will be tried again.
     pub(crate) fn note_early_failure(&self, address: &ResourceAddress, error: &Error) {
         let warning = format!(
             "to save time, cdkd tried to create `{address}` before the stacks that it depends on were \

@@ -2,7 +2,7 @@
 //! *offer*.
 //!
 //! For example, the id of a VPC is offered as soon as the VPC exists, so that another stack can [create its resources
-//! early](crate::run::early). The deploy calls [`Offers::begin`] once, and [`Offers::after`] after each step.
+//! early](crate::run::early). The deploy calls [`Offers::begin`] once, and [`Offers::after_step`] after each step.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +46,7 @@ impl<'d> Offers<'d> {
 
         let root = deploy.tree.stack(&StackPath::ROOT)?;
         let references = root.template.output_references(&root.conditions);
+        // `key` is the name of an output or of an export, so an exported output has two entries.
         for (key, entry) in outputs_without_values(deploy.tree, &StackPath::ROOT)?.entries {
             if !wanted.contains(&key) {
                 continue;
@@ -65,7 +66,7 @@ impl<'d> Offers<'d> {
     }
 
     /// Offers the outputs that were waiting only for this step.
-    pub async fn after(&self, step: &Step, end: StepEnd) -> Result<()> {
+    pub async fn after_step(&self, step: &Step, end: StepEnd) -> Result<()> {
         let has_ended = matches!(end, StepEnd::Did(_) | StepEnd::Unchanged);
         // The step of a slow resource, such as a CloudFront distribution, can end while its create may still fail.
         let may_fail = self.deploy.stabilize_later.iter().any(|id| *id == step.id || id.is_inside(&step.id));
@@ -91,6 +92,7 @@ impl<'d> Offers<'d> {
             self.deploy.engine.resource(address).is_some_and(|state| state.is_unfinished())
         };
 
+        // There are early creates only if the stack has begun before its dependencies were deployed.
         let needs = if self.deploy.plan.coordination.turn_started_at.is_some() {
             step.needs.clone()
         } else {

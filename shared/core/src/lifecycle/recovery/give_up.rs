@@ -37,12 +37,14 @@ pub(crate) struct GivingUp {
 }
 
 impl GivingUp {
+    /// Whether this invocation has begun to give calls up.
     pub fn is_on(&self) -> bool {
         self.calls_until.get().is_some()
     }
 
     /// Whether this call is to be given up.
     pub fn concerns(&self, intent: &Intent, provider: ProviderKind) -> bool {
+        // `Some` is greater than `None`, so a limit that is not set applies to no call.
         let called_at = Some(intent.at);
         called_at <= self.calls_until.get()
             || provider.responds_by_callback() && called_at <= self.handlers_until.get()
@@ -62,6 +64,7 @@ enum Ending {
 }
 
 impl GivingUp {
+    /// Decides what becomes of a call that is still in progress.
     fn ending(&self, intent: &Intent, provider: ProviderKind, progress: &Progress) -> Ending {
         // A create without an identifier has to be awaited, because its resource could not be found later.
         let can_be_found = intent.operation == Operation::Create && progress.identifier.is_some();
@@ -135,6 +138,7 @@ impl Engine<'_> {
         Ok(progress)
     }
 
+    /// Warns that the handler of a custom resource has not responded, and returns a failure in place of its response.
     fn stop_waiting_for_handler(&self, intent: &Intent, progress: Progress) -> Progress {
         let address = &intent.address;
         let mut warning = format!(

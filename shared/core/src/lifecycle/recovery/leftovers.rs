@@ -3,6 +3,9 @@
 //! The first failure fails the deploy, and is recorded with the run's nonce (its unique id). If the delete fails in a
 //! later run too, a deploy only warns and keeps the leftover in the record. A destroy leaves it in AWS, and removes it
 //! from the record.
+//!
+//! A deploy calls `delete_or_postpone` for each delete, and a destroy calls `delete_or_abandon`. A leftover
+//! `needs_consent` if its delete is not tried again unless the user asks for it.
 
 use serde_json::Value;
 
@@ -50,14 +53,16 @@ impl Engine<'_> {
         let Some(leftover) = self.undeleted_resource(step, &error) else { return Err(error) };
 
         // The delete has failed for the first time, or only within this run.
-        if leftover.state.failed_delete().is_none_or(|nonce| nonce == self.settings.budget.nonce) {
+        if leftover.state.failed_delete().is_none_or(|nonce| nonce == self.nonce_of_run()) {
             self.note_failed_delete(&leftover).await?;
             return Err(error.hint(self.hint_of_leftover(&leftover)));
         }
 
+        // No later deploy could repeat the delete if the stack goes away, or if the handler of the custom resource
+        // does.
         let loses_handler =
             leftover.state.is_custom_leftover() && !plan.keeps_handler_of(&leftover.state, &self.record());
-        if self.is_leaving() || loses_handler {
+        if self.removes_whole_stack() || loses_handler {
             return self.abandon(&leftover, &error).await;
         }
 
@@ -69,10 +74,10 @@ impl Engine<'_> {
     /// Returns the remains of a failed create if their delete was refused after the plan was made. The user has not
     /// agreed to another try, so the delete must not be repeated.
     fn tainted_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
-        let leftover = self.current(&RecordedResource::to_delete(step)?)?;
+        let leftover = self.latest_entry(&RecordedResource::from_delete_step(step)?)?;
         let planned =
             plan.delete_of(&leftover.address, &leftover.state).and_then(|planned| planned.before.as_ref());
-        let is_allowed = planned.is_some_and(needs_consent) || self.is_leaving();
+        let is_allowed = planned.is_some_and(needs_consent) || self.removes_whole_stack();
 
         let is_refused = step.operation == Operation::Delete
             && leftover.taint().is_some()
@@ -81,7 +86,7 @@ impl Engine<'_> {
     }
 
     /// Carries out a step of a destroy. If the delete fails and has failed before, the resource stays in AWS.
-    pub(crate) async fn delete_or_give_up(&self, step: &Step) -> Result<StepEnd> {
+    pub(crate) async fn delete_or_abandon(&self, step: &Step) -> Result<StepEnd> {
         let error = match self.delete(step).await {
             Err(error) => error,
             end => return end,
@@ -107,7 +112,7 @@ impl Engine<'_> {
 
         let is_stateful =
             needs_consent(state) && !state.is_custom_leftover() && !physical.identity.is_attachment();
-        let is_of_earlier_run = state.failed_delete() != Some(&self.settings.budget.nonce);
+        let is_of_earlier_run = state.failed_delete() != Some(self.nonce_of_run());
         if ownership != Ownership::Own || !is_stateful || !is_of_earlier_run {
             return Ok(ownership);
         }
@@ -133,7 +138,7 @@ impl Engine<'_> {
     }
 
     /// Whether the deploy removes the whole stack, as a destroy does.
-    fn is_leaving(&self) -> bool {
+    fn removes_whole_stack(&self) -> bool {
         self.record().deploy().is_some_and(|deploy| deploy.is_dissolving)
     }
 
@@ -158,7 +163,7 @@ impl Engine<'_> {
     /// Returns the resource of a step if AWS or a handler has refused to delete it.
     pub(crate) fn undeleted_resource(&self, step: &Step, error: &Error) -> Option<RecordedResource> {
         let is_refused = error.code() == Code::ProvisioningFailed && !self.has_open_call(&step.address);
-        self.current(&RecordedResource::to_delete(step)?).filter(|_| is_refused)
+        self.latest_entry(&RecordedResource::from_delete_step(step)?).filter(|_| is_refused)
     }
 
     /// Records this run as the one in which the delete has first failed, unless an earlier run is recorded.
@@ -168,13 +173,13 @@ impl Engine<'_> {
         }
 
         let mut state = leftover.state.clone();
-        state.set_failed_delete(Some(&self.settings.budget.nonce));
-        self.change(leftover.becomes(state)).await.map(drop)
+        state.set_failed_delete(Some(self.nonce_of_run()));
+        self.change_record(leftover.becomes(state)).await.map(drop)
     }
 
     /// Tells the user what later deploys do with a leftover, and how to get rid of it.
     pub(crate) fn hint_of_leftover(&self, leftover: &RecordedResource) -> String {
-        if self.is_leaving() {
+        if self.removes_whole_stack() {
             let destroy = NextCommand::destroy([self.key()]);
             return format!(
                 "fix the cause, then repeat this deploy or run {destroy}; if the delete fails once more, \

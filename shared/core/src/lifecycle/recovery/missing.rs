@@ -64,6 +64,7 @@ impl Engine<'_> {
                 .resource_states()
                 .filter(|(_, state)| key.region == self.key().region && is_named(state))
             {
+                // The test is the same as for a retained resource: one read has to tell whether the resource exists.
                 if Earlier::Retained(state).can_be_read() && !state.is_doubtful() {
                     suspects.push(Suspect {
                         stack: root_stack_of(key),

@@ -10,7 +10,7 @@ use crate::address::ResourceAddress;
 use crate::direct_calls::Operation;
 use crate::direct_calls::rds_changes::{self, Database};
 use crate::error::{Code, Error, Result};
-use crate::lifecycle::engine::{Engine, finish};
+use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::target::Target;
 use crate::protocol::call::End;
 use crate::protocol::journal::Outcome;
@@ -49,7 +49,7 @@ impl Engine<'_> {
 
         let request_token = provider.works_unattended().then_some(progress.request_token.as_str());
         state.note_given_up_request(intent.at, request_token);
-        self.change(vec![put(&intent.address, state)]).await.map(drop)
+        self.change_record(vec![put(&intent.address, state)]).await.map(drop)
     }
 
     /// Shows in the progress that the step waits for AWS, if its call conflicts with a request that was given up.
@@ -84,12 +84,14 @@ impl Engine<'_> {
         state: &ResourceState,
     ) -> Result<End> {
         let address = target.address;
-        finish!(self.wait_for_given_up_request(address, state).await?);
+        return_if_unfinished!(self.wait_for_given_up_request(address, state).await?);
 
+        // Only the databases of RDS have pending changes.
         let Some(request) = rds_changes::request(state.type_name(), &self.identifier(state)) else {
             return Ok(End::Done);
         };
-        let changed = schema::changed(target.type_name(), &target.before(state), &target.desired);
+        let changed =
+            schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
         let follows_own_change = target.goes_back || state.given_up_at().is_some();
 
         loop {
@@ -107,13 +109,14 @@ impl Engine<'_> {
             }
 
             self.log.begin_wait_for_service(address);
-            self.interrupt.cut_short(self.pause(DATABASE_POLL, false)).await;
+            self.interrupt.cut_short(self.pause(DATABASE_POLL)).await;
             if self.is_out_of_time() {
                 return Ok(End::Unfinished);
             }
         }
     }
 
+    /// Fails a rollback, or warns in a deploy, if RDS has `pending` changes that would overwrite the update.
     fn report_pending(&self, target: &Target<'_>, pending: &[String]) -> Result<()> {
         if pending.is_empty() {
             return Ok(());

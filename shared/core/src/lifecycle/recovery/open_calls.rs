@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use crate::address::ResourceAddress;
 use crate::direct_calls::{self, Operation};
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, finish};
+use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::host::Reach;
 use crate::lifecycle::phases::Worked;
 use crate::lifecycle::steps::StepEnd;
@@ -68,26 +68,31 @@ impl Engine<'_> {
 
         Box::pin(self.repair_exposed_credentials()).await?;
         for intent in &calls {
-            self.drop_if_taken(intent).await?;
+            self.fail_create_if_taken(intent).await?;
         }
 
         let from_failed_deploys = left_by_failed_deploys(&self.record());
         let mut ids = unconfirmed(&self.record());
         ids.extend(calls.iter().map(|intent| intent.address.clone()));
+
+        // Each address is a step of its own, which waits for no other. All steps have the same weight in the schedule.
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
-        // Each address is a step of its own, which waits for no other.
-        let end = self.run(OtherSteps::Stop, steps, async |id| {
+        let end = self.run_steps(OtherSteps::Stop, steps, async |id| {
+            // If a handler has never answered an update, the record is changed so that the next deploy sends it again.
             let repeat = self.record().repeat_of_unanswered_update(id);
             if let Some(repeat) = repeat {
-                finish!(self.change(vec![repeat]).await?);
+                return_if_unfinished!(self.change_record(vec![repeat]).await?);
             }
-            finish!(self.recover_calls(id, false).await?);
+
+            // A failed call of an earlier run does not fail this run.
+            let may_fail = false;
+            return_if_unfinished!(self.recover_calls(id, may_fail).await?);
             let Some(_locked) = self.lock_and_recover(&self.identities_of(id)).await? else {
                 return Ok(StepEnd::Unfinished);
             };
 
             self.record_stabilization(id).await?;
-            self.confirm_all(id).await?;
+            self.recheck_all_doubtful(id).await?;
 
             let has_work = calls.iter().any(|intent| intent.address == id)
                 || self.resource(id).is_some_and(|state| state.is_unfinished());
@@ -102,7 +107,8 @@ impl Engine<'_> {
             Ok(self.discard_unfinished(id).await?.did(Work::Recover))
         });
 
-        Ok(Worked::from_end(end.await?, 0))
+        let planned_deletes = 0;
+        Ok(Worked::from_end(end.await?, planned_deletes))
     }
 
     /// Removes a resource from the record if AWS says that it does not exist. Otherwise the record is not written, so a
@@ -110,7 +116,7 @@ impl Engine<'_> {
     async fn forget_if_gone(&self, address: &ResourceAddress) -> Result<()> {
         let Some(state) = self.resource(address) else { return Ok(()) };
         match self.read(&state, state.type_name(), &self.identifier(&state)).await {
-            Ok(None) => self.change(RecordedResource::live(address, &state).leaves()).await.map(drop),
+            Ok(None) => self.change_record(RecordedResource::live(address, &state).leaves()).await.map(drop),
             Err(error) if is_raised(&error) => Err(error),
             _ => Ok(()),
         }
@@ -118,14 +124,14 @@ impl Engine<'_> {
 
     /// Marks an open create as failed if somebody else has created the resource in the meantime. Sending it again would
     /// overwrite theirs.
-    async fn drop_if_taken(&self, intent: &Intent) -> Result<()> {
+    async fn fail_create_if_taken(&self, intent: &Intent) -> Result<()> {
         if intent.operation != Operation::Create
             || intent.provider.is_some_and(ProviderKind::refuses_duplicates)
         {
             return Ok(());
         }
         if direct_calls::children::needs_vacancy(&intent.type_name) {
-            return self.drop_if_place_is_taken(intent).await;
+            return self.fail_create_if_child_exists(intent).await;
         }
         if !direct_calls::has_existence_check(&intent.type_name) {
             return Ok(());
@@ -156,14 +162,14 @@ impl Engine<'_> {
         };
 
         if differs || self.other_owner(&wanted.identity, Reach::EveryRecord).await?.is_some() {
-            self.drop_create(intent).await?;
+            self.fail_open_create(intent).await?;
         }
         Ok(())
     }
 
     /// Marks the open create of an API's child as failed if another stack has created an equal child. Sending it again
     /// would take that child over.
-    async fn drop_if_place_is_taken(&self, intent: &Intent) -> Result<()> {
+    async fn fail_create_if_child_exists(&self, intent: &Intent) -> Result<()> {
         let properties = Node::from_document(&intent.body)?.stored().unwrap_or_default();
         let identifier = match self.find_existing(&intent.type_name, &properties).await {
             Ok(Some(identifier)) => identifier,
@@ -176,25 +182,26 @@ impl Engine<'_> {
             ResourceIdentity::from_properties(&intent.type_name, Some(&identifier), &properties)
             && self.other_owner(&identity, Reach::EveryRecord).await?.is_some()
         {
-            self.drop_create(intent).await?;
+            self.fail_open_create(intent).await?;
         }
         Ok(())
     }
 
-    async fn drop_create(&self, intent: &Intent) -> Result<()> {
+    /// Records an open create as failed, so that it is not sent again.
+    async fn fail_open_create(&self, intent: &Intent) -> Result<()> {
         let outcome = Outcome::Failed { code: "AlreadyExists".to_owned(), message: String::new() };
         self.append(vec![Entry::Outcome { id: intent.id.clone(), outcome }]).await?;
         self.open.borrow_mut().retain(|open| open.intent.id != intent.id);
         Ok(())
     }
 
-    /// [Confirms](Self::confirm) all resources of a logical id. A failed read is only logged, because a step that needs
+    /// [Rechecks](Self::recheck_if_doubtful) all resources of a logical id. A failed read is only logged, because a step that needs
     /// the resource reads it again.
-    pub(crate) async fn confirm_all(&self, address: &ResourceAddress) -> Result<()> {
+    pub(crate) async fn recheck_all_doubtful(&self, address: &ResourceAddress) -> Result<()> {
         // A protected resource that is gone stays on record until its successor has inherited the protection.
         let can_leave = |recorded: &RecordedResource| recorded.is_pending || !recorded.state.is_protected();
         for recorded in self.resources_of(address).into_iter().filter(can_leave) {
-            match self.confirm(&recorded).await {
+            match self.recheck_if_doubtful(&recorded).await {
                 Err(error) if is_raised(&error) => return Err(error),
                 Err(error) => self.host.log_failure(address, &error),
                 Ok(_) => {}
@@ -205,7 +212,10 @@ impl Engine<'_> {
 
     /// Checks which parts of a [doubtful](crate::state::ResourceState::is_doubtful) resource still exist and
     /// belong to the stack, and takes the others off the record. Returns the remaining state.
-    pub(crate) async fn confirm(&self, recorded: &RecordedResource) -> Result<Option<ResourceState>> {
+    pub(crate) async fn recheck_if_doubtful(
+        &self,
+        recorded: &RecordedResource,
+    ) -> Result<Option<ResourceState>> {
         let mut state = recorded.state.clone();
         if !state.is_doubtful() {
             return Ok(Some(state));
@@ -229,14 +239,14 @@ impl Engine<'_> {
             }
 
             if !schema::is_expanded(state.type_name()) {
-                return self.change(recorded.leaves()).await.map(|_| None);
+                return self.change_record(recorded.leaves()).await.map(|_| None);
             }
             state.remove_part(&physical.identifier, &physical.type_name);
             state.set_incomplete(true);
         }
 
         state.set_doubtful(false);
-        self.change(recorded.becomes(state.clone())).await?;
+        self.change_record(recorded.becomes(state.clone())).await?;
         Ok(Some(state))
     }
 
@@ -258,7 +268,7 @@ impl Engine<'_> {
         }
 
         state.set_stabilizing(None);
-        self.change(vec![put(address, state)]).await.map(drop)
+        self.change_record(vec![put(address, state)]).await.map(drop)
     }
 
     /// Deletes a resource whose create has failed after other steps were allowed to use it (requirement P30). The
@@ -271,7 +281,7 @@ impl Engine<'_> {
 
         Taint::Proven.note(&mut state);
         let remove = Change::Remove { address: address.to_owned() };
-        self.change(vec![remove, Change::Later(pending(address, &state))]).await?;
+        self.change_record(vec![remove, Change::Later(pending(address, &state))]).await?;
         if self.giving_up.is_on() {
             return Ok(End::Done);
         }

@@ -3,12 +3,16 @@
 //!
 //! It plans ordinary delete steps for new resources, for undone replacements, and for *tainted* resources (the remains
 //! of failed creates). Resources that the run has only imported or reused are never deleted.
+//!
+//! `delete_created` plans the steps with `plan_deletes`, and carries out each with `delete`. The id of a step is its
+//! address, except that a *pending delete* (an old resource beside the current one of its logical id) has a number
+//! added.
 
 use super::{Rollback, RollbackExtent, earlier_delete, is_reused};
 use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::graph::reachable;
-use crate::lifecycle::engine::finish;
+use crate::lifecycle::engine::return_if_unfinished;
 use crate::lifecycle::phases::Worked;
 use crate::lifecycle::special_types::stages::served_stage;
 use crate::lifecycle::steps::StepEnd;
@@ -28,8 +32,8 @@ impl Rollback<'_> {
     /// Deletes or retains the resources that the run has created. If a resource could not be restored, its dependencies
     /// stay.
     pub(super) async fn delete_created(&self) -> Result<End> {
-        let mut deletes = self.deletes()?;
-        if self.scope == RollbackExtent::WithoutDeletes
+        let mut deletes = self.plan_deletes()?;
+        if self.extent == RollbackExtent::WithoutDeletes
             && deletes.iter().any(|step| step.operation == Operation::Delete)
         {
             let message = "the rollback did not delete the resources that the deploy added to this stack. A later \
@@ -70,7 +74,9 @@ impl Rollback<'_> {
     }
 
     /// Plans the steps for the new resources, for the replacements, and for what failed creates have left.
-    fn deletes(&self) -> Result<Vec<Step>> {
+    fn plan_deletes(&self) -> Result<Vec<Step>> {
+        // A temporary record with only what the run has added. Planning the delete of everything in it gives the right
+        // order.
         let mut created = Record::new(&self.plan.key);
         for step in &self.plan.applies {
             // The step's dependencies order the deletes, because they include what a handler needs indirectly. A nested
@@ -94,7 +100,8 @@ impl Rollback<'_> {
             }
         }
 
-        let mut deletes = stack_plan::deletes(&self.plan.key, &created, |_| false)?;
+        let nothing_is_wanted = |_: &ResourceAddress| false;
+        let mut deletes = stack_plan::deletes(&self.plan.key, &created, nothing_is_wanted)?;
         for step in &mut deletes {
             let is_deleted = match &step.before {
                 Some(state) if step.id != step.address => stack_plan::is_deleted(state),
@@ -135,6 +142,7 @@ impl Rollback<'_> {
         Err(error.hint(self.engine.hint_of_leftover(&leftover)))
     }
 
+    /// Deletes or retains the resource of a step, depending on how the run has got it.
     async fn try_delete(&self, step: &Step) -> Result<StepEnd> {
         let engine = self.engine;
         let id = &step.address;
@@ -144,7 +152,7 @@ impl Rollback<'_> {
             return Ok(StepEnd::Unfinished);
         };
         let Some(mut recorded) =
-            RecordedResource::to_delete(step).and_then(|planned| engine.current(&planned))
+            RecordedResource::from_delete_step(step).and_then(|planned| engine.latest_entry(&planned))
         else {
             return Ok(StepEnd::Unchanged);
         };
@@ -170,7 +178,7 @@ impl Rollback<'_> {
         // because it may have received data by now. A later deploy reuses it.
         if !holds_data(&step.type_name) {
             recorded.state.change_cdkd_metadata(|fields| fields.remnant.set(Some(Taint::Proven)));
-            engine.change(recorded.becomes(recorded.state.clone())).await?;
+            engine.change_record(recorded.becomes(recorded.state.clone())).await?;
         }
         engine.dispose(&recorded, stack_plan::policy_of(&recorded.state)).await
     }
@@ -187,19 +195,19 @@ impl Rollback<'_> {
         if self.plan.step(address)?.operation == Operation::Adopt {
             // The run has only imported the resource. All that it has created is the store of the secret attributes.
             self.engine.delete_attribute_store(state).await?;
-            return Ok(self.engine.change(recorded.leaves()).await?.did(Work::Retain));
+            return Ok(self.engine.change_record(recorded.leaves()).await?.did(Work::Retain));
         }
 
         // The run has reused a resource that was waiting for its delete. The resource becomes a pending delete again.
         if let Some(earlier) = earlier_delete(self.plan, address, state) {
-            return self.roll_back_revival(address, earlier, recorded.leaves()).await;
+            return self.roll_back_reuse(address, earlier, recorded.leaves()).await;
         }
 
         // The run has reused a resource that an earlier deploy had retained. It leaves the record again, and stays in
         // AWS.
         if is_reused(self.plan, address, state) {
-            finish!(self.restore_retained(address).await?);
-            return Ok(self.engine.change(recorded.leaves()).await?.did(Work::Retain));
+            return_if_unfinished!(self.restore_retained(address).await?);
+            return Ok(self.engine.change_record(recorded.leaves()).await?.did(Work::Retain));
         }
 
         if self.engine.has_resources_inside(address) {
@@ -220,7 +228,7 @@ impl Rollback<'_> {
         // The create of an API deployment has pointed a stage at it. The stage goes back to a deployment that stays, and this one
         // leaves the record, because no update could give it the stage again.
         if is_retained && served_stage(state).is_some() {
-            finish!(Box::pin(self.engine.hand_stage_over(address, state, None)).await?);
+            return_if_unfinished!(Box::pin(self.engine.hand_stage_over(address, state, None)).await?);
             return self.engine.dispose(&recorded, DeletionPolicy::Retain).await;
         }
 
@@ -228,7 +236,7 @@ impl Rollback<'_> {
             // The resource state stays too, so that the next deploy continues with it.
             return Ok(self
                 .engine
-                .change(recorded.becomes(orphaned(address, state)))
+                .change_record(recorded.becomes(state_of_retained(address, state)))
                 .await?
                 .did(Work::Retain));
         }
@@ -252,7 +260,10 @@ impl Rollback<'_> {
 
 /// Returns the state to record for a retained resource. AWS may delete the resource together with its dependencies, so
 /// the state is marked as doubtful, and the next run reads the resource before it plans.
-pub(in crate::lifecycle) fn orphaned(address: &ResourceAddress, state: &ResourceState) -> ResourceState {
+pub(in crate::lifecycle) fn state_of_retained(
+    address: &ResourceAddress,
+    state: &ResourceState,
+) -> ResourceState {
     // The parameters of a nested stack may name anything.
     let is_built_on_others = state.depends_on().next().is_some() || address.ancestors().next().is_some();
     let can_be_read = !choose(Subject::Existing(state)).is_opaque() && state.type_name() != NESTED;

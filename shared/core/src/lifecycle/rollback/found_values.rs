@@ -41,7 +41,7 @@ impl Engine<'_> {
 
         if found != state.found_values() {
             state.set_found_values(found);
-            self.change(vec![put(target.address, state.clone())]).await?;
+            self.change_record(vec![put(target.address, state.clone())]).await?;
         }
         Ok(state)
     }
@@ -73,7 +73,8 @@ fn default_of(schema: &TypeSchema, state: &ResourceState, name: &str) -> Option<
 fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live: &Value) -> Option<Value> {
     let value = live.get(name).filter(|value| !value.to_string().contains(MASK))?;
 
-    // The update leaves all other rules alone.
+    // Of the outbound rules of a security group, only the default ones are noted. The update leaves all other rules
+    // alone.
     if is_egress(schema, name) {
         let rules: Vec<Value> =
             value.as_array()?.iter().filter(|rule| is_default_rule(rule)).cloned().collect();
@@ -124,7 +125,7 @@ mod tests {
     use super::*;
 
     /// Returns what is noted before a resource without properties gets some.
-    fn noted(type_name: &str, desired: &Value, live: &Value) -> Value {
+    fn state_with_new_policies(type_name: &str, desired: &Value, live: &Value) -> Value {
         let schema = schema::lookup(type_name).unwrap();
         let state = ResourceState::new(type_name, "id");
 

@@ -4,6 +4,9 @@
 //!
 //! `phases` calls [`Rollback::run`]. A rollback needs no template: each step of the plan has the state of its resource
 //! before the run.
+//!
+//! A *pending delete* is an old resource that the record lists beside the current one of its logical id. An error that
+//! `is_raised` ends the whole invocation. After any other error, the rollback goes on with the other resources.
 
 mod clean_up;
 mod comparison;
@@ -15,8 +18,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(super) use self::clean_up::orphaned;
-use super::engine::{Engine, finish};
+pub(super) use self::clean_up::state_of_retained;
+use super::engine::{Engine, return_if_unfinished};
 use super::steps::StepEnd;
 use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
@@ -50,7 +53,7 @@ pub(super) struct Rollback<'r> {
     plan: &'r Plan,
     /// What the run was to go back to, if it is a rollback itself.
     earlier_resources: Option<&'r RollbackResources>,
-    scope: RollbackExtent,
+    extent: RollbackExtent,
     /// The errors of rollback calls that an earlier invocation has begun. These calls are not repeated.
     failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
     /// Why resources could not be restored, by their ids.
@@ -63,7 +66,7 @@ pub(super) fn is_slow_create(step: &Step) -> bool {
 }
 
 /// Moves an ordinary failure to `errors`, because a rollback does as much as it can.
-fn collect(end: Result<End>, errors: &mut Vec<Error>) -> Result<End> {
+fn set_failure_aside(end: Result<End>, errors: &mut Vec<Error>) -> Result<End> {
     match end {
         Err(error) if !is_raised(&error) => {
             errors.push(error);
@@ -78,13 +81,13 @@ impl<'r> Rollback<'r> {
         engine: &'r Engine<'r>,
         plan: &'r Plan,
         earlier_resources: Option<&'r RollbackResources>,
-        scope: RollbackExtent,
+        extent: RollbackExtent,
     ) -> Self {
         Self {
             engine,
             plan,
             earlier_resources,
-            scope,
+            extent,
             failed_calls: RefCell::default(),
             unrestored: RefCell::default(),
         }
@@ -97,31 +100,34 @@ impl<'r> Rollback<'r> {
         engine.stop_waiting().await;
         engine.retry_deletes_while_in_use(&self.plan.applies).await?;
 
+        // The resources on record before and after the recovery of open calls. If one of them is gone later, its name
+        // is free.
         let mut seen_resources = all_recorded(&engine.record());
         let mut errors = Vec::new();
-        finish!(Box::pin(self.recover_before_restore(is_resumed)).await?);
+        return_if_unfinished!(Box::pin(self.recover_before_restore(is_resumed)).await?);
         seen_resources.extend(all_recorded(&engine.record()));
-        finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
-        if self.scope == RollbackExtent::Restore {
+        return_if_unfinished!(set_failure_aside(Box::pin(self.restore_all()).await, &mut errors)?);
+        if self.extent == RollbackExtent::Restore {
             return Error::all(errors).map(|()| End::Done);
         }
 
-        finish!(self.recover(is_resumed, is_slow_create).await?);
-        finish!(collect(Box::pin(self.delete_created()).await, &mut errors)?);
+        // The restore has not waited for slow creates, but their deletes have to.
+        return_if_unfinished!(self.recover_open_calls(is_resumed, is_slow_create).await?);
+        return_if_unfinished!(set_failure_aside(Box::pin(self.delete_created()).await, &mut errors)?);
 
         // The deletes may have freed a name that a restore needs, so both phases get a second try.
         if self.may_have_made_room(&seen_resources) {
             errors.clear();
-            finish!(collect(Box::pin(self.restore_all()).await, &mut errors)?);
-            finish!(collect(Box::pin(self.delete_created()).await, &mut errors)?);
+            return_if_unfinished!(set_failure_aside(Box::pin(self.restore_all()).await, &mut errors)?);
+            return_if_unfinished!(set_failure_aside(Box::pin(self.delete_created()).await, &mut errors)?);
         }
 
-        finish!(Box::pin(engine.write_shared_settings()).await?);
+        return_if_unfinished!(Box::pin(engine.write_shared_settings()).await?);
 
         // AWS may have deleted a retained resource together with its parent.
         if errors.is_empty() {
             for step in &self.plan.applies {
-                engine.confirm_all(&step.id).await?;
+                engine.recheck_all_doubtful(&step.id).await?;
             }
         }
         errors.extend(self.differences(&errors));
@@ -135,14 +141,15 @@ impl<'r> Rollback<'r> {
         let engine = self.engine;
         let is_awaited = |step: &Step| !is_slow_create(step);
         if !engine.giving_up.is_on() {
-            return self.recover(is_resumed, is_awaited).await;
+            return self.recover_open_calls(is_resumed, is_awaited).await;
         }
 
         let end_of_budget = engine.waits_until.get();
         let mut previous_open_calls = None;
         loop {
+            // The time budget is shortened for a moment, so that the recovery returns while calls are still open.
             engine.waits_until.set(end_of_budget.min(engine.host.now() + PATIENCE));
-            let end = self.recover(is_resumed, is_awaited).await;
+            let end = self.recover_open_calls(is_resumed, is_awaited).await;
             engine.waits_until.set(end_of_budget);
 
             let end = end?;
@@ -154,7 +161,10 @@ impl<'r> Rollback<'r> {
                 Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
             if open_calls != previous_open_calls {
                 // The restore after the last call tries again what fails here, and reports it.
-                finish!(collect(Box::pin(self.restore_idle()).await, &mut Vec::new())?);
+                return_if_unfinished!(set_failure_aside(
+                    Box::pin(self.restore_idle()).await,
+                    &mut Vec::new()
+                )?);
                 previous_open_calls = open_calls;
             }
         }
@@ -177,8 +187,9 @@ impl<'r> Rollback<'r> {
         self.unrestored.borrow().iter().any(has_collided) && seen_resources.iter().any(is_gone)
     }
 
-    /// Recovers the open calls of some steps, because these decide what there is to roll back.
-    async fn recover(&self, is_resumed: bool, is_selected: fn(&Step) -> bool) -> Result<End> {
+    /// Recovers the open calls of the selected steps, because their outcomes decide what there is to roll back. The
+    /// recoveries do not depend on each other, and all have the weight 1 in the schedule.
+    async fn recover_open_calls(&self, is_resumed: bool, is_selected: fn(&Step) -> bool) -> Result<End> {
         let engine = self.engine;
         let steps = self
             .plan
@@ -187,15 +198,15 @@ impl<'r> Rollback<'r> {
             .filter(|step| is_selected(step))
             .map(|step| (step.id.clone(), Vec::new(), 1));
 
-        let recovered = engine.run(OtherSteps::Stop, steps, async |id| {
+        let recovered = engine.run_steps(OtherSteps::Stop, steps, async |id| {
             let is_rolling_back = is_resumed && self.is_rolling_back(self.plan.step(id)?);
             match engine.recover_calls(id, is_rolling_back).await {
                 Err(error) if is_rolling_back && !is_raised(&error) => {
                     self.failed_calls.borrow_mut().insert(id.to_owned(), error);
                 }
                 end => {
-                    finish!(end?);
-                    finish!(self.confirm(id).await?);
+                    return_if_unfinished!(end?);
+                    return_if_unfinished!(self.check_doubtful_and_retained(id).await?);
                 }
             }
             Ok(StepEnd::Unchanged)
@@ -235,12 +246,12 @@ impl<'r> Rollback<'r> {
 
     /// Checks whether the resources still exist whose deletes have failed in this run, and warns of retained
     /// replacements.
-    async fn confirm(&self, address: &ResourceAddress) -> Result<End> {
+    async fn check_doubtful_and_retained(&self, address: &ResourceAddress) -> Result<End> {
         let engine = self.engine;
         let Some(_locked) = engine.lock_and_recover(&engine.identities_of(address)).await? else {
             return Ok(End::Unfinished);
         };
-        engine.confirm_all(address).await?;
+        engine.recheck_all_doubtful(address).await?;
 
         // An earlier invocation may have retained a replacement, and died before it said so.
         let before = self.plan.step(address)?.before.as_ref();
@@ -262,12 +273,12 @@ impl<'r> Rollback<'r> {
         let physical_resources = self.engine.physical_resources(&recorded.address, &recorded.state);
         physical_resources
             .iter()
-            .any(|physical| !self.engine.other_users(&physical.identity, recorded).is_empty())
+            .any(|physical| !self.engine.other_entries_for(&physical.identity, recorded).is_empty())
     }
 
     /// Returns the unique id of this run.
     fn nonce(&self) -> &str {
-        &self.engine.settings.budget.nonce
+        self.engine.nonce_of_run()
     }
 }
 

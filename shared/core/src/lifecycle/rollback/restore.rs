@@ -4,13 +4,17 @@
 //!
 //! This phase deletes only resources that stand in the way, and leaves the rest to `clean_up`. Throughout this file,
 //! `before` is a state from before the run.
+//!
+//! `restore_where` plans one [`RollbackStep`] per logical id, and `carry_out` runs each. A *pending delete* is an old
+//! resource that the record lists beside the current one. A resource is *shared* if several entries of the record stand
+//! for it.
 
-use super::clean_up::orphaned;
+use super::clean_up::state_of_retained;
 use super::{Rollback, changed_generator, earlier_delete, is_reused};
 use crate::address::ResourceAddress;
 use crate::error::Result;
 use crate::lifecycle::create::Name;
-use crate::lifecycle::engine::{affected_identities, finish};
+use crate::lifecycle::engine::{affected_identities, return_if_unfinished};
 use crate::lifecycle::special_types::stages::served_stage;
 use crate::lifecycle::steps::StepEnd;
 use crate::lifecycle::target::Target;
@@ -29,6 +33,7 @@ use crate::state::{self, Change, Record, ResourceState, Taint};
 use crate::template::DeletionPolicy;
 
 impl Rollback<'_> {
+    /// Restores all resources of the plan.
     pub(super) async fn restore_all(&self) -> Result<End> {
         self.restore_where(|_| true).await
     }
@@ -38,34 +43,37 @@ impl Rollback<'_> {
         self.restore_where(|address| self.engine.is_idle(address)).await
     }
 
+    /// Plans and runs the steps that restore the selected resources.
     async fn restore_where(&self, is_selected: impl Fn(&ResourceAddress) -> bool) -> Result<End> {
         let engine = self.engine;
         for step in self.plan.applies.iter().filter(|step| is_selected(&step.id)) {
-            finish!(Box::pin(engine.take_out_replacement(step)).await?);
+            return_if_unfinished!(Box::pin(engine.take_out_replacement(step)).await?);
         }
 
+        // The failures of an earlier pass are forgotten, because this pass tries again.
         self.unrestored.take();
         engine.to_delete.replace(
             self.plan.applies.iter().filter_map(|step| self.created_resource_to_delete(step)).collect(),
         );
 
-        let before = self.earlier_states();
+        let record_before = self.earlier_states();
         let ids: Vec<ResourceAddress> = self.plan.applies.iter().map(|step| step.id.clone()).collect();
-        let mut steps = steps::rollback_steps(&before, &engine.record(), &ids);
+        let mut steps = steps::rollback_steps(&record_before, &engine.record(), &ids);
+        // A new resource is deleted in this phase only if it overrides an earlier one.
         steps.retain(|step| match step {
             _ if !is_selected(step.logical_id()) => false,
             RollbackStep::Delete { address, state } => self.overrides_earlier(address, state),
             _ => true,
         });
 
-        let needs = steps::needs(&steps, &before, &engine.record());
+        let needs = steps::needs(&steps, &record_before, &engine.record());
         engine.log.plan(steps.iter().map(|step| (step.logical_id().to_owned(), step)));
         let schedule = needs.into_iter().map(|(id, needs)| (id, needs, 1));
-        let restored = engine.run(OtherSteps::GoOnRegardless, schedule, async |id| {
+        let restored = engine.run_steps(OtherSteps::GoOnRegardless, schedule, async |id| {
             let Some(step) = steps.iter().find(|step| step.logical_id() == id) else {
                 return Ok(StepEnd::Unchanged);
             };
-            self.carry_out(step, &before).await.inspect_err(|error| {
+            self.carry_out(step, &record_before).await.inspect_err(|error| {
                 self.unrestored.borrow_mut().insert(id.to_owned(), error.clone());
             })
         });
@@ -105,7 +113,8 @@ impl Rollback<'_> {
             && (served_stage(state).is_some() || self.is_shared(&RecordedResource::live(address, state)))
     }
 
-    async fn carry_out(&self, step: &RollbackStep, before: &Record) -> Result<StepEnd> {
+    /// Carries out one step. `record_before` has the states to which the resources go back.
+    async fn carry_out(&self, step: &RollbackStep, record_before: &Record) -> Result<StepEnd> {
         let engine = self.engine;
         let id = step.logical_id();
         // A failed call is ignored if the resource is as it was before this run. That call was only to undo a change of
@@ -115,7 +124,8 @@ impl Rollback<'_> {
         }
 
         let mut identities = engine.identities_of(id);
-        identities.extend(before.view(id).into_iter().flat_map(|state| affected_identities(id, state)));
+        identities
+            .extend(record_before.view(id).into_iter().flat_map(|state| affected_identities(id, state)));
         let Some(_locked) = engine.lock_and_recover(&identities).await? else {
             return Ok(StepEnd::Unfinished);
         };
@@ -136,10 +146,10 @@ impl Rollback<'_> {
             RollbackStep::Note { before, .. } => self.restore_state(id, before).await?.into(),
             RollbackStep::Delete { .. } | RollbackStep::Recreate { .. } => StepEnd::Unchanged,
         };
-        finish!(end.end());
+        return_if_unfinished!(end.end());
 
         // The resource existed before the run, but was deleted to make room for its replacement.
-        match before.view(id).filter(|state| !state.is_doubtful() && engine.resource(id).is_none()) {
+        match record_before.view(id).filter(|state| !state.is_doubtful() && engine.resource(id).is_none()) {
             Some(lost) => Box::pin(self.recreate(id, lost)).await,
             None => Ok(end),
         }
@@ -175,15 +185,15 @@ impl Rollback<'_> {
 
     /// Rolls back the reuse of a pending delete: the resource gets its earlier properties, and waits for its
     /// delete again.
-    pub(super) async fn roll_back_revival(
+    pub(super) async fn roll_back_reuse(
         &self,
         address: &ResourceAddress,
         earlier: &ResourceState,
         mut changes: Vec<Change>,
     ) -> Result<StepEnd> {
-        finish!(self.restore(address, earlier).await?.end());
+        return_if_unfinished!(self.restore(address, earlier).await?.end());
         changes.extend(self.engine.resource(address).map(|state| Change::Later(pending(address, &state))));
-        Ok(self.engine.change(changes).await?.did(Work::Restore))
+        Ok(self.engine.change_record(changes).await?.did(Work::Restore))
     }
 
     /// Gives a resource that the run has reused the properties with which it was retained. A shorter retention would otherwise
@@ -211,11 +221,12 @@ impl Rollback<'_> {
         before: &ResourceState,
         replacement: &ResourceState,
     ) -> Result<StepEnd> {
-        finish!(self.restore_retained(address).await?);
+        return_if_unfinished!(self.restore_retained(address).await?);
         let replacement = &self.engine.resource(address).unwrap_or_else(|| replacement.clone());
 
         let new_resource = RecordedResource::live(address, replacement);
-        let old_pending = self.engine.current(&RecordedResource::pending(address, before));
+        // The old resource normally waits as a pending delete. It is gone if it had to be deleted to make room.
+        let old_pending = self.engine.latest_entry(&RecordedResource::pending(address, before));
         let replace_policy = replacement.update_replace_policy();
         let is_gone = old_pending.is_none()
             && (before.is_doubtful()
@@ -227,17 +238,22 @@ impl Rollback<'_> {
 
         let mut changes = match &old_pending {
             // An update may have failed half way before the resource was replaced.
-            Some(old) => {
-                [old.leaves(), vec![put(address, Target::from_state(address, before)?.noted(&old.state))]]
-                    .concat()
-            }
+            Some(old) => [
+                old.leaves(),
+                vec![put(address, Target::from_state(address, before)?.state_with_new_policies(&old.state))],
+            ]
+            .concat(),
             // `recreate` creates the old resource again if it was deleted to make room.
             None if is_gone => new_resource.leaves(),
             None => vec![put(address, before.clone())],
         };
 
-        finish!(Box::pin(self.engine.hand_stage_over(address, replacement, Some(before))).await?);
+        return_if_unfinished!(
+            Box::pin(self.engine.hand_stage_over(address, replacement, Some(before))).await?
+        );
 
+        // The replacement becomes a pending delete again if it was one before the run. Otherwise it is retained, or
+        // left to the clean-up.
         let policies = [replace_policy, replacement.deletion_policy()];
         let is_retained = || {
             policies.contains(&Some(DeletionPolicy::Retain))
@@ -245,30 +261,31 @@ impl Rollback<'_> {
                 && Safeguard::RetainOnRollback.is_on()
         };
         let end = if let Some(earlier) = earlier_delete(self.plan, address, replacement) {
-            self.roll_back_revival(address, earlier, changes).await?
+            self.roll_back_reuse(address, earlier, changes).await?
         } else if is_reused(self.plan, address, replacement) || is_retained() {
             // The next deploy reuses the replacement, or reports it and removes it from the record.
-            let mut state = orphaned(address, replacement);
+            let mut state = state_of_retained(address, replacement);
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
             changes.push(Change::Later(pending(address, &state)));
             for physical in self.engine.physical_resources(address, &state).iter().filter(|_| is_gone) {
                 self.engine.warn_that_it_stays(&new_resource, physical, "its removal policy retains it");
             }
-            self.engine.change(changes).await?.did(Work::Retain)
+            self.engine.change_record(changes).await?.did(Work::Retain)
         } else {
-            self.give_up_replacement(new_resource, is_gone, changes).await?
+            self.discard_replacement(new_resource, is_gone, changes).await?
         };
-        finish!(end.end());
+        return_if_unfinished!(end.end());
 
+        // The old resource is the current one again, but a failed update may have changed it.
         if self.engine.resource(address).is_some_and(|now| steps::has_changed(before, &now)) {
-            finish!(self.restore(address, before).await?.end());
+            return_if_unfinished!(self.restore(address, before).await?.end());
         }
         Ok(end)
     }
 
     /// Makes a replacement a pending delete, and stores that together with `changes`. A shared attachment gets its
     /// earlier content back at once.
-    async fn give_up_replacement(
+    async fn discard_replacement(
         &self,
         new: RecordedResource,
         is_in_the_way: bool,
@@ -276,19 +293,20 @@ impl Rollback<'_> {
     ) -> Result<StepEnd> {
         let is_shared = self.is_shared(&new);
         let RecordedResource { address: logical_id, mut state, .. } = new;
+        // As a *tainted* resource, the replacement is deleted before the old resource is created again.
         if is_shared || is_in_the_way {
             Taint::Proven.note(&mut state);
         }
 
         let snapshot = state.update_replace_policy().filter(|policy| *policy == DeletionPolicy::Snapshot);
         state.set_deletion_policy(snapshot.or(Some(DeletionPolicy::Delete)));
-        state.change_cdkd_metadata(|own| own.undone_by.set(Some(self.nonce().to_owned())));
+        state.change_cdkd_metadata(|metadata| metadata.undone_by.set(Some(self.nonce().to_owned())));
         changes.push(Change::Later(pending(&logical_id, &state)));
-        self.engine.change(changes).await?;
+        self.engine.change_record(changes).await?;
 
         if is_shared {
             let left = RecordedResource::pending(&logical_id, &state);
-            finish!(self.engine.dispose(&left, stack_plan::policy_of(&state)).await?.end());
+            return_if_unfinished!(self.engine.dispose(&left, stack_plan::policy_of(&state)).await?.end());
         }
         Ok(StepEnd::Did(Work::Restore))
     }
@@ -299,10 +317,12 @@ impl Rollback<'_> {
         let before = &with_present_generator(before, &current);
         // The resources in a nested stack have been rolled back by now, so its outputs are what they were.
         if before.type_name() != NESTED {
-            let Some(current) = self.engine.confirm(&RecordedResource::live(address, &current)).await? else {
+            let Some(current) =
+                self.engine.recheck_if_doubtful(&RecordedResource::live(address, &current)).await?
+            else {
                 return Ok(StepEnd::Unchanged);
             };
-            finish!(self.engine.update(&Target::from_state(address, before)?, &current).await?);
+            return_if_unfinished!(self.engine.update(&Target::from_state(address, before)?, &current).await?);
         }
         self.restore_state(address, before).await?;
 
@@ -335,13 +355,13 @@ impl Rollback<'_> {
                 state.set_answered_as(&current);
             }
 
-            state.change_cdkd_metadata(|own| {
-                own.parts.clone_from(&current.cdkd_metadata().parts);
-                own.residue.clone_from(&current.cdkd_metadata().residue);
-                own.attribute_store.clone_from(&current.cdkd_metadata().attribute_store);
-                own.stack.clone_from(&current.cdkd_metadata().stack);
+            state.change_cdkd_metadata(|metadata| {
+                metadata.parts.clone_from(&current.cdkd_metadata().parts);
+                metadata.residue.clone_from(&current.cdkd_metadata().residue);
+                metadata.attribute_store.clone_from(&current.cdkd_metadata().attribute_store);
+                metadata.stack.clone_from(&current.cdkd_metadata().stack);
                 if current.failed_call().is_none() {
-                    own.attempted.clone_from(&current.cdkd_metadata().attempted);
+                    metadata.attempted.clone_from(&current.cdkd_metadata().attempted);
                 }
             });
 
@@ -350,10 +370,10 @@ impl Rollback<'_> {
                 state.set_physical_id(current.id());
             }
             if schema::is_custom(current.type_name()) && before.id() != current.id() {
-                state.change_cdkd_metadata(|own| own.undone_by.set(Some(self.nonce().to_owned())));
+                state.change_cdkd_metadata(|metadata| metadata.undone_by.set(Some(self.nonce().to_owned())));
             }
         }
-        self.engine.change(vec![put(address, state)]).await
+        self.engine.change_record(vec![put(address, state)]).await
     }
 
     /// Creates a resource again that was deleted to make room for its replacement. The replacement is deleted first.
@@ -361,12 +381,13 @@ impl Rollback<'_> {
         let engine = self.engine;
         for added in self.added_deletes(address) {
             if added.taint().is_some() && added.state.failed_delete().is_none() {
-                finish!(engine.discard(&added).await?.unwrap_or(End::Done));
+                return_if_unfinished!(engine.discard(&added).await?.unwrap_or(End::Done));
             }
         }
 
         let target = Target::from_state(address, before)?;
-        let mut state = target.after(&ResourceState::new(before.type_name(), ""));
+        let no_id_yet = "";
+        let mut state = target.state_after(&ResourceState::new(before.type_name(), no_id_yet));
         state.set_generation(before.generation());
         state.set_origin(before.origin().cloned());
 

@@ -5,13 +5,16 @@
 //! [retained](crate::stack_plan::rollback::retained), or is named by a
 //! [rollback](crate::stack_plan::rollback::resources). It is reused only if it still exists, belongs to this stack, and
 //! can be updated to fit the template.
+//!
+//! `planned_reuse`, `reusable_pending_delete` and `retained_version` each look for a [`ReusableResource`], and `reuse`
+//! puts it on record. A *mark* is a tag that cdkd sets on a create.
 
 use serde_json::Value;
 
 use crate::direct_calls::lambda_version::{equal_version, number_of};
 use crate::error::{Code, Error, Result};
 use crate::lifecycle::apply::Deploy;
-use crate::lifecycle::create::superseded;
+use crate::lifecycle::create::schedule_delete_of_old;
 use crate::lifecycle::engine::Engine;
 use crate::lifecycle::host::Reach;
 use crate::lifecycle::special_types::stages::served_stage;
@@ -54,6 +57,8 @@ impl Deploy<'_> {
         }
 
         let record = engine.record().clone();
+        // A retained resource is ruled out if it is in use already, would have to be replaced, or was changed by
+        // others.
         let earlier = match retained {
             Some(kept) if record.view(id).is_some_and(|state| state.has_same_id(kept)) => None,
             Some(kept) if matches!(target.required_change(kept), RequiredChange::Replace { .. }) => None,
@@ -72,6 +77,7 @@ impl Deploy<'_> {
                 .await?
                 .map(|state| ReusableResource { state, pending: None }),
             Earlier::Pending(pending_address, state) => {
+                // This fails if exactly this resource has moved to another stack.
                 engine.check_departures(pending_address, &|other| !other.has_same_id(state)).await?;
                 engine.find_pending(target, &RecordedResource::pending(pending_address, state)).await?
             }
@@ -139,7 +145,7 @@ impl Deploy<'_> {
             return Ok(None);
         }
 
-        let mut state = target.noted(&version);
+        let mut state = target.state_with_new_policies(&version);
         self.note_sources(target, &mut state);
         Ok(Some(ReusableResource { state, pending: None }))
     }
@@ -158,8 +164,8 @@ impl Engine<'_> {
 
         let mut changes = pending.map(|pending| pending.leaves()).unwrap_or_default();
         changes.push(put(target.address, state.clone()));
-        changes.extend(current.map(|current| superseded(target, current)));
-        self.change(changes).await?;
+        changes.extend(current.map(|current| schedule_delete_of_old(target, current)));
+        self.change_record(changes).await?;
 
         self.update(target, &state).await
     }
@@ -167,12 +173,12 @@ impl Engine<'_> {
     /// Returns a pending delete that a failed deploy has replaced, if an update can make it fit the template. It still
     /// has its data, and may have the only name that the template allows. `is_outdated` excludes resources that no
     /// update can help, such as old Lambda versions.
-    pub(crate) async fn revivable(
+    pub(crate) async fn reusable_pending_delete(
         &self,
         target: &Target<'_>,
         is_outdated: &dyn Fn(&ResourceState) -> bool,
     ) -> Result<Option<ReusableResource>> {
-        if !target.by_type.can_import() || !Safeguard::Revive.is_on() {
+        if !target.provider_of_type.can_import() || !Safeguard::Revive.is_on() {
             return Ok(None);
         }
 
@@ -231,9 +237,12 @@ impl Engine<'_> {
         target: &Target<'_>,
         pending: &RecordedResource,
     ) -> Result<Option<ReusableResource>> {
-        let Some(state) = self.confirm(pending).await? else { return Ok(None) };
+        let Some(state) = self.recheck_if_doubtful(pending).await? else { return Ok(None) };
         let live = self.read(&state, state.type_name(), &self.identifier(&state)).await?;
-        Ok(live.map(|_| ReusableResource { state: target.noted(&state), pending: Some(pending.clone()) }))
+        Ok(live.map(|_| ReusableResource {
+            state: target.state_with_new_policies(&state),
+            pending: Some(pending.clone()),
+        }))
     }
 
     /// Reads a retained resource, and returns its state, in which the properties that have changed since are marked.
@@ -244,8 +253,11 @@ impl Engine<'_> {
         retained: &ResourceState,
     ) -> Result<Option<ResourceState>> {
         let earlier = Earlier::Retained(retained);
-        let mut state =
-            if earlier.has_properties() { target.noted(retained) } else { target.after(retained) };
+        let mut state = if earlier.has_properties() {
+            target.state_with_new_policies(retained)
+        } else {
+            target.state_after(retained)
+        };
 
         if !earlier.can_be_read() {
             // The resource cannot be read, so all its parts are written again. If another stack has one of them, the

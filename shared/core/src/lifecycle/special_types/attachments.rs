@@ -5,12 +5,17 @@
 //! As with CloudFormation, AWS has the properties of the logical id that wrote last. The record gives that one the
 //! highest [rank](ResourceState::rank). When it is deleted or rolled back, the one with the next rank writes its
 //! properties again.
+//!
+//! The entry points are `write_shared_attachment` (a resource that is one attachment), `write_parts` (a resource of
+//! several attachments), `merge_shared_items` (a resource with attachments in a list) and `leave_to_other_users` (a
+//! delete). In a request, `then` are the changes of the record after a success, and `otherwise` those after a failure.
+//! A *stale* part may not have the recorded properties.
 
 use serde_json::{Value, json};
 
 use crate::direct_calls::Operation;
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, finish};
+use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::target::{Target, with_placeholders};
 use crate::name::PhysicalId;
 use crate::protocol::call::{End, Request, attributes_of_identifier};
@@ -25,7 +30,7 @@ use crate::template::DeletionPolicy;
 use crate::value::Node;
 
 /// Returns the properties that a resource state gives an attachment.
-fn content(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
+fn properties_of_attachment(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
     let (body, placeholders) = with_placeholders(&state.lifted()).ok()?;
 
     // The identity comes from the recorded properties, and the content from the body, which has placeholders for secrets.
@@ -48,19 +53,23 @@ fn last_written<'r>(
     states: impl IntoIterator<Item = &'r ResourceState>,
     identity: &ResourceIdentity,
 ) -> Option<Node> {
-    let contents = states.into_iter().filter_map(|state| Some((state.rank(), content(state, identity)?)));
+    let contents = states
+        .into_iter()
+        .filter_map(|state| Some((state.rank(), properties_of_attachment(state, identity)?)));
     contents.max_by_key(|(rank, _)| *rank).map(|(_, content)| content)
 }
 
 /// Whether the record proves that an attachment has the `wanted` properties already, so that no call is needed.
 fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted: &Node) -> bool {
+    // No sharer may be unsure of what it has written, and those with the highest rank must have the wanted properties.
     let highest = sharers.iter().map(|sharer| sharer.state.rank()).max();
     let agrees = |recorded: &RecordedResource| {
         let state = &recorded.state;
         let is_sure = recorded.taint().is_none() && !state.is_stale(&physical.identifier);
         is_sure
             && (Some(state.rank()) != highest
-                || content(state, &physical.identity).is_some_and(|content| content == *wanted))
+                || properties_of_attachment(state, &physical.identity)
+                    .is_some_and(|content| content == *wanted))
     };
     highest.is_some() && sharers.iter().all(agrees)
 }
@@ -74,19 +83,20 @@ impl Engine<'_> {
         }
         let recorded = RecordedResource::live(target.address, state);
         let wanted = Described::from_properties(target.type_name(), target.desired.clone())?;
-        (state.is_incomplete() || !self.other_users(&wanted.identity, &recorded).is_empty()).then_some(wanted)
+        (state.is_incomplete() || !self.other_entries_for(&wanted.identity, &recorded).is_empty())
+            .then_some(wanted)
     }
 
     /// Gives a state a higher rank than all others that share these attachments, so that its properties win. A rollback
     /// keeps the earlier rank.
-    fn outrank<'t>(
+    fn raise_rank<'t>(
         &self,
         target: &Target<'_>,
         state: &mut ResourceState,
         identities: impl IntoIterator<Item = &'t ResourceIdentity>,
     ) {
         let recorded = RecordedResource::live(target.address, state);
-        let others = identities.into_iter().flat_map(|identity| self.other_users(identity, &recorded));
+        let others = identities.into_iter().flat_map(|identity| self.other_entries_for(identity, &recorded));
         if let Some(highest) = others.map(|other| other.state.rank()).max()
             && target.restores.is_none()
         {
@@ -96,15 +106,15 @@ impl Engine<'_> {
 
     /// Creates or updates a resource that is a [shared](Self::shared_attachment) attachment. The changes `later` are recorded
     /// together with its state.
-    pub(crate) async fn write_whole(
+    pub(crate) async fn write_shared_attachment(
         &self,
         target: &Target<'_>,
         state: &ResourceState,
         wanted: &Described,
         later: Vec<Change>,
     ) -> Result<End> {
-        let mut after = target.after(state);
-        self.outrank(target, &mut after, [&wanted.identity]);
+        let mut after = target.state_after(state);
+        self.raise_rank(target, &mut after, [&wanted.identity]);
         let changes_for =
             |state: &ResourceState| [vec![put(target.address, state.clone())], later.clone()].concat();
 
@@ -137,17 +147,14 @@ impl Engine<'_> {
                 identifier,
             };
             let recorded = RecordedResource::live(target.address, state);
-            if let Some(end) = self.write(&recorded, Some(&after), &physical, request).await? {
+            if let Some(end) = self.update_attachment(&recorded, Some(&after), &physical, request).await? {
                 return Ok(end);
             }
         }
 
-        self.send_create(
-            target.request(Operation::Create, target.body.clone(), changes_for(&after)),
-            &[],
-            &after,
-        )
-        .await
+        let request = target.request(Operation::Create, target.body.clone(), changes_for(&after));
+        let no_new_ids = &[];
+        self.send_create(request, no_new_ids, &after).await
     }
 
     /// Creates or updates a resource that consists of several *parts*, such as an `AWS::IAM::Policy` with one inline
@@ -161,6 +168,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let id = target.address;
 
+        // The parts that the template wants, each with its key.
         let parts = schema::expand(target.type_name(), &target.desired).unwrap_or_default();
         let mut wanted: Vec<(String, PhysicalResource)> = parts
             .into_iter()
@@ -187,21 +195,23 @@ impl Engine<'_> {
         let lacks_parts = wanted.len() < part_count;
 
         // The state to record, which is updated after each part.
-        let mut working = target.after(state);
+        let mut working = target.state_after(state);
         working.set_incomplete(lacks_parts);
         working.copy_parts(state);
-        self.outrank(target, &mut working, wanted.iter().map(|(_, part)| &part.identity));
+        self.raise_rank(target, &mut working, wanted.iter().map(|(_, part)| &part.identity));
         if let Some(name) = target.desired["PolicyName"].as_str()
             && state.properties()["PolicyName"] != name
         {
             working.set_physical_id(&name.into());
         }
 
+        // An existing part needs no call if its properties and its rank stay the same.
         let existing = self.physical_resources(id, state);
         let is_current = |physical: &PhysicalResource| {
             !state.is_stale(&physical.identifier)
                 && state.rank() == working.rank()
-                && content(state, &physical.identity) == content(&working, &physical.identity)
+                && properties_of_attachment(state, &physical.identity)
+                    == properties_of_attachment(&working, &physical.identity)
         };
         let (current, outdated): (Vec<_>, Vec<_>) =
             existing.iter().partition(|physical| is_current(physical));
@@ -226,7 +236,7 @@ impl Engine<'_> {
         }
 
         if work.is_empty() {
-            return self.change([vec![put(id, working)], later].concat()).await;
+            return self.change_record([vec![put(id, working)], later].concat()).await;
         }
 
         let mut recorded = RecordedResource::live(id, state);
@@ -243,11 +253,13 @@ impl Engine<'_> {
                     otherwise: changes_for(&unsure),
                     ..target.request(Operation::Update, Value::Null, changes_for(&working))
                 };
-                finish!(self.write_part(target, &recorded, &working, part, request).await?);
+                return_if_unfinished!(self.write_part(target, &recorded, &working, part, request).await?);
             } else {
                 working.remove_part(&part.identifier, &part.type_name);
-                finish!(
-                    self.give_up(&recorded, part, DeletionPolicy::Delete, changes_for(&working)).await?.end()
+                return_if_unfinished!(
+                    self.dispose_physical(&recorded, part, DeletionPolicy::Delete, changes_for(&working))
+                        .await?
+                        .end()
                 );
             }
 
@@ -267,11 +279,14 @@ impl Engine<'_> {
         part: &PhysicalResource,
         request: Request,
     ) -> Result<End> {
-        if let Some(end) = self.write(recorded, Some(after), part, request.clone()).await? {
+        if let Some(end) = self.update_attachment(recorded, Some(after), part, request.clone()).await? {
             return Ok(end);
         }
-        let (body, placeholders) =
-            content(after, &part.identity).as_ref().map(with_placeholders).transpose()?.unwrap_or_default();
+        let (body, placeholders) = properties_of_attachment(after, &part.identity)
+            .as_ref()
+            .map(with_placeholders)
+            .transpose()?
+            .unwrap_or_default();
         let operation = Operation::Create;
         let type_name = part.type_name.clone();
         let request = Request { operation, type_name, body, placeholders, otherwise: Vec::new(), ..request };
@@ -280,7 +295,7 @@ impl Engine<'_> {
 
     /// Gives up a shared physical resource without deleting it. An attachment gets the properties of the remaining
     /// state with the highest rank.
-    pub(crate) async fn hand_over(
+    pub(crate) async fn leave_to_other_users(
         &self,
         recorded: &RecordedResource,
         physical: &PhysicalResource,
@@ -290,11 +305,11 @@ impl Engine<'_> {
         if physical.identity.is_attachment()
             && Safeguard::HandOver.is_on()
             && !self.has_gone_with_parent(recorded, physical).await?
-            && let Some(end) = self.write(recorded, None, physical, request).await?
+            && let Some(end) = self.update_attachment(recorded, None, physical, request).await?
         {
             return Ok(end);
         }
-        self.change(then).await
+        self.change_record(then).await
     }
 
     /// Whether AWS has deleted a shared attachment together with its parent, as in a destroy that retains the attachment.
@@ -303,7 +318,7 @@ impl Engine<'_> {
         recorded: &RecordedResource,
         physical: &PhysicalResource,
     ) -> Result<bool> {
-        let others = self.other_users(&physical.identity, recorded);
+        let others = self.other_entries_for(&physical.identity, recorded);
         if !recorded.state.is_doubtful() || !others.iter().all(|other| other.state.is_doubtful()) {
             return Ok(false);
         }
@@ -312,7 +327,7 @@ impl Engine<'_> {
 
     /// Updates an attachment to the properties that win once `writer` has the state `after`, or is gone if that is
     /// `None`. `request` has the changes of the record. Returns `None` if the attachment does not exist.
-    async fn write(
+    async fn update_attachment(
         &self,
         writer: &RecordedResource,
         after: Option<&ResourceState>,
@@ -320,14 +335,16 @@ impl Engine<'_> {
         request: Request,
     ) -> Result<Option<End>> {
         let PhysicalResource { identity, type_name, identifier } = physical;
-        let mut sharers = self.other_users(identity, writer);
+        let mut sharers = self.other_entries_for(identity, writer);
         let Some(wanted) = last_written(sharers.iter().map(|sharer| &sharer.state).chain(after), identity)
         else {
             return Ok(None);
         };
 
+        // The writer is a sharer too if it has the attachment on record. Without any sharer, the stack has not written
+        // it yet.
         sharers.extend(
-            self.current(writer).filter(|recorded| {
+            self.latest_entry(writer).filter(|recorded| {
                 identity::identities(&recorded.address, &recorded.state).contains(identity)
             }),
         );
@@ -336,11 +353,12 @@ impl Engine<'_> {
         }
 
         if is_written(&sharers, physical, &wanted) {
-            return self.change(request.then).await.map(Some);
+            return self.change_record(request.then).await.map(Some);
         }
 
         let (properties, placeholders) = with_placeholders(&wanted)?;
         let schema = schema::lookup(type_name).unwrap_or_default();
+        // The patch sets every property that an update can change.
         let is_setting = |name: &str| {
             let path = PropertyPath::new([name]);
             !schema.is_create_only(&path) && !schema.is_read_only(&path)
@@ -359,7 +377,7 @@ impl Engine<'_> {
         }
 
         if patch.is_empty() {
-            return self.change(request.then).await.map(Some);
+            return self.change_record(request.then).await.map(Some);
         }
 
         let part = if request.part.is_empty() { identifier.clone() } else { request.part.clone().into() };
@@ -379,7 +397,7 @@ impl Engine<'_> {
     /// Prepares the update of a resource that has attachments in a list property, such as the `Policies` of a role. A
     /// new item must not overwrite an attachment that the stack does not own. A shared item gets the properties with
     /// the highest rank, and stays in the list even if this resource drops it.
-    pub(crate) async fn share_embedded(
+    pub(crate) async fn merge_shared_items(
         &self,
         sent: &mut Target<'_>,
         state: &mut ResourceState,
@@ -388,24 +406,28 @@ impl Engine<'_> {
         let Some(embedded) = &facts(sent.type_name()).identity.embedded else { return Ok(()) };
         let recorded = RecordedResource::live(sent.address, state);
 
+        // An item that is new to the whole stack must not exist in AWS yet.
         let mut identities = identity::identities(sent.address, state);
         let wanted = identity::embedded(state, &sent.desired);
         for item in &wanted {
             if identities.insert(item.identity.clone())
-                && self.other_users(&item.identity, &recorded).is_empty()
+                && self.other_entries_for(&item.identity, &recorded).is_empty()
             {
                 // Only the error matters here. It keeps the update from overwriting an item of somebody else.
-                self.is_vacant(sent.address, item, ProviderKind::Service, state).await?;
+                self.check_vacancy(sent.address, item, ProviderKind::Service, state).await?;
             }
         }
 
-        identities
-            .retain(|identity| identity.is_attachment() && !self.other_users(identity, &recorded).is_empty());
+        // From here on, `identities` has only the shared items.
+        identities.retain(|identity| {
+            identity.is_attachment() && !self.other_entries_for(identity, &recorded).is_empty()
+        });
         if identities.is_empty() {
             return Ok(());
         }
 
-        self.outrank(sent, after, &identities);
+        self.raise_rank(sent, after, &identities);
+        // The list to send has the shared items, followed by the other items that the template wants.
         let listed: Vec<&ResourceIdentity> = identities
             .iter()
             .chain(
@@ -415,8 +437,8 @@ impl Engine<'_> {
                     .filter(|identity| !identities.contains(identity)),
             )
             .collect();
-        let item = |identity: &ResourceIdentity| {
-            let others = self.other_users(identity, &recorded);
+        let winning_item = |identity: &ResourceIdentity| {
+            let others = self.other_entries_for(identity, &recorded);
             let Node::Map(mut item) =
                 last_written(others.iter().map(|other| &other.state).chain([&*after]), identity)?
             else {
@@ -426,14 +448,16 @@ impl Engine<'_> {
             Some(Node::Map(item))
         };
 
-        let Node::Map(mut properties) = sent.node() else { return Ok(()) };
-        properties
-            .insert(embedded.list.to_owned(), Node::List(listed.into_iter().filter_map(item).collect()));
+        let Node::Map(mut properties) = sent.desired_node() else { return Ok(()) };
+        properties.insert(
+            embedded.list.to_owned(),
+            Node::List(listed.into_iter().filter_map(winning_item).collect()),
+        );
         (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
         sent.desired = sent.placeholders.stored(&sent.body);
 
         // The record does not tell what the list has in AWS, neither now nor if the update fails.
         state.add_changed_by_hand([embedded.list]);
-        self.change(vec![put(sent.address, state.clone())]).await.map(drop)
+        self.change_record(vec![put(sent.address, state.clone())]).await.map(drop)
     }
 }

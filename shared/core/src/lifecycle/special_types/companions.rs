@@ -22,7 +22,7 @@ impl Engine<'_> {
 
     /// Notes the resources of these steps as about to leave the record.
     pub(super) fn expect_removals<'s>(&self, steps: impl Iterator<Item = &'s Step>) {
-        self.to_delete.replace(steps.filter_map(RecordedResource::to_delete).collect());
+        self.to_delete.replace(steps.filter_map(RecordedResource::from_delete_step).collect());
     }
 
     /// Whether this invocation is going to delete a resource.
@@ -34,7 +34,7 @@ impl Engine<'_> {
     async fn is_kept_by_a_stack(&self, resource: &RecordedResource) -> Result<bool> {
         for physical in self.physical_resources(&resource.address, &resource.state) {
             if self
-                .other_users(&physical.identity, resource)
+                .other_entries_for(&physical.identity, resource)
                 .iter()
                 .any(|user| !self.is_about_to_be_deleted(user))
                 || self.other_owner(&physical.identity, Reach::StackCatalog).await?.is_some()
@@ -74,7 +74,7 @@ impl Engine<'_> {
         let Some(target) = target else { return Ok(true) };
 
         for physical in self.physical_resources(&target.address, &target.state) {
-            let is_shared = !self.other_users(&physical.identity, &target).is_empty();
+            let is_shared = !self.other_entries_for(&physical.identity, &target).is_empty();
             if is_shared || matches!(self.ownership(&target, &physical).await?, Ownership::Foreign(_)) {
                 return Ok(true);
             }

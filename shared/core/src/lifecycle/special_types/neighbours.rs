@@ -7,7 +7,7 @@
 
 use crate::address::ResourceAddress;
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, finish};
+use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::target::Target;
 use crate::protocol::call::End;
 use crate::protocol::recorded::put;
@@ -45,7 +45,7 @@ impl Engine<'_> {
         }
 
         if !changes.is_empty() {
-            self.change(changes).await?;
+            self.change_record(changes).await?;
         }
         Ok(())
     }
@@ -63,9 +63,9 @@ impl Engine<'_> {
             .collect();
 
         for id in ids {
-            finish!(self.recover_calls(&id, true).await?);
+            return_if_unfinished!(self.resume_calls(&id).await?);
             if let Some(state) = self.resource(&id).filter(has_lost_setting) {
-                finish!(self.update(&Target::from_state(&id, &state)?, &state).await?);
+                return_if_unfinished!(self.update(&Target::from_state(&id, &state)?, &state).await?);
             }
         }
         Ok(End::Done)

@@ -40,7 +40,7 @@ impl Deploy<'_> {
     pub(crate) async fn complete_snapshots(&self) -> Result<()> {
         let changes = self.missing_digests();
         if !changes.is_empty() {
-            self.engine.change(changes).await?;
+            self.engine.change_record(changes).await?;
         }
         Ok(())
     }
@@ -82,6 +82,7 @@ impl Deploy<'_> {
     /// Whether a snapshot has to stay although it is outdated, because something depends on exactly this snapshot.
     fn is_pinned(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         let pins = Pins { tree: self.tree, needs: &self.needs, record: &self.engine.record() };
+        // No planned steps are passed, because the record is up to date during a deploy.
         pins.pin_for(address, state, &[]).is_some()
     }
 
@@ -115,9 +116,9 @@ impl Deploy<'_> {
                     && !names_other_version(error.message(), state.id())
                     && target.required_change(state) == stack_plan::RequiredChange::Same =>
             {
-                let mut state = target.noted(state);
+                let mut state = target.state_with_new_policies(state);
                 self.note_sources(target, &mut state);
-                Ok(Some(self.engine.change(vec![put(target.address, state)]).await?.did(Work::Note)))
+                Ok(Some(self.engine.change_record(vec![put(target.address, state)]).await?.did(Work::Note)))
             }
             end => end.map(Some),
         }
@@ -161,8 +162,10 @@ impl Engine<'_> {
 
         // A snapshot that still shows a deleted source is made anew, and then the old one is deleted.
         let worked = worked?;
-        let is_outdated = |(_, state): (&ResourceAddress, &ResourceState)| has_leftovers(state);
-        if !matches!(worked, Worked::Done { .. }) || !self.record().resource_states().any(is_outdated) {
+        let shows_deleted_source = |(_, state): (&ResourceAddress, &ResourceState)| has_leftovers(state);
+        if !matches!(worked, Worked::Done { .. })
+            || !self.record().resource_states().any(shows_deleted_source)
+        {
             return Ok(worked);
         }
         match self.renew_snapshots(tree, plan, options).await? {
@@ -204,7 +207,8 @@ impl Engine<'_> {
             })
         };
 
-        let mut new_plan = stack_plan::build(tree, &self.record(), &plan.imports, &[])?;
+        let nothing_to_recreate = &[];
+        let mut new_plan = stack_plan::build(tree, &self.record(), &plan.imports, nothing_to_recreate)?;
         new_plan.imports = plan.imports.clone();
         new_plan.applies.retain(|step| {
             let is_safe_update = step.operation == Operation::Update && !step.may_replace;

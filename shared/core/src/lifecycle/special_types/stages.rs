@@ -4,13 +4,16 @@
 //! This concerns an `AWS::ApiGateway::Deployment` with a `StageName`. Its create *takes* that stage, even if the stage
 //! is somebody else's. Among the stack's deployments for one stage, the latest has the highest
 //! [rank](ResourceState::rank), and the stage has to serve it.
+//!
+//! Before a create, `note_served_deployment` stores the deployment that the stage has served so far, among the *found
+//! values* of the new state. Before a delete, `hand_stage_over` chooses a successor with `next_deployment`.
 
 use serde_json::{Map, Value, json};
 
 use crate::address::ResourceAddress;
 use crate::direct_calls::Operation;
 use crate::error::Result;
-use crate::lifecycle::engine::{Engine, finish};
+use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::host::Reach;
 use crate::name::{PhysicalId, RecordKey};
 use crate::protocol::call::{End, Request};
@@ -90,6 +93,7 @@ impl Engine<'_> {
         Ok(stage.and_then(|stage| stage.get(DEPLOYMENT_ID).cloned()))
     }
 
+    /// Returns what `Ref` returns for a deployment, which is the id by which a stage names it.
     fn deployment_id(&self, state: &ResourceState) -> Value {
         json!(schema::reference(state.type_name(), &self.identifier(state), &state.model()))
     }
@@ -112,8 +116,8 @@ impl Engine<'_> {
                 .as_ref()
                 .filter(|state| served_stage(state).is_some() && !stack_plan::is_deleted(state))
             {
-                finish!(self.recover_calls(&step.address, true).await?);
-                finish!(self.hand_stage_over(&step.address, state, None).await?);
+                return_if_unfinished!(self.resume_calls(&step.address).await?);
+                return_if_unfinished!(self.hand_stage_over(&step.address, state, None).await?);
             }
         }
         Ok(End::Done)
@@ -162,6 +166,7 @@ impl Engine<'_> {
         leaving: &ResourceState,
         returning: Option<&ResourceState>,
     ) -> Result<Option<Value>> {
+        // An id that was not inherited is stored as a plain string.
         let earlier = leaving.found_values().shift_remove(STAGE_NAME).filter(Value::is_string);
         if let Some(earlier) = self.first_existing(leaving, earlier).await? {
             return Ok(Some(earlier));
