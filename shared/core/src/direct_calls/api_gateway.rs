@@ -12,7 +12,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Action, Calls, MARK, Refusal, Step, Stop, Timeout, handler_code, items, made_by_others, text};
+use super::{Action, Calls, MARK, OrStop, Refusal, Stop, Timeout, handler_code, items, made_by_others, text};
 use crate::resource_types::Service;
 
 /// How long a create waits for a busy API. It is as long as a throttled call is retried.
@@ -21,6 +21,7 @@ pub(super) const BUSY: Timeout = Timeout {
     message: "API Gateway kept rejecting further changes for 10 minutes; try again later",
 };
 
+/// The error codes for a resource that does not exist.
 pub(super) const GONE: &[&str] = &["NotFoundException"];
 
 /// The most characters of a description that leave room for the mark.
@@ -44,9 +45,9 @@ pub(super) fn create_in_place(
     calls: &mut Calls<'_>,
     action: Action,
     input: Value,
-    find_own: impl FnOnce(&mut Calls<'_>) -> Step<Option<Value>>,
-) -> Step<Value> {
-    let refusal = match calls.attempt(action, input)? {
+    find_own: impl FnOnce(&mut Calls<'_>) -> OrStop<Option<Value>>,
+) -> OrStop<Value> {
+    let refusal = match calls.call_or_refusal(action, input)? {
         Ok(made) => return Ok(made),
         Err(refusal) => refusal,
     };
@@ -77,7 +78,12 @@ pub(super) struct MarkedType {
 
 impl MarkedType {
     /// Creates a resource unless an earlier try has done so, and returns its id.
-    pub(super) fn create(&self, calls: &mut Calls<'_>, properties: &Value, mut input: Value) -> Step<String> {
+    pub(super) fn create(
+        &self,
+        calls: &mut Calls<'_>,
+        properties: &Value,
+        mut input: Value,
+    ) -> OrStop<String> {
         let description = text(properties, "Description");
         if description.len() > LONGEST_DESCRIPTION {
             return Err(Stop::ByCloudControl);
@@ -85,6 +91,7 @@ impl MarkedType {
         let marked = format!("{description} {MARK}={}", calls.task.mark).trim_start().to_owned();
         input[self.description] = json!(marked);
 
+        // A repeated create first looks for the mark of its earlier try.
         let create = |calls: &mut Calls<'_>| {
             if calls.task.again {
                 let all = list(calls, self.list, (self.api)(properties))?;
@@ -95,6 +102,7 @@ impl MarkedType {
             Ok(text(&calls.call(self.create, input)?, self.id).to_owned())
         };
 
+        // `create` runs once. The second closure runs at each poll, and returns true once it has removed the mark.
         calls.begin_and_wait(BUSY, create, |calls, id| {
             calls.created_id = Some((self.identifier)(properties, id));
             // Until the checkpoint is stored, only the mark keeps the next invocation from making a second resource.
@@ -102,7 +110,7 @@ impl MarkedType {
                 return Ok(false);
             }
 
-            match calls.attempt(self.update, (self.describe)(properties, id))? {
+            match calls.call_or_refusal(self.update, (self.describe)(properties, id))? {
                 Ok(_) => Ok(true),
                 Err(refusal) if is_busy(&refusal) => Ok(false),
                 // Cloud Control needs only the permission to create, so a role may lack this one. The mark then stays,
@@ -115,8 +123,8 @@ impl MarkedType {
 }
 
 /// Returns the items on all pages of a listing.
-pub(super) fn list(calls: &mut Calls<'_>, action: Action, mut input: Value) -> Step<Vec<Value>> {
-    let (list, token) = if action.service() == Service::ApiGateway {
+pub(super) fn list(calls: &mut Calls<'_>, action: Action, mut input: Value) -> OrStop<Vec<Value>> {
+    let (list_field, token_field) = if action.service() == Service::ApiGateway {
         input["limit"] = json!(500);
         ("items", "position")
     } else {
@@ -127,10 +135,10 @@ pub(super) fn list(calls: &mut Calls<'_>, action: Action, mut input: Value) -> S
     let mut all = Vec::new();
     loop {
         let page = calls.call(action, input.clone())?;
-        all.extend(items(&page, list));
-        match text(&page, token) {
+        all.extend(items(&page, list_field));
+        match text(&page, token_field) {
             "" => return Ok(all),
-            next => input[token] = json!(next),
+            next => input[token_field] = json!(next),
         }
     }
 }

@@ -7,7 +7,7 @@
 use serde_json::{Map, Value, json};
 
 use super::api_gateway::{GONE, MarkedType};
-use super::{Calls, Change, NOT_FOUND, ServiceType, Step, Stop, parts, refused, text};
+use super::{Calls, Change, NOT_FOUND, OrStop, ServiceType, Stop, parts, refused, text};
 use crate::resource_types::Service::ApiGateway;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -42,12 +42,12 @@ fn replace(path: &str, value: &str) -> Value {
     json!([{ "op": "replace", "path": path, "value": value }])
 }
 
-fn delete(calls: &mut Calls<'_>, identifier: &str) -> Step<()> {
+fn delete(calls: &mut Calls<'_>, identifier: &str) -> OrStop<()> {
     if calls.task.before.get("StageName").is_some() {
         return Err(Stop::ByCloudControl);
     }
     let [id, api] = parts(identifier)?;
-    calls.remove(
+    calls.call_tolerating(
         ApiGateway.idempotent("DeleteDeployment"),
         json!({ "restApiId": api, "deploymentId": id }),
         GONE,
@@ -55,7 +55,7 @@ fn delete(calls: &mut Calls<'_>, identifier: &str) -> Step<()> {
 }
 
 /// Updates a stage if only its `DeploymentId` changes.
-pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
+pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
     change.must_only_change(STAGE, "StageName", &["DeploymentId"])?;
     let deployment = text(change.desired, "DeploymentId");
     // A canary has a deployment of its own, which CloudFormation's handler may change too.
@@ -66,7 +66,7 @@ pub(super) fn move_stage(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map
     let [api, stage] = parts(change.identifier)?;
     let patch = replace("/deploymentId", deployment);
     let input = json!({ "restApiId": api, "stageName": stage, "patchOperations": patch });
-    match calls.attempt(ApiGateway.idempotent("UpdateStage"), input)? {
+    match calls.call_or_refusal(ApiGateway.idempotent("UpdateStage"), input)? {
         Ok(_) => Ok(Map::new()),
         // API Gateway uses the same code if the deployment is missing, and then the stage still exists.
         Err(refusal)

@@ -10,7 +10,7 @@
 use serde_json::{Map, Value, json};
 
 use super::api_gateway::{BUSY, GONE, create_in_place, is_busy, is_taken, parameters};
-use super::{Action, Calls, ExistenceCheck, ServiceType, Step, Stop, items, parts, pick, text};
+use super::{Action, Calls, ExistenceCheck, OrStop, ServiceType, Stop, items, parts, pick, text};
 use crate::json::{boolean, scalar};
 use crate::resource_types::Service::ApiGateway;
 
@@ -36,7 +36,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(|calls, identifier| {
         let [api, resource, verb] = parts(identifier)?;
         let input = json!({ "restApiId": api, "resourceId": resource, "httpMethod": verb });
-        calls.remove(ApiGateway.idempotent("DeleteMethod"), input, GONE)
+        calls.call_tolerating(ApiGateway.idempotent("DeleteMethod"), input, GONE)
     }),
 };
 
@@ -49,6 +49,7 @@ pub(super) const VACANCY_CHECK: ExistenceCheck = ExistenceCheck {
 /// The properties that name a method, in the order of its identifier.
 const PLACE: [&str; 3] = ["RestApiId", "ResourceId", "HttpMethod"];
 
+/// The properties of an integration that this file can send. The next two lists are the same for the responses.
 const INTEGRATION: &[&str] = &[
     "CacheKeyParameters",
     "CacheNamespace",
@@ -69,7 +70,7 @@ const INTEGRATION_RESPONSE: &[&str] =
     &["ContentHandling", "ResponseParameters", "ResponseTemplates", "SelectionPattern", "StatusCode"];
 const METHOD_RESPONSE: &[&str] = &["ResponseModels", "ResponseParameters", "StatusCode"];
 
-fn create(calls: &mut Calls<'_>, method: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     // The API requires this property, and only CloudFormation's handler knows its default.
     if !method["AuthorizationType"].is_string() {
         return Err(Stop::ByCloudControl);
@@ -80,6 +81,7 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> Step<Value> {
     convert_flags(&mut input, "requestParameters")?;
     let further = further_requests(method)?;
 
+    // The string is a note that `begin_and_wait` would pass to the polls. They need none.
     let put_method = |calls: &mut Calls<'_>| {
         let find_own = |calls: &mut Calls<'_>| Ok(read(calls, method)?.filter(|found| agrees(found, method)));
         create_in_place(calls, ApiGateway.action("PutMethod"), input.into(), find_own)?;
@@ -90,7 +92,7 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> Step<Value> {
     calls.begin_and_wait(BUSY, put_method, |calls, _| {
         calls.created_id = Some(identifier(method));
         for (action, input) in further {
-            match calls.attempt(action, input)? {
+            match calls.call_or_refusal(action, input)? {
                 Err(refusal) if is_busy(&refusal) => return Ok(false),
                 Err(refusal) if !is_taken(&refusal) => return Err(Stop::Refused(refusal)),
                 _ => {}
@@ -103,7 +105,7 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> Step<Value> {
 
 /// Returns the requests that follow `PutMethod`. The method's responses come first, because an integration response can
 /// set only the headers that they declare.
-fn further_requests(method: &Value) -> Step<Vec<(Action, Value)>> {
+fn further_requests(method: &Value) -> OrStop<Vec<(Action, Value)>> {
     let mut requests = Vec::new();
     for response in items(method, "MethodResponses") {
         let mut input = request_for_response(method, &response, METHOD_RESPONSE)?;
@@ -124,7 +126,7 @@ fn further_requests(method: &Value) -> Step<Vec<(Action, Value)>> {
 }
 
 /// Returns the parameters for a part of a method, if all of its properties are `known`.
-fn request(method: &Value, part: &Value, known: &[&str]) -> Step<Map<String, Value>> {
+fn request(method: &Value, part: &Value, known: &[&str]) -> OrStop<Map<String, Value>> {
     let properties = part.as_object().ok_or(Stop::ByCloudControl)?;
     if properties.keys().any(|name| !known.contains(&name.as_str())) {
         return Err(Stop::ByCloudControl);
@@ -135,7 +137,7 @@ fn request(method: &Value, part: &Value, known: &[&str]) -> Step<Map<String, Val
     Ok(parameters(all))
 }
 
-fn request_for_response(method: &Value, response: &Value, known: &[&str]) -> Step<Map<String, Value>> {
+fn request_for_response(method: &Value, response: &Value, known: &[&str]) -> OrStop<Map<String, Value>> {
     let mut input = request(method, response, known)?;
     let status = scalar(&response["StatusCode"]).ok_or(Stop::ByCloudControl)?;
     input.insert("statusCode".to_owned(), json!(status));
@@ -143,7 +145,7 @@ fn request_for_response(method: &Value, response: &Value, known: &[&str]) -> Ste
 }
 
 /// Converts the values of a map to booleans. A template may have them as texts.
-fn convert_flags(input: &mut Map<String, Value>, name: &str) -> Step<()> {
+fn convert_flags(input: &mut Map<String, Value>, name: &str) -> OrStop<()> {
     let Some(flags) = input.get_mut(name) else { return Ok(()) };
     for flag in flags.as_object_mut().ok_or(Stop::ByCloudControl)?.values_mut() {
         let value = flag.as_bool().or_else(|| flag.as_str().and_then(boolean));
@@ -156,7 +158,7 @@ fn identifier(method: &Value) -> String {
     PLACE.map(|name| text(method, name)).join("|")
 }
 
-fn read(calls: &mut Calls<'_>, method: &Value) -> Step<Option<Value>> {
+fn read(calls: &mut Calls<'_>, method: &Value) -> OrStop<Option<Value>> {
     calls.try_call(ApiGateway.idempotent("GetMethod"), parameters(pick(method, &PLACE)).into(), GONE)
 }
 

@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::api_gateway::{GONE, create_in_place, list, parameters};
-use super::{Calls, ExistenceCheck, ServiceType, Step, parts, pick, text};
+use super::{Calls, ExistenceCheck, OrStop, ServiceType, parts, pick, text};
 use crate::resource_types::Service::ApiGateway;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -17,7 +17,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     update: None,
     delete: Some(|calls, identifier| {
         let [api, id] = parts(identifier)?;
-        calls.remove(
+        calls.call_tolerating(
             ApiGateway.idempotent("DeleteResource"),
             json!({ "restApiId": api, "resourceId": id }),
             GONE,
@@ -35,7 +35,7 @@ pub(super) const VACANCY_CHECK: ExistenceCheck = ExistenceCheck {
     },
 };
 
-fn create(calls: &mut Calls<'_>, resource: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, resource: &Value) -> OrStop<Value> {
     let input = parameters(pick(resource, TYPE.properties)).into();
     let made = create_in_place(calls, ApiGateway.action("CreateResource"), input, |calls| {
         let all = all_of_api(calls, resource)?;
@@ -45,7 +45,7 @@ fn create(calls: &mut Calls<'_>, resource: &Value) -> Step<Value> {
     Ok(json!({ "ResourceId": made["id"] }))
 }
 
-fn all_of_api(calls: &mut Calls<'_>, resource: &Value) -> Step<Vec<Value>> {
+fn all_of_api(calls: &mut Calls<'_>, resource: &Value) -> OrStop<Vec<Value>> {
     list(calls, ApiGateway.idempotent("GetResources"), json!({ "restApiId": resource["RestApiId"] }))
 }
 

@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::api_gateway::{GONE, MarkedType, create_in_place, list};
-use super::{Calls, ExistenceCheck, ServiceType, Step, parts, pick, text};
+use super::{Calls, ExistenceCheck, OrStop, ServiceType, parts, pick, text};
 use crate::resource_types::Service::ApiGatewayV2;
 
 pub(super) const ROUTE: ServiceType = ServiceType {
@@ -27,7 +27,11 @@ pub(super) const ROUTE: ServiceType = ServiceType {
     update: None,
     delete: Some(|calls, identifier| {
         let [api, id] = parts(identifier)?;
-        calls.remove(ApiGatewayV2.idempotent("DeleteRoute"), json!({ "ApiId": api, "RouteId": id }), GONE)
+        calls.call_tolerating(
+            ApiGatewayV2.idempotent("DeleteRoute"),
+            json!({ "ApiId": api, "RouteId": id }),
+            GONE,
+        )
     }),
 };
 
@@ -68,7 +72,7 @@ pub(super) const INTEGRATION: ServiceType = ServiceType {
     delete: Some(|calls, identifier| {
         let [api, id] = parts(identifier)?;
         let input = json!({ "ApiId": api, "IntegrationId": id });
-        calls.remove(ApiGatewayV2.idempotent("DeleteIntegration"), input, GONE)
+        calls.call_tolerating(ApiGatewayV2.idempotent("DeleteIntegration"), input, GONE)
     }),
 };
 
@@ -110,7 +114,7 @@ fn identifier(properties: &Value, id: &str) -> String {
     format!("{}|{id}", text(properties, "ApiId"))
 }
 
-fn create_route(calls: &mut Calls<'_>, route: &Value) -> Step<Value> {
+fn create_route(calls: &mut Calls<'_>, route: &Value) -> OrStop<Value> {
     let input = pick(route, ROUTE.properties).into();
     let made = create_in_place(calls, ApiGatewayV2.action("CreateRoute"), input, |calls| {
         Ok(find_route(calls, route)?.filter(|found| agrees(found, route)))
@@ -118,7 +122,7 @@ fn create_route(calls: &mut Calls<'_>, route: &Value) -> Step<Value> {
     Ok(json!({ "RouteId": made["RouteId"] }))
 }
 
-fn find_route(calls: &mut Calls<'_>, route: &Value) -> Step<Option<Value>> {
+fn find_route(calls: &mut Calls<'_>, route: &Value) -> OrStop<Option<Value>> {
     let all = list(calls, ApiGatewayV2.idempotent("GetRoutes"), api(route))?;
     Ok(all.into_iter().find(|other| other["RouteKey"] == route["RouteKey"]))
 }

@@ -8,7 +8,7 @@ use crate::timestamp::Timestamp;
 use std::fmt;
 use std::time::Duration;
 
-use super::{Calls, Step, Stop};
+use super::{Calls, OrStop, Stop};
 
 /// The prefix of a checkpoint as a request token: `wait|{since}|{number}|{note}`.
 const TOKEN: &str = "wait|";
@@ -85,12 +85,13 @@ impl Calls<'_> {
     pub(super) fn begin_and_wait(
         &mut self,
         timeout: Timeout,
-        begin: impl FnOnce(&mut Self) -> Step<String>,
-        is_done: impl FnOnce(&mut Self, &str) -> Step<bool>,
-    ) -> Step<String> {
+        begin: impl FnOnce(&mut Self) -> OrStop<String>,
+        is_done: impl FnOnce(&mut Self, &str) -> OrStop<bool>,
+    ) -> OrStop<String> {
         let number = self.waits;
         self.waits += 1;
 
+        // An earlier poll has either passed this wait, or stopped at it, or not reached it.
         let note = match self.task.checkpoint {
             Some(checkpoint) if checkpoint.number > number => return Ok(String::new()),
             Some(checkpoint) if checkpoint.number == number => checkpoint.note.clone(),

@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, ServiceOnly, ServiceType, Step, items, lower_camel_case, pick, text};
+use super::{Calls, Change, OrStop, ServiceOnly, ServiceType, items, lower_camel_case, pick, text};
 use crate::resource_types::Service::CodeBuild;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -44,6 +44,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     }),
 };
 
+/// What cdkd needs in place of Cloud Control. `objects` lists the members that it can send for each nested object.
 pub(super) const ONLY: ServiceOnly = ServiceOnly {
     name: TYPE.name,
     objects: &[
@@ -93,14 +94,15 @@ const VISIBILITY: &[&str] = &["ResourceAccessRole", "Visibility"];
 
 const EXISTS: &str = "ResourceAlreadyExistsException";
 
-fn create(calls: &mut Calls<'_>, project: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, project: &Value) -> OrStop<Value> {
     let name = text(project, "Name");
-    let input = Value::Object(settings(project, |_| true));
+    let input = Value::Object(all_settings(project));
+    // If the project exists already, its tags have to show that an earlier try of this create has made it.
     if calls.try_call(CodeBuild.action("CreateProject"), input, &[EXISTS])?.is_none() {
         let existing = read(calls, name)?;
         let tags = items(&existing, "tags").into_iter();
         let tags = tags.map(|tag| (text(&tag, "key").to_owned(), tag["value"].clone()));
-        calls.must_be_ours(&Value::Object(tags.collect()))?;
+        calls.must_be_from_earlier_try(&Value::Object(tags.collect()))?;
     }
 
     calls.created_id = Some(name.to_owned());
@@ -114,14 +116,14 @@ fn create(calls: &mut Calls<'_>, project: &Value) -> Step<Value> {
     Ok(json!({ "Arn": arn, "Id": name }))
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let name = change.identifier;
     let mut input = settings(change.desired, |property| change.affects(property));
     // `UpdateProject` keeps what a request does not mention.
     let gone = |name: &&str| change.before.get(name).is_some() && change.desired.get(name).is_none();
     for name in TYPE.properties.iter().copied().filter(gone) {
         if let Some(default) = default_of(name) {
-            input.extend(settings(&json!({ name: default }), |_| true));
+            input.extend(all_settings(&json!({ name: default })));
         }
     }
     if change.affects("Tags") {
@@ -140,7 +142,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 }
 
 /// Returns the tags of the template and those that others have set, because `UpdateProject` replaces all.
-fn all_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Value> {
+fn all_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Value> {
     let before = items(change.before, "Tags");
     let desired = items(change.desired, "Tags");
     let mut tags = items(&read(calls, change.identifier)?, "tags");
@@ -171,6 +173,11 @@ fn default_of(property: &str) -> Option<Value> {
     })
 }
 
+/// Returns all properties as parameters of `CreateProject` and `UpdateProject`.
+fn all_settings(project: &Value) -> Map<String, Value> {
+    settings(project, |_| true)
+}
+
 /// Returns the wanted properties as parameters of `CreateProject` and `UpdateProject`.
 fn settings(project: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
     let has_own_action = |name: &str| VISIBILITY.contains(&name) || name == "Triggers";
@@ -179,7 +186,7 @@ fn settings(project: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value
 }
 
 /// Returns a project as CodeBuild describes it, or `Null` if there is none with this name.
-fn read(calls: &mut Calls<'_>, name: &str) -> Step<Value> {
+fn read(calls: &mut Calls<'_>, name: &str) -> OrStop<Value> {
     let found = calls.call(CodeBuild.idempotent("BatchGetProjects"), json!({ "names": [name] }))?;
     Ok(found["projects"][0].clone())
 }
@@ -188,7 +195,7 @@ fn arn(calls: &Calls<'_>, name: &str) -> String {
     calls.arn("codebuild", &format!("project/{name}"))
 }
 
-fn set_visibility(calls: &mut Calls<'_>, arn: &str, project: &Value) -> Step<()> {
+fn set_visibility(calls: &mut Calls<'_>, arn: &str, project: &Value) -> OrStop<()> {
     let visibility = project.get("Visibility").cloned().unwrap_or(json!("PRIVATE"));
     let mut input = json!({ "projectArn": arn, "projectVisibility": visibility });
     // Without this parameter, the project has no such role any more.
@@ -209,7 +216,7 @@ fn webhook(name: &str, project: &Value) -> Map<String, Value> {
     name.into_iter().chain(lower_camel_case(&triggers)).collect()
 }
 
-fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> Step<()> {
+fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> OrStop<()> {
     let mut input = webhook(name, project);
     if let Some(Value::Object(given)) = project["Triggers"].get("ScopeConfiguration") {
         let mut scope = lower_camel_case(given);
@@ -220,7 +227,7 @@ fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> Step<()
     calls.try_call(CodeBuild.idempotent("CreateWebhook"), Value::Object(input), &[EXISTS]).map(drop)
 }
 
-fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let name = change.identifier;
     let before = change.before;
     let desired = change.desired;
@@ -239,7 +246,11 @@ fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 
     if has_webhook(before) {
         let input = json!({ "projectName": name });
-        calls.remove(CodeBuild.idempotent("DeleteWebhook"), input, &["ResourceNotFoundException"])?;
+        calls.call_tolerating(
+            CodeBuild.idempotent("DeleteWebhook"),
+            input,
+            &["ResourceNotFoundException"],
+        )?;
     }
     if has_webhook(desired) { create_webhook(calls, name, desired) } else { Ok(()) }
 }

@@ -52,6 +52,7 @@ pub(crate) fn is_rule(type_name: &str, identifier: &str) -> bool {
     is_deleted_as(type_name, ServiceDelete::Rule) && identifier.contains("|{")
 }
 
+/// Returns the description of the delete, if the type is deleted with a single action of its service.
 fn find(type_name: &str) -> Option<&'static DeleteAction> {
     match facts(type_name).delete.service_delete? {
         ServiceDelete::Action(action) => Some(action),
@@ -68,7 +69,7 @@ pub fn takes_time(type_name: &str) -> bool {
     find(type_name).is_some_and(|known| known.describe.is_some())
 }
 
-/// Whether a last snapshot can be taken of resources of this type.
+/// Whether a final snapshot can be taken of resources of this type.
 pub(crate) fn takes_snapshot(type_name: &str) -> bool {
     is_deleted_as(type_name, ServiceDelete::Volume)
         || find(type_name).is_some_and(|known| known.snapshot.is_some())
@@ -86,7 +87,8 @@ pub fn identifiers(type_name: &str, physical_id: &str, properties: &Value) -> Op
     }
 }
 
-/// Returns a name for the last snapshot of a resource. All of these services accept it.
+/// Returns a name for the final snapshot of a resource, in a form that all of these services accept. `mark` makes it
+/// unique.
 pub fn snapshot_name(stack: &str, logical_id: &str, mark: &str) -> String {
     let part = |text: &str, length: usize| -> String {
         text.chars().filter(char::is_ascii_alphanumeric).take(length).collect()
@@ -99,8 +101,8 @@ fn parameter(name: &str, value: &str) -> (String, Value) {
     (name.to_owned(), if name.ends_with('s') { json!([value]) } else { json!(value) })
 }
 
-/// Returns the request that begins to delete a resource, or the snapshot of a volume. `snapshot` is the name of the last one, and
-/// `options` are those of [`options`].
+/// Returns the request that begins to delete a resource. For a volume, it takes the snapshot instead. `snapshot` is the
+/// name of the final snapshot, if one is wanted, and `options` is the result of [`options`].
 pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options: &Value) -> ServiceRequest {
     if is_deleted_as(type_name, ServiceDelete::Rule) {
         let (group, permission) = identifier.split_once('|').unwrap_or_default();
@@ -117,6 +119,7 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
 
     let parts = delete.identifier.iter().zip(identifier.split('|')).filter(|(_, part)| !part.is_empty());
     let mut input: Map<String, Value> = parts.map(|(name, part)| parameter(name, part)).collect();
+    // One parameter names the final snapshot. Some services need another parameter to skip it.
     match (snapshot, delete.snapshot, delete.no_snapshot) {
         (Some(name), Some(parameter), _) => drop(input.insert(parameter.to_owned(), json!(name))),
         (None, _, Some(parameter)) => drop(input.insert(parameter.to_owned(), json!(true))),
@@ -126,7 +129,8 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
     delete.service.idempotent(delete.action).with(Value::Object(input))
 }
 
-/// Returns the request that tells how far the delete is, unless [`begin`] was all. `snapshot` is that of a volume.
+/// Returns the request that tells how far the delete is, or `None` if [`begin`] has finished it. For a volume,
+/// `snapshot` is the id of its snapshot.
 pub fn poll_request(type_name: &str, identifier: &str, snapshot: &str) -> Option<ServiceRequest> {
     if is_deleted_as(type_name, ServiceDelete::Rule) {
         return None;
@@ -135,6 +139,7 @@ pub fn poll_request(type_name: &str, identifier: &str, snapshot: &str) -> Option
         let input = json!({ "SnapshotIds": [snapshot] });
         return Some(Service::Ec2.idempotent("DescribeSnapshots").with(input));
     };
+    // `describe` has the action, the name of its parameter, and the JSON pointer to the status in its response.
     let [action, name, _] = delete.describe?;
     let input = Value::Object([parameter(name, identifier)].into_iter().collect());
     Some(delete.service.idempotent(action).with(input))

@@ -9,7 +9,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, MARK, Step, items};
+use super::{Calls, MARK, OrStop, items};
 use crate::resource_types::Service::Ec2;
 
 /// The names that the API uses for one kind of resource.
@@ -30,7 +30,8 @@ pub(super) fn create(
     kind: &Kind,
     mut input: Map<String, Value>,
     properties: &Value,
-) -> Step<Value> {
+) -> OrStop<Value> {
+    // This is a repeated create, whose first try may have succeeded.
     if calls.task.again {
         let filter = json!({ "Name": format!("tag:{MARK}"), "Values": [calls.task.mark] });
         let found = calls.call(Ec2.idempotent(kind.describe), json!({ "Filters": [filter] }))?;

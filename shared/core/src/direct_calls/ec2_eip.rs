@@ -19,8 +19,10 @@ pub(super) const TYPE: ServiceType = ServiceType {
     update: None,
     delete: Some(|calls, identifier| {
         let (_, allocation) = identifier.split_once('|').ok_or(Stop::ByCloudControl)?;
-        match calls.attempt(Ec2.idempotent("ReleaseAddress"), json!({ "AllocationId": allocation }))? {
-            Err(Refusal { code, message }) if LEAVING.contains(&code.as_str()) => {
+        match calls
+            .call_or_refusal(Ec2.idempotent("ReleaseAddress"), json!({ "AllocationId": allocation }))?
+        {
+            Err(Refusal { code, message }) if STILL_IN_USE.contains(&code.as_str()) => {
                 Err(refused("ConcurrentModificationException", &format!("{code}: {message}")))
             }
             Err(refusal) if refusal.code != "InvalidAllocationID.NotFound" => Err(Stop::Refused(refusal)),
@@ -31,7 +33,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
 
 /// The errors that a release gets for a moment after the address's NAT gateway was deleted. They are reported as a
 /// conflict, so that the delete is retried (`ReleaseAddress` in the API Reference; terraform-provider-aws issue 49299).
-const LEAVING: &[&str] = &["AuthFailure", "InvalidIPAddress.InUse", "InvalidNetworkInterfaceID.NotFound"];
+const STILL_IN_USE: &[&str] =
+    &["AuthFailure", "InvalidIPAddress.InUse", "InvalidNetworkInterfaceID.NotFound"];
 
 const KIND: Kind = Kind {
     create: "AllocateAddress",

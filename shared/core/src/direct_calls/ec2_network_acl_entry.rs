@@ -7,7 +7,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{
-    Calls, ExistenceCheck, ServiceOnly, ServiceType, Step, is_on, items, lower_camel_case, made_by_others,
+    Calls, ExistenceCheck, OrStop, ServiceOnly, ServiceType, is_on, items, lower_camel_case, made_by_others,
     pick, refused, text,
 };
 use crate::json::scalar;
@@ -36,7 +36,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
         let (acl, number, egress) = parse_identifier(identifier)?;
         let input = json!({ "NetworkAclId": acl, "RuleNumber": number, "Egress": egress });
         let gone = &["InvalidNetworkAclEntry.NotFound", NO_ACL];
-        calls.remove(Ec2.idempotent("DeleteNetworkAclEntry"), input, gone)
+        calls.call_tolerating(Ec2.idempotent("DeleteNetworkAclEntry"), input, gone)
     }),
 };
 
@@ -59,7 +59,7 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
 
 const NO_ACL: &str = "InvalidNetworkAclID.NotFound";
 
-fn create(calls: &mut Calls<'_>, entry: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, entry: &Value) -> OrStop<Value> {
     let input = parameters(entry);
     let identifier = identifier(entry);
     let action = Ec2.action("CreateNetworkAclEntry");
@@ -83,7 +83,7 @@ fn identifier(entry: &Value) -> String {
 }
 
 /// Returns the ACL, the number of the rule, and whether it is one for outgoing traffic.
-fn parse_identifier(identifier: &str) -> Step<(&str, u64, bool)> {
+fn parse_identifier(identifier: &str) -> OrStop<(&str, u64, bool)> {
     let parts: Vec<&str> = identifier.split('|').collect();
     if let [acl, number, egress] = parts[..]
         && let Ok(number) = number.parse()
@@ -100,7 +100,7 @@ fn parse_identifier(identifier: &str) -> Step<(&str, u64, bool)> {
 }
 
 /// Returns an entry as EC2 describes it, if it exists.
-fn find(calls: &mut Calls<'_>, identifier: &str) -> Step<Option<Value>> {
+fn find(calls: &mut Calls<'_>, identifier: &str) -> OrStop<Option<Value>> {
     let (acl, number, egress) = parse_identifier(identifier)?;
     let input = json!({ "NetworkAclIds": [acl] });
     let found = calls.try_call(Ec2.idempotent("DescribeNetworkAcls"), input, &[NO_ACL])?;

@@ -35,6 +35,6 @@ pub(super) const ASSOCIATION: ServiceType = ServiceType {
     update: None,
     delete: Some(|calls, id| {
         let gone = &["InvalidAssociationID.NotFound"];
-        calls.remove(Ec2.idempotent("DisassociateRouteTable"), json!({ "AssociationId": id }), gone)
+        calls.call_tolerating(Ec2.idempotent("DisassociateRouteTable"), json!({ "AssociationId": id }), gone)
     }),
 };

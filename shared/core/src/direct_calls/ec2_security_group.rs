@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::ec2::{self, Kind};
-use super::{Calls, Change, ServiceType, Step, Stop, items, pick, text};
+use super::{Calls, Change, OrStop, ServiceType, Stop, items, pick, text};
 use crate::resource_types::Service::Ec2;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -24,7 +24,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     update: Some(update),
     delete: Some(|calls, id| {
         let input = json!({ "GroupId": id });
-        calls.remove(Ec2.idempotent("DeleteSecurityGroup"), input, &["InvalidGroup.NotFound"])
+        calls.call_tolerating(Ec2.idempotent("DeleteSecurityGroup"), input, &["InvalidGroup.NotFound"])
     }),
 };
 
@@ -36,7 +36,7 @@ const KIND: Kind = Kind {
     tagged_as: "security-group",
 };
 
-fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
     let ingress = permissions(&items(group, "SecurityGroupIngress"))?;
     let egress = permissions(&items(group, "SecurityGroupEgress"))?;
 
@@ -45,19 +45,19 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
     let made = ec2::create(calls, &KIND, input, group)?;
     let id = text(&made, "groupId");
     calls.created_id = Some(id.to_owned());
-    allow(calls, "AuthorizeSecurityGroupIngress", id, &ingress)?;
+    add_rules(calls, "AuthorizeSecurityGroupIngress", id, &ingress)?;
     if !egress.is_empty() {
         revoke_default(calls, id)?;
-        allow(calls, "AuthorizeSecurityGroupEgress", id, &egress)?;
+        add_rules(calls, "AuthorizeSecurityGroupEgress", id, &egress)?;
     }
     Ok(json!({ "GroupId": id, "Id": id }))
 }
 
 /// Revokes the default outbound rules of a new group, because the template's rules replace them.
-fn revoke_default(calls: &mut Calls<'_>, id: &str) -> Step<()> {
+fn revoke_default(calls: &mut Calls<'_>, id: &str) -> OrStop<()> {
     for rule in rules_of_new_group() {
         let input = json!({ "GroupId": id, "IpPermissions": [permission(&rule)?] });
-        calls.remove(Ec2.idempotent("RevokeSecurityGroupEgress"), input, REVOKED)?;
+        calls.call_tolerating(Ec2.idempotent("RevokeSecurityGroupEgress"), input, REVOKED)?;
     }
     Ok(())
 }
@@ -148,7 +148,7 @@ const DIRECTIONS: [[&str; 4]; 2] = [
 
 /// Changes only the rules that differ. Cloud Control sets all of them, and so deletes those that other resources have added
 /// (pulumi-aws-native issue 1592).
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     if !knows_rules(change.before) || !knows_rules(change.desired) {
         return Err(Stop::ByCloudControl);
     }
@@ -183,10 +183,10 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         }
     }
 
-    // New rules come before old ones go, because the group may be in use.
+    // New rules are added before old ones are revoked, because the group may be in use.
     for position in 0..added.len() {
         let (add, _, permissions) = &added[position];
-        if let Err(stop) = allow(calls, add, id, permissions) {
+        if let Err(stop) = add_rules(calls, add, id, permissions) {
             if let Stop::Refused(_) = stop {
                 // The rules of the first direction are revoked again, because the next try would fail on them as
                 // duplicates.
@@ -194,7 +194,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
                     added[..position].iter().filter(|(.., rules)| !rules.is_empty())
                 {
                     let input = json!({ "GroupId": id, "IpPermissions": permissions });
-                    calls.remove(Ec2.idempotent(remove), input, REVOKED)?;
+                    calls.call_tolerating(Ec2.idempotent(remove), input, REVOKED)?;
                 }
             }
             return Err(stop);
@@ -203,10 +203,10 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 
     for (action, permission, tolerated_codes) in single_requests {
         let input = json!({ "GroupId": id, "IpPermissions": [permission] });
-        calls.remove(Ec2.idempotent(action), input, tolerated_codes)?;
+        calls.call_tolerating(Ec2.idempotent(action), input, tolerated_codes)?;
     }
 
-    let (tags, keys) = change.tags();
+    let (tags, keys) = change.tags_to_set_and_remove();
     if !tags.is_empty() {
         calls.call(Ec2.idempotent("CreateTags"), json!({ "Resources": [id], "Tags": tags }))?;
     }
@@ -217,26 +217,28 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     Ok(())
 }
 
-fn allow(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions: &[Value]) -> Step<()> {
+/// Adds rules to a group with one request.
+fn add_rules(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions: &[Value]) -> OrStop<()> {
     if permissions.is_empty() {
         return Ok(());
     }
     // EC2 adds all rules of a request or none, so only an earlier try may have added them.
     let tolerated_codes: &[&str] = if calls.task.again { DUPLICATE } else { &[] };
     let input = json!({ "GroupId": id, "IpPermissions": permissions });
-    calls.remove(Ec2.action(action), input, tolerated_codes)
+    calls.call_tolerating(Ec2.action(action), input, tolerated_codes)
 }
 
 /// Converts the rules of a template. EC2 refuses a request that has a rule twice, so only the first counts.
-fn permissions(rules: &[Value]) -> Step<Vec<Value>> {
+fn permissions(rules: &[Value]) -> OrStop<Vec<Value>> {
     let is_first =
         |(at, rule): &(usize, &Value)| !rules[..*at].iter().any(|earlier| is_same_rule(earlier, rule));
     rules.iter().enumerate().filter(is_first).map(|(_, rule)| permission(rule)).collect()
 }
 
 /// Converts a rule of a template to an item of `IpPermissions`. A rule with other properties is left to Cloud Control.
-pub(super) fn permission(rule: &Value) -> Step<Value> {
+pub(super) fn permission(rule: &Value) -> OrStop<Value> {
     let mut permission = pick(rule, &["FromPort", "IpProtocol", "ToPort"]);
+    // Each entry has the property of a rule, the list in the permission, and the parameter in that list's item.
     let peers = [
         ("CidrIp", "IpRanges", "CidrIp"),
         ("CidrIpv6", "Ipv6Ranges", "CidrIpv6"),

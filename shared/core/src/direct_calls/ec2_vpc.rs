@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::ec2::{self, Kind};
-use super::{Calls, ServiceType, Step, pick, text};
+use super::{Calls, OrStop, ServiceType, pick, text};
 use crate::resource_types::Service::Ec2;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -15,14 +15,14 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: None,
     delete: Some(|calls, id| {
-        calls.remove(Ec2.idempotent("DeleteVpc"), json!({ "VpcId": id }), &["InvalidVpcID.NotFound"])
+        calls.call_tolerating(Ec2.idempotent("DeleteVpc"), json!({ "VpcId": id }), &["InvalidVpcID.NotFound"])
     }),
 };
 
 const KIND: Kind =
     Kind { create: "CreateVpc", describe: "DescribeVpcs", element: "vpc", list: "vpcSet", tagged_as: "vpc" };
 
-fn create(calls: &mut Calls<'_>, vpc: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, vpc: &Value) -> OrStop<Value> {
     let made = ec2::create(calls, &KIND, pick(vpc, &["CidrBlock", "InstanceTenancy"]), vpc)?;
     let id = text(&made, "vpcId");
     calls.created_id = Some(id.to_owned());

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, ServiceType, Step, Stop, document, items, pick, refused, text};
+use super::{Calls, Change, OrStop, ServiceType, Stop, document, items, pick, refused, text};
 use crate::resource_types::Service::Events;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -45,7 +45,7 @@ const TARGET: &[&str] = &[
     "SqsParameters",
 ];
 
-fn create(calls: &mut Calls<'_>, rule: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, rule: &Value) -> OrStop<Value> {
     check_target_fields(rule)?;
     let bus_and_name = pick(rule, &["EventBusName", "Name"]);
     // `PutRule` also changes a rule that somebody else has made.
@@ -54,16 +54,17 @@ fn create(calls: &mut Calls<'_>, rule: &Value) -> Step<Value> {
     {
         let input = json!({ "ResourceARN": existing["Arn"] });
         let tags = calls.call(Events.idempotent("ListTagsForResource"), input)?;
-        calls.must_be_ours(&tags["Tags"])?;
+        calls.must_be_from_earlier_try(&tags["Tags"])?;
     }
 
-    let arn = put(calls, rule, true)?;
+    let is_new = true;
+    let arn = put_rule(calls, rule, is_new)?;
     calls.created_id = Some(arn.as_str().unwrap_or_default().to_owned());
     put_targets(calls, rule, items(rule, "Targets"))?;
     Ok(json!({ "Arn": arn, "RuleName": rule["Name"] }))
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     check_target_fields(change.desired)?;
     // A rule on another bus is another rule. Cloud Control says so.
     if change.affects_any(&["EventBusName", "Tags"]) {
@@ -75,10 +76,12 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     rule["Name"] = json!(name);
     rule["EventBusName"] = json!(bus);
     if change.affects_any(SETTINGS) {
-        put(calls, &rule, false)?;
+        let is_new = false;
+        put_rule(calls, &rule, is_new)?;
     }
 
-    let (new, old) = change.items("Targets");
+    // A changed target is in both lists. It keeps its id, so `PutTargets` overwrites it, and it is not removed.
+    let (new, old) = change.added_and_removed_items("Targets");
     let kept = items(change.desired, "Targets");
     let gone = old.iter().map(|old| &old["Id"]).filter(|id| kept.iter().all(|kept| kept["Id"] != **id));
     let gone: Vec<Value> = gone.cloned().collect();
@@ -92,14 +95,18 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     remove_targets(calls, bus, name, removed_last)
 }
 
-fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
+fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
     let (bus, name) = bus_and_name(arn)?;
     let input = json!({ "EventBusName": bus, "Rule": name });
     let targets = calls.try_call(Events.idempotent("ListTargetsByRule"), input, &[GONE])?;
     let Some(targets) = targets else { return Ok(()) };
     let ids: Vec<Value> = items(&targets, "Targets").iter().map(|target| target["Id"].clone()).collect();
     remove_targets(calls, bus, name, &ids)?;
-    calls.remove(Events.idempotent("DeleteRule"), json!({ "EventBusName": bus, "Name": name }), &[GONE])
+    calls.call_tolerating(
+        Events.idempotent("DeleteRule"),
+        json!({ "EventBusName": bus, "Name": name }),
+        &[GONE],
+    )
 }
 
 /// How many targets a rule may have (Amazon EventBridge User Guide, "Quotas").
@@ -108,7 +115,7 @@ const MOST_TARGETS: usize = 5;
 const GONE: &str = "ResourceNotFoundException";
 
 /// Hands the call to Cloud Control if a target has a field that is not in [`TARGET`].
-fn check_target_fields(rule: &Value) -> Step<()> {
+fn check_target_fields(rule: &Value) -> OrStop<()> {
     let targets = items(rule, "Targets");
     let mut fields = targets.iter().flat_map(|target| target.as_object().into_iter().flatten());
     if fields.all(|(name, _)| TARGET.contains(&name.as_str())) { Ok(()) } else { Err(Stop::ByCloudControl) }
@@ -116,13 +123,13 @@ fn check_target_fields(rule: &Value) -> Step<()> {
 
 /// Returns the name of the bus and that of the rule. The ARN ends with `rule/name`, or `rule/bus/name` for a bus that is not the
 /// default one. The name of a partner's bus contains slashes.
-fn bus_and_name(arn: &str) -> Step<(&str, &str)> {
+fn bus_and_name(arn: &str) -> OrStop<(&str, &str)> {
     let (_, path) = arn.split_once(":rule/").ok_or(Stop::ByCloudControl)?;
     Ok(path.rsplit_once('/').unwrap_or(("default", path)))
 }
 
 /// Creates a rule, or replaces all of its settings. Returns its ARN.
-fn put(calls: &mut Calls<'_>, rule: &Value, is_new: bool) -> Step<Value> {
+fn put_rule(calls: &mut Calls<'_>, rule: &Value, is_new: bool) -> OrStop<Value> {
     let names = ["Description", "EventBusName", "Name", "RoleArn", "ScheduleExpression", "State"];
     let mut input = pick(rule, &names);
     if let Some(pattern) = rule.get("EventPattern") {
@@ -134,7 +141,7 @@ fn put(calls: &mut Calls<'_>, rule: &Value, is_new: bool) -> Step<Value> {
     Ok(calls.call(Events.idempotent("PutRule"), Value::Object(input))?["RuleArn"].clone())
 }
 
-fn put_targets(calls: &mut Calls<'_>, rule: &Value, targets: Vec<Value>) -> Step<()> {
+fn put_targets(calls: &mut Calls<'_>, rule: &Value, targets: Vec<Value>) -> OrStop<()> {
     if targets.is_empty() {
         return Ok(());
     }
@@ -142,19 +149,19 @@ fn put_targets(calls: &mut Calls<'_>, rule: &Value, targets: Vec<Value>) -> Step
     input.insert("Rule".into(), rule["Name"].clone());
     input.insert("Targets".into(), Value::Array(targets));
     let response = calls.call(Events.idempotent("PutTargets"), Value::Object(input))?;
-    all_done(&response)
+    check_failed_entries(&response)
 }
 
-fn remove_targets(calls: &mut Calls<'_>, bus: &str, name: &str, ids: &[Value]) -> Step<()> {
+fn remove_targets(calls: &mut Calls<'_>, bus: &str, name: &str, ids: &[Value]) -> OrStop<()> {
     if ids.is_empty() {
         return Ok(());
     }
     let input = json!({ "EventBusName": bus, "Rule": name, "Ids": ids });
-    all_done(&calls.call(Events.idempotent("RemoveTargets"), input)?)
+    check_failed_entries(&calls.call(Events.idempotent("RemoveTargets"), input)?)
 }
 
 /// Fails with the first target that EventBridge has refused in a response that looks like a success.
-fn all_done(response: &Value) -> Step<()> {
+fn check_failed_entries(response: &Value) -> OrStop<()> {
     match items(response, "FailedEntries").first() {
         None => Ok(()),
         Some(failed) => Err(refused(text(failed, "ErrorCode"), text(failed, "ErrorMessage"))),

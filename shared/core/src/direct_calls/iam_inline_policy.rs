@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, ExistenceCheck, ServiceType, Step, Stop, document, text};
+use super::{Calls, Change, ExistenceCheck, OrStop, ServiceType, Stop, document, text};
 use crate::resource_types::Service::Iam;
 
 pub(super) const OF_ROLE: ServiceType = ServiceType {
@@ -59,7 +59,7 @@ const GROUP: Principal = Principal {
     delete: "DeleteGroupPolicy",
 };
 
-fn find(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> Step<Option<String>> {
+fn find(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> OrStop<Option<String>> {
     let name = text(policy, "PolicyName");
     let principal = text(policy, kind.name);
     let input = json!({ kind.name: principal, "PolicyName": name });
@@ -68,28 +68,28 @@ fn find(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> Step<Option<
 }
 
 /// Puts the policy. IAM silently overwrites one of the same name, so the lifecycle checks with [`find`] first.
-fn create(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, policy: &Value, kind: &Principal) -> OrStop<Value> {
     put(calls, kind, text(policy, kind.name), text(policy, "PolicyName"), &policy["PolicyDocument"])?;
     Ok(json!({}))
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>, kind: &Principal) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>, kind: &Principal) -> OrStop<()> {
     let (policy, principal) = parts(change.identifier)?;
     put(calls, kind, principal, policy, &change.desired["PolicyDocument"])
 }
 
-fn put(calls: &mut Calls<'_>, kind: &Principal, principal: &str, policy: &str, text: &Value) -> Step<()> {
+fn put(calls: &mut Calls<'_>, kind: &Principal, principal: &str, policy: &str, text: &Value) -> OrStop<()> {
     let input = json!({ kind.name: principal, "PolicyName": policy, "PolicyDocument": document(text) });
     calls.call(Iam.idempotent(kind.put), input).map(drop)
 }
 
-fn delete(calls: &mut Calls<'_>, identifier: &str, kind: &Principal) -> Step<()> {
+fn delete(calls: &mut Calls<'_>, identifier: &str, kind: &Principal) -> OrStop<()> {
     let (policy, principal) = parts(identifier)?;
     let input = json!({ kind.name: principal, "PolicyName": policy });
-    calls.remove(Iam.idempotent(kind.delete), input, &["NoSuchEntity"])
+    calls.call_tolerating(Iam.idempotent(kind.delete), input, &["NoSuchEntity"])
 }
 
 /// Returns the names of the policy and of its principal.
-fn parts(identifier: &str) -> Step<(&str, &str)> {
+fn parts(identifier: &str) -> OrStop<(&str, &str)> {
     identifier.split_once('|').ok_or(Stop::ByCloudControl)
 }

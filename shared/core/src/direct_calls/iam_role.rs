@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, ServiceType, Step, document, items, pick, text};
+use super::{Calls, Change, OrStop, ServiceType, document, items, pick, text};
 use crate::resource_types::Service::Iam;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -32,27 +32,28 @@ pub(super) const SETTINGS: &[&str] = &["Description", "MaxSessionDuration"];
 /// How many seconds a session may last if the template does not say it.
 const DEFAULT_SESSION: u32 = 3600;
 
-fn create(calls: &mut Calls<'_>, role: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, role: &Value) -> OrStop<Value> {
     let name = text(role, "RoleName");
     let mut input =
         pick(role, &["RoleName", "Path", "Description", "MaxSessionDuration", "PermissionsBoundary", "Tags"]);
     input.insert("AssumeRolePolicyDocument".into(), document(&role["AssumeRolePolicyDocument"]));
     let created = calls.try_call(Iam.action("CreateRole"), Value::Object(input), &["EntityAlreadyExists"])?;
+    // If the role exists already, its tags have to show that an earlier try of this create has made it.
     let made = if let Some(made) = created {
         made
     } else {
         let existing = calls.call(Iam.idempotent("GetRole"), json!({ "RoleName": name }))?;
-        calls.must_be_ours(&existing["Role"]["Tags"])?;
+        calls.must_be_from_earlier_try(&existing["Role"]["Tags"])?;
         existing
     };
 
     calls.created_id = Some(name.to_owned());
     attach(calls, name, &items(role, "ManagedPolicyArns"))?;
-    put(calls, name, &items(role, "Policies"))?;
+    put_inline_policies(calls, name, &items(role, "Policies"))?;
     Ok(json!({ "Arn": made["Role"]["Arn"], "RoleId": made["Role"]["RoleId"] }))
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let name = change.identifier;
     let role = change.desired;
     if change.affects("AssumeRolePolicyDocument") {
@@ -76,22 +77,27 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
             calls.call(Iam.idempotent("PutRolePermissionsBoundary"), input)?;
         } else {
             let input = json!({ "RoleName": name });
-            calls.remove(Iam.idempotent("DeleteRolePermissionsBoundary"), input, &["NoSuchEntity"])?;
+            calls.call_tolerating(
+                Iam.idempotent("DeleteRolePermissionsBoundary"),
+                input,
+                &["NoSuchEntity"],
+            )?;
         }
     }
 
     // New permissions come before old ones go, because the role may be in use.
-    let (attached, detached) = change.items("ManagedPolicyArns");
-    let (changed, old) = change.items("Policies");
+    let (attached, detached) = change.added_and_removed_items("ManagedPolicyArns");
+    let (changed, old) = change.added_and_removed_items("Policies");
     attach(calls, name, &attached)?;
-    put(calls, name, &changed)?;
+    put_inline_policies(calls, name, &changed)?;
     detach(calls, name, &detached)?;
     let kept = items(role, "Policies");
+    // A changed policy is in `old` too, but was overwritten under its name and stays.
     for policy in old.iter().filter(|old| kept.iter().all(|kept| kept["PolicyName"] != old["PolicyName"])) {
         delete_policy(calls, name, &policy["PolicyName"])?;
     }
 
-    let (tags, keys) = change.tags();
+    let (tags, keys) = change.tags_to_set_and_remove();
     if !tags.is_empty() {
         calls.call(Iam.idempotent("TagRole"), json!({ "RoleName": name, "Tags": tags }))?;
     }
@@ -102,7 +108,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 }
 
 /// Deletes a role with its inline policies. IAM refuses to delete a role that has any, or attached ones.
-fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
+fn delete(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     let role = || json!({ "RoleName": name });
     let attached = calls.try_call(Iam.idempotent("ListAttachedRolePolicies"), role(), &["NoSuchEntity"])?;
     let Some(attached) = attached else { return Ok(()) };
@@ -114,25 +120,25 @@ fn delete(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     for policy in items(&inline, "PolicyNames") {
         delete_policy(calls, name, &policy)?;
     }
-    calls.remove(Iam.idempotent("DeleteRole"), role(), &["NoSuchEntity"])
+    calls.call_tolerating(Iam.idempotent("DeleteRole"), role(), &["NoSuchEntity"])
 }
 
-fn attach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> Step<()> {
+fn attach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> OrStop<()> {
     for arn in arns {
         calls.call(Iam.idempotent("AttachRolePolicy"), json!({ "RoleName": name, "PolicyArn": arn }))?;
     }
     Ok(())
 }
 
-fn detach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> Step<()> {
+fn detach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> OrStop<()> {
     for arn in arns {
         let input = json!({ "RoleName": name, "PolicyArn": arn });
-        calls.remove(Iam.idempotent("DetachRolePolicy"), input, &["NoSuchEntity"])?;
+        calls.call_tolerating(Iam.idempotent("DetachRolePolicy"), input, &["NoSuchEntity"])?;
     }
     Ok(())
 }
 
-fn put(calls: &mut Calls<'_>, name: &str, policies: &[Value]) -> Step<()> {
+fn put_inline_policies(calls: &mut Calls<'_>, name: &str, policies: &[Value]) -> OrStop<()> {
     for policy in policies {
         let document = document(&policy["PolicyDocument"]);
         let input =
@@ -142,7 +148,7 @@ fn put(calls: &mut Calls<'_>, name: &str, policies: &[Value]) -> Step<()> {
     Ok(())
 }
 
-fn delete_policy(calls: &mut Calls<'_>, name: &str, policy: &Value) -> Step<()> {
+fn delete_policy(calls: &mut Calls<'_>, name: &str, policy: &Value) -> OrStop<()> {
     let input = json!({ "RoleName": name, "PolicyName": policy });
-    calls.remove(Iam.idempotent("DeleteRolePolicy"), input, &["NoSuchEntity"])
+    calls.call_tolerating(Iam.idempotent("DeleteRolePolicy"), input, &["NoSuchEntity"])
 }

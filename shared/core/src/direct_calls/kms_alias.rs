@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, ExistenceCheck, ServiceType, Step, Stop, items, made_by_others, text};
+use super::{Calls, ExistenceCheck, OrStop, ServiceType, Stop, items, made_by_others, text};
 use crate::resource_types::Service::Kms;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -18,7 +18,11 @@ pub(super) const TYPE: ServiceType = ServiceType {
         calls.call(Kms.idempotent("UpdateAlias"), input).map(drop)
     }),
     delete: Some(|calls, name| {
-        calls.remove(Kms.idempotent("DeleteAlias"), json!({ "AliasName": name }), &["NotFoundException"])
+        calls.call_tolerating(
+            Kms.idempotent("DeleteAlias"),
+            json!({ "AliasName": name }),
+            &["NotFoundException"],
+        )
     }),
 };
 
@@ -26,7 +30,7 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, alias| {
         let name = text(alias, "AliasName");
-        let exists = match calls.attempt(Kms.idempotent("DescribeKey"), json!({ "KeyId": name }))? {
+        let exists = match calls.call_or_refusal(Kms.idempotent("DescribeKey"), json!({ "KeyId": name }))? {
             Ok(_) => true,
             Err(refusal) if refusal.code == "NotFoundException" => false,
             // The policy of a key can hide the key, but not its aliases.
@@ -39,7 +43,7 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     },
 };
 
-fn create(calls: &mut Calls<'_>, alias: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, alias: &Value) -> OrStop<Value> {
     let name = text(alias, "AliasName");
     let key = &alias["TargetKeyId"];
     let input = json!({ "AliasName": name, "TargetKeyId": key });
@@ -52,7 +56,7 @@ fn create(calls: &mut Calls<'_>, alias: &Value) -> Step<Value> {
 }
 
 /// Whether an alias is on any page that `ListAliases` returns for this input.
-fn is_listed(calls: &mut Calls<'_>, name: &str, mut input: Value) -> Step<bool> {
+fn is_listed(calls: &mut Calls<'_>, name: &str, mut input: Value) -> OrStop<bool> {
     loop {
         let page = calls.call(Kms.idempotent("ListAliases"), input.clone())?;
         let is_there = items(&page, "Aliases").iter().any(|known| known["AliasName"] == name);

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, MARK, ServiceType, Step, Stop, Task, document, items, pick, text};
+use super::{Calls, Change, MARK, OrStop, ServiceType, Stop, Task, document, items, pick, text};
 use crate::resource_types::Service::Kms;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -29,7 +29,8 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(delete),
 };
 
-fn create(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
+    // A repeated create first looks for the key of its earlier try, whose response may have been lost.
     let earlier = if calls.task.again { find_own(calls)? } else { None };
     let made = match earlier {
         Some(existing) => existing,
@@ -39,7 +40,11 @@ fn create(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
     calls.created_id = Some(id.to_owned());
     if key["EnableKeyRotation"] == true {
         // An earlier try may already have enabled the rotation and disabled the key.
-        calls.remove(Kms.idempotent("EnableKeyRotation"), rotation(id, key), &["DisabledException"])?;
+        calls.call_tolerating(
+            Kms.idempotent("EnableKeyRotation"),
+            rotation(id, key),
+            &["DisabledException"],
+        )?;
     }
     if key["Enabled"] == false {
         calls.call(Kms.idempotent("DisableKey"), json!({ "KeyId": id }))?;
@@ -48,7 +53,7 @@ fn create(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
 }
 
 /// Creates a key and returns its id.
-fn make(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
+fn make(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
     let names =
         ["BypassPolicyLockoutSafetyCheck", "Description", "KeySpec", "KeyUsage", "MultiRegion", "Origin"];
     let mut input = pick(key, &names);
@@ -61,7 +66,7 @@ fn make(calls: &mut Calls<'_>, key: &Value) -> Step<Value> {
 
 /// Returns the id of the key that an earlier try of this create has made. KMS has neither client tokens nor a
 /// search for tags.
-fn find_own(calls: &mut Calls<'_>) -> Step<Option<Value>> {
+fn find_own(calls: &mut Calls<'_>) -> OrStop<Option<Value>> {
     let mut input = json!({ "Limit": 1000 });
     loop {
         let page = calls.call(Kms.idempotent("ListKeys"), input)?;
@@ -82,7 +87,7 @@ fn find_own(calls: &mut Calls<'_>) -> Step<Option<Value>> {
     }
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     if change.affects_any(&["KeySpec", "KeyUsage", "MultiRegion", "Origin"]) {
         return Err(Stop::ByCloudControl);
     }
@@ -113,7 +118,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         calls.call(Kms.idempotent("DisableKeyRotation"), json!({ "KeyId": id }))?;
     }
 
-    let (changed, gone) = change.tags();
+    let (changed, gone) = change.tags_to_set_and_remove();
     if !changed.is_empty() {
         calls.call(Kms.idempotent("TagResource"), json!({ "KeyId": id, "Tags": tags(&changed) }))?;
     }
@@ -128,10 +133,10 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     Ok(())
 }
 
-fn delete(calls: &mut Calls<'_>, id: &str) -> Step<()> {
+fn delete(calls: &mut Calls<'_>, id: &str) -> OrStop<()> {
     let mut input = pick(calls.task.before, &["PendingWindowInDays"]);
     input.insert("KeyId".into(), json!(id));
-    match calls.attempt(Kms.idempotent("ScheduleKeyDeletion"), Value::Object(input))? {
+    match calls.call_or_refusal(Kms.idempotent("ScheduleKeyDeletion"), Value::Object(input))? {
         Err(refusal)
             if refusal.code == "NotFoundException" || refusal.message.contains("pending deletion") =>
         {

@@ -6,11 +6,11 @@
 use serde_json::{Map, Value, json};
 
 use super::lambda_function::change_existing;
-use super::{Calls, Change, Step, Stop, text};
+use super::{Calls, Change, OrStop, Stop, text};
 
 pub(super) const NAME: &str = "AWS::Lambda::Alias";
 
-pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
+pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
     change.must_only_change(NAME, "Name", &["Description", "FunctionVersion"])?;
     // CloudFormation's handler waits until provisioned concurrency is ready for the new version, and knows how to move
     // weights.

@@ -8,8 +8,8 @@ use cdkd_archive::Archive;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Calls, Change, NOT_FOUND, NOT_STABILIZED, ServiceType, Step, Stop, Timeout, items, made_by_others, pick,
-    refused, tag_map, text,
+    Calls, Change, NOT_FOUND, NOT_STABILIZED, OrStop, ServiceType, Stop, Timeout, items, made_by_others,
+    pick, refused, tag_map, text,
 };
 use crate::resource_types::Service::Lambda;
 
@@ -62,7 +62,8 @@ const UPDATE: Timeout = Timeout {
 const SENT: &str = "sent";
 const BUSY: &str = "busy";
 
-/// The properties with which the handler does more than to replace the code.
+/// The properties with which CloudFormation's resource handler does more than replace the code. Cloud Control updates
+/// such a function.
 const NEED_THE_HANDLER: [&str; 3] =
     ["CapacityProviderConfig", "CodeSigningConfigArn", "PublishToLatestPublished"];
 
@@ -77,7 +78,7 @@ fn settings() -> [(&'static str, Value); 5] {
     ]
 }
 
-fn create(calls: &mut Calls<'_>, function: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, function: &Value) -> OrStop<Value> {
     let name = text(function, "FunctionName");
     let mut input = pick(function, TYPE.properties);
     input.insert("Code".to_owned(), code_of(function).ok_or(Stop::ByCloudControl)?.into());
@@ -86,8 +87,8 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> Step<Value> {
         input.insert("KMSKeyArn".to_owned(), key);
     }
 
-    let send = |calls: &mut Calls<'_>| {
-        match calls.attempt(Lambda.action("CreateFunction"), input.into())? {
+    let send_create = |calls: &mut Calls<'_>| {
+        match calls.call_or_refusal(Lambda.action("CreateFunction"), input.into())? {
             Err(refusal)
                 if refusal.code == "ResourceConflictException"
                     && refusal.message.contains("already exist") =>
@@ -105,7 +106,8 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> Step<Value> {
         "SnapStartResponse": { "ApplyOn": "None", "OptimizationStatus": "Off" },
     });
 
-    calls.begin_and_wait(CREATE, send, |calls, _| {
+    // `send_create` runs once, and the second closure at each poll until the function is ready.
+    calls.begin_and_wait(CREATE, send_create, |calls, _| {
         calls.created_id = Some(name.to_owned());
         calls.early_attributes = Some(attributes.clone());
 
@@ -131,7 +133,7 @@ pub(crate) fn may_have_to_be_made_again(type_name: &str, properties: &Value) -> 
 }
 
 /// Fails unless the function that exists with this name was made by an earlier try of this create.
-fn must_be_of_earlier_try(calls: &mut Calls<'_>, name: &str) -> Step<()> {
+fn must_be_of_earlier_try(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     if !calls.task.again {
         return Err(made_by_others());
     }
@@ -145,12 +147,12 @@ fn must_be_of_earlier_try(calls: &mut Calls<'_>, name: &str) -> Step<()> {
              deploy created it",
         ));
     }
-    calls.must_be_ours(&found["Tags"])
+    calls.must_be_from_earlier_try(&found["Tags"])
 }
 
-pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
-    let sent: Vec<&str> = settings().iter().map(|(name, _)| *name).chain(["Code"]).collect();
-    change.must_only_change(NAME, "FunctionName", &sent)?;
+pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
+    let supported: Vec<&str> = settings().iter().map(|(name, _)| *name).chain(["Code"]).collect();
+    change.must_only_change(NAME, "FunctionName", &supported)?;
     if NEED_THE_HANDLER.iter().any(|name| change.desired.get(name).is_some()) {
         return Err(Stop::ByCloudControl);
     }
@@ -166,26 +168,27 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<Str
 
     // The settings come first, because the new code may need them.
     if !changed.is_empty() {
-        send(calls, change, "UpdateFunctionConfiguration", changed)?;
+        send_and_wait(calls, change, "UpdateFunctionConfiguration", changed)?;
     }
     if let Some(mut code) = code {
         code.extend(pick(change.desired, &["Architectures"]));
-        send(calls, change, "UpdateFunctionCode", code)?;
+        send_and_wait(calls, change, "UpdateFunctionCode", code)?;
     }
     Ok(Map::new())
 }
 
 /// Sends an update, and waits until it is live.
-fn send(
+fn send_and_wait(
     calls: &mut Calls<'_>,
     change: &Change<'_>,
     action: &'static str,
     mut input: Map<String, Value>,
-) -> Step<()> {
+) -> OrStop<()> {
     input.insert("FunctionName".to_owned(), json!(change.identifier));
     let input = Value::Object(input);
 
     let has_ended = |calls: &mut Calls<'_>, note: &str| {
+        // The second wait has an empty note if it had nothing to send.
         if note.is_empty() {
             return Ok(true);
         }
@@ -216,15 +219,15 @@ fn send(
 }
 
 /// Calls an action that changes a function or an alias.
-pub(super) fn change_existing(calls: &mut Calls<'_>, action: &'static str, input: Value) -> Step<Value> {
-    calls.attempt(Lambda.idempotent(action), input)?.map_err(|refusal| match refusal.code.as_str() {
+pub(super) fn change_existing(calls: &mut Calls<'_>, action: &'static str, input: Value) -> OrStop<Value> {
+    calls.call_or_refusal(Lambda.idempotent(action), input)?.map_err(|refusal| match refusal.code.as_str() {
         "ResourceNotFoundException" => refused(NOT_FOUND, &refusal.message),
         _ => Stop::Refused(refusal),
     })
 }
 
 /// Returns the configuration of a function or of a version, or null if Lambda asks for fewer requests.
-pub(super) fn describe(calls: &mut Calls<'_>, name: &str) -> Step<Value> {
+pub(super) fn describe(calls: &mut Calls<'_>, name: &str) -> OrStop<Value> {
     // `GetFunctionConfiguration` would share a quota of 15 requests a second with all changes of functions.
     let input = json!({ "FunctionName": name });
     let found = calls.try_call(Lambda.idempotent("GetFunction"), input, &["Throttling"])?;

@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, ServiceType, Step, Stop, parts, pick, text};
+use super::{Calls, OrStop, ServiceType, Stop, parts, pick, text};
 use crate::resource_types::Service::Lambda;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -27,16 +27,16 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(|calls, identifier| {
         let [function, id] = parts(identifier)?;
         let input = json!({ "FunctionName": function, "StatementId": id });
-        calls.remove(Lambda.idempotent("RemovePermission"), input, &["ResourceNotFoundException"])
+        calls.call_tolerating(Lambda.idempotent("RemovePermission"), input, &["ResourceNotFoundException"])
     }),
 };
 
-fn create(calls: &mut Calls<'_>, permission: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, permission: &Value) -> OrStop<Value> {
     let id = format!("cdkd-{}", calls.task.mark);
     let mut input = pick(permission, TYPE.properties);
     input.insert("StatementId".to_owned(), json!(id));
 
-    match calls.attempt(Lambda.action("AddPermission"), input.into())? {
+    match calls.call_or_refusal(Lambda.action("AddPermission"), input.into())? {
         // Only an earlier try has this id. Lambda has the same code for two changes of one policy at a time.
         Err(refusal)
             if refusal.code == "ResourceConflictException" && refusal.message.contains("already exists") => {}

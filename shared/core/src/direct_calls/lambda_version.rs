@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::lambda_function::describe;
 use super::{
-    ALREADY_EXISTS, Calls, ExistenceCheck, NOT_STABILIZED, ServiceType, Step, Stop, Timeout, items, pick,
+    ALREADY_EXISTS, Calls, ExistenceCheck, NOT_STABILIZED, OrStop, ServiceType, Stop, Timeout, items, pick,
     refused, text,
 };
 use crate::resource_types::Service::Lambda;
@@ -49,7 +49,7 @@ pub(crate) fn names_other_version(refusal: &str, arn: &str) -> bool {
     equal_version(refusal).zip(number_of(arn)).is_some_and(|(named, own)| named != own)
 }
 
-fn create(calls: &mut Calls<'_>, version: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
     // Most versions are active at once, and need no further request.
     let is_known_as_active = Cell::new(false);
     let publish = |calls: &mut Calls<'_>| {
@@ -69,7 +69,7 @@ fn create(calls: &mut Calls<'_>, version: &Value) -> Step<Value> {
     Ok(json!({ "FunctionArn": arn, "Version": arn.rsplit(':').next() }))
 }
 
-fn is_active(calls: &mut Calls<'_>, arn: &str) -> Step<bool> {
+fn is_active(calls: &mut Calls<'_>, arn: &str) -> OrStop<bool> {
     let found = describe(calls, arn)?;
     match text(&found, "State") {
         "Failed" => Err(refused(NOT_STABILIZED, text(&found, "StateReason"))),
@@ -78,7 +78,7 @@ fn is_active(calls: &mut Calls<'_>, arn: &str) -> Step<bool> {
 }
 
 /// Returns the ARN of the latest version of a function. Lambda never uses a number twice.
-fn latest(calls: &mut Calls<'_>, version: &Value) -> Step<Option<String>> {
+fn latest(calls: &mut Calls<'_>, version: &Value) -> OrStop<Option<String>> {
     let mut input = json!({ "FunctionName": version["FunctionName"] });
     let mut arns = Vec::new();
     loop {
@@ -94,18 +94,19 @@ fn latest(calls: &mut Calls<'_>, version: &Value) -> Step<Option<String>> {
     Ok(arns.into_iter().filter(|arn| number_of(arn).is_some()).max_by_key(|arn| number_of(arn)))
 }
 
+/// Returns the version number at the end of an ARN.
 pub(crate) fn number_of(arn: &str) -> Option<u64> {
     arn.rsplit_once(':')?.1.parse().ok()
 }
 
-fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
+fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
     // Without a qualifier, the same action deletes the whole function.
     let (function, number) = arn
         .rsplit_once(':')
         .filter(|(function, number)| function.contains(":function:") && number.parse::<u64>().is_ok())
         .ok_or(Stop::ByCloudControl)?;
     let input = json!({ "FunctionName": function, "Qualifier": number });
-    calls.remove(Lambda.idempotent("DeleteFunction"), input, &["ResourceNotFoundException"])
+    calls.call_tolerating(Lambda.idempotent("DeleteFunction"), input, &["ResourceNotFoundException"])
 }
 
 #[cfg(test)]

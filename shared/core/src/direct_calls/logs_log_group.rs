@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Calls, Change, ServiceType, Step, Stop, items, tag_map, text};
+use super::{Calls, Change, OrStop, ServiceType, Stop, items, tag_map, text};
 use crate::resource_types::Service::Logs;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -15,11 +15,11 @@ pub(super) const TYPE: ServiceType = ServiceType {
     update: Some(update),
     delete: Some(|calls, name| {
         let input = json!({ "logGroupName": name });
-        calls.remove(Logs.idempotent("DeleteLogGroup"), input, &["ResourceNotFoundException"])
+        calls.call_tolerating(Logs.idempotent("DeleteLogGroup"), input, &["ResourceNotFoundException"])
     }),
 };
 
-fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
     let name = text(group, "LogGroupName");
     let arn = calls.arn("logs", &format!("log-group:{name}"));
     let mut input = json!({ "logGroupName": name, "tags": tag_map(&items(group, "Tags")) });
@@ -33,7 +33,7 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
         calls.try_call(Logs.action("CreateLogGroup"), input, &["ResourceAlreadyExistsException"])?;
     if created.is_none() {
         let existing = calls.call(Logs.idempotent("ListTagsForResource"), json!({ "resourceArn": arn }))?;
-        calls.must_be_ours(&existing["tags"])?;
+        calls.must_be_from_earlier_try(&existing["tags"])?;
     }
 
     calls.created_id = Some(name.to_owned());
@@ -41,7 +41,7 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> Step<Value> {
     Ok(json!({ "Arn": format!("{arn}:*") }))
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     if change.affects_any(&["KmsKeyId", "LogGroupClass", "Tags"]) {
         return Err(Stop::ByCloudControl);
     }
@@ -55,7 +55,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
 }
 
 /// Sets the retention, if the template has one.
-fn set_retention(calls: &mut Calls<'_>, name: &str, days: Option<&Value>) -> Step<()> {
+fn set_retention(calls: &mut Calls<'_>, name: &str, days: Option<&Value>) -> OrStop<()> {
     let Some(days) = days else { return Ok(()) };
     let input = json!({ "logGroupName": name, "retentionInDays": days });
     calls.call(Logs.idempotent("PutRetentionPolicy"), input).map(drop)

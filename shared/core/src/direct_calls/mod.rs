@@ -158,7 +158,7 @@ enum Stop {
 }
 
 /// The result of a type's code. `?` passes on a [`Stop`], such as a request that has no response yet.
-type Step<T> = Result<T, Stop>;
+type OrStop<T> = Result<T, Stop>;
 
 /// How resources of a type are created, changed and deleted. What is missing goes through Cloud Control.
 struct ServiceType {
@@ -166,10 +166,10 @@ struct ServiceType {
     /// The properties that the code knows.
     properties: &'static [&'static str],
     /// Creates the resource and returns its attributes.
-    create: Option<fn(&mut Calls<'_>, &Value) -> Step<Value>>,
+    create: Option<fn(&mut Calls<'_>, &Value) -> OrStop<Value>>,
     update: Option<Update>,
     /// Deletes the resource with this identifier. It is no error if the resource does not exist.
-    delete: Option<fn(&mut Calls<'_>, &str) -> Step<()>>,
+    delete: Option<fn(&mut Calls<'_>, &str) -> OrStop<()>>,
 }
 
 const TYPES: &[ServiceType] = &[
@@ -206,10 +206,10 @@ const TYPES: &[ServiceType] = &[
     sqs_queue::TYPE,
 ];
 
-type Update = fn(&mut Calls<'_>, &Change<'_>) -> Step<()>;
+type Update = fn(&mut Calls<'_>, &Change<'_>) -> OrStop<()>;
 
 /// Updates a resource, and returns the attributes that have changed.
-type EverydayUpdate = fn(&mut Calls<'_>, &Change<'_>) -> Step<Map<String, Value>>;
+type EverydayUpdate = fn(&mut Calls<'_>, &Change<'_>) -> OrStop<Map<String, Value>>;
 
 /// The types for which only the most common updates are direct calls, such as new code for a function.
 const EVERYDAY_UPDATES: &[(&str, EverydayUpdate)] = &[
@@ -226,13 +226,14 @@ struct ServiceOnly {
     /// property that has it, also in a list.
     objects: &'static [(&'static str, &'static str)],
     /// Whether the resource with this identifier exists.
-    exists: fn(&mut Calls<'_>, &str) -> Step<bool>,
+    exists: fn(&mut Calls<'_>, &str) -> OrStop<bool>,
     /// Returns the identifier from the physical id that CloudFormation has given a resource, and from its properties.
     identifier: fn(&str, &Value) -> String,
     /// Returns the attributes of an existing resource, from its identifier.
     attributes: fn(&Calls<'_>, &str) -> Value,
 }
 
+/// The types that Cloud Control does not support.
 const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::ONLY];
 
 /// How to find an existing resource that a create would overwrite or take over. It is needed if the create cannot
@@ -240,7 +241,7 @@ const ONLY: &[ServiceOnly] = &[codebuild_project::ONLY, ec2_network_acl_entry::O
 struct ExistenceCheck {
     name: &'static str,
     /// Returns the identifier of what exists in the place of a resource with these properties.
-    find: fn(&mut Calls<'_>, &Value) -> Step<Option<String>>,
+    find: fn(&mut Calls<'_>, &Value) -> OrStop<Option<String>>,
 }
 
 const EXISTENCE_CHECKS: &[ExistenceCheck] = &[
@@ -409,6 +410,8 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
         EVERYDAY_UPDATES.iter().find(|(name, _)| *name == task.type_name).map(|(_, update)| *update);
     let mut calls = Calls::new(task, responses);
 
+    // `done` is `None` if the type has no code for this operation. Otherwise it has the attributes of the resource, or
+    // the reason why the code has stopped.
     let done = match task.operation {
         Operation::Create => service_type
             .and_then(|service_type| service_type.create)
@@ -442,6 +445,7 @@ pub fn next(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
             };
             Next::Done { identifier: identifier.unwrap_or_default(), model }
         }
+        // The code has used a response, so a request was sent, and it is too late for Cloud Control.
         Err(Stop::ByCloudControl) if calls.responses.len() < responses.len() => Next::Failed {
             identifier: calls.created_id,
             code: "InternalFailure",
@@ -517,7 +521,7 @@ impl ServiceType {
 
 /// How often a service is asked again, with pauses of a second, if it does not know a new resource. These tries stay in one
 /// invocation: a create that began anew might not find its resource either, and would make a second one.
-const TRIES: u32 = 12;
+const MAX_NOT_FOUND_RETRIES: u32 = 12;
 
 /// The calls of one task, with the responses so far.
 struct Calls<'c> {
@@ -571,19 +575,19 @@ impl<'c> Calls<'c> {
     }
 
     /// Calls an action and returns its output.
-    fn call(&mut self, action: Action, input: Value) -> Step<Value> {
-        self.attempt(action, input)?.map_err(Stop::Refused)
+    fn call(&mut self, action: Action, input: Value) -> OrStop<Value> {
+        self.call_or_refusal(action, input)?.map_err(Stop::Refused)
     }
 
-    /// Calls an action that may be refused for a reason which the caller knows. An action on a new resource is called again
-    /// if not all of the service knows the resource yet.
-    fn attempt(&mut self, action: Action, input: Value) -> Step<ServiceResult> {
+    /// Calls an action, and returns its output or its refusal. An action on a resource that this task has just created
+    /// is repeated while the service does not know the resource yet.
+    fn call_or_refusal(&mut self, action: Action, input: Value) -> OrStop<ServiceResult> {
         let is_new = self.created_id.is_some() && self.task.operation == Operation::Create;
         let mut tries = 0;
         loop {
             match self.responses.next() {
                 Some(Err(Refusal { code, .. }))
-                    if is_new && tries < TRIES && UNKNOWN.contains(&code.as_str()) =>
+                    if is_new && tries < MAX_NOT_FOUND_RETRIES && UNKNOWN.contains(&code.as_str()) =>
                 {
                     tries += 1;
                 }
@@ -597,21 +601,22 @@ impl<'c> Calls<'c> {
     }
 
     /// Calls an action and returns its output, or `None` if AWS refuses it with one of the `expected` codes.
-    fn try_call(&mut self, action: Action, input: Value, expected: &[&str]) -> Step<Option<Value>> {
-        match self.attempt(action, input)? {
+    fn try_call(&mut self, action: Action, input: Value, expected: &[&str]) -> OrStop<Option<Value>> {
+        match self.call_or_refusal(action, input)? {
             Err(refusal) if expected.contains(&refusal.code.as_str()) => Ok(None),
             response => response.map(Some).map_err(Stop::Refused),
         }
     }
 
-    /// Calls an action that removes something. The codes `gone` say that it is gone, and are no error.
-    fn remove(&mut self, action: Action, input: Value, gone: &[&str]) -> Step<()> {
-        self.try_call(action, input, gone).map(drop)
+    /// Calls an action whose output is not needed. The `tolerated` error codes are no failure. Usually they say that
+    /// the thing to remove is gone already.
+    fn call_tolerating(&mut self, action: Action, input: Value, tolerated: &[&str]) -> OrStop<()> {
+        self.try_call(action, input, tolerated).map(drop)
     }
 
     /// Fails unless a resource that exists already was made by an earlier try of this create. `tags` are those of the
     /// resource, as a list or as an object.
-    fn must_be_ours(&self, tags: &Value) -> Step<()> {
+    fn must_be_from_earlier_try(&self, tags: &Value) -> OrStop<()> {
         let listed = tags.as_array().into_iter().flatten().find(|tag| tag["Key"] == MARK);
         let mark = listed.map_or(&tags[MARK], |tag| &tag["Value"]);
         if mark == self.task.mark {
@@ -657,7 +662,7 @@ impl Change<'_> {
 
     /// Hands the update to Cloud Control unless only the listed `properties` differ. `name` is the property with the
     /// resource's name. It is ignored if the template omits it, because the record then has the generated name.
-    fn must_only_change(&self, type_name: &str, name: &str, properties: &[&str]) -> Step<()> {
+    fn must_only_change(&self, type_name: &str, name: &str, properties: &[&str]) -> OrStop<()> {
         let schema = schema::lookup(type_name).unwrap_or_default();
         let is_attribute = |attribute: &str| {
             (attribute == name || schema.is_read_only(&schema::PropertyPath::new([attribute])))
@@ -671,15 +676,15 @@ impl Change<'_> {
         if is_known && self.affects_any(properties) { Ok(()) } else { Err(Stop::ByCloudControl) }
     }
 
-    /// Leaves the change to Cloud Control if one of these properties is gone. It then gets a default value,
-    /// which AWS changes now and then.
-    fn must_keep(&self, properties: &[&str]) -> Step<()> {
+    /// Leaves the change to Cloud Control if the template has dropped one of these properties. The property then needs
+    /// its default value, which AWS changes now and then.
+    fn must_not_remove(&self, properties: &[&str]) -> OrStop<()> {
         let gone = |name: &&str| self.before.get(name).is_some() && self.desired.get(name).is_none();
         if properties.iter().any(gone) { Err(Stop::ByCloudControl) } else { Ok(()) }
     }
 
     /// Returns the items of a list that only the desired state has, and those that only the earlier one has.
-    fn items(&self, property: &str) -> (Vec<Value>, Vec<Value>) {
+    fn added_and_removed_items(&self, property: &str) -> (Vec<Value>, Vec<Value>) {
         let before = items(self.before, property);
         let desired = items(self.desired, property);
         let new = desired.iter().filter(|item| !before.contains(item)).cloned().collect();
@@ -688,8 +693,8 @@ impl Change<'_> {
     }
 
     /// Returns the tags to be set, and the keys of those to be removed.
-    fn tags(&self) -> (Vec<Value>, Vec<Value>) {
-        let (new, old) = self.items("Tags");
+    fn tags_to_set_and_remove(&self) -> (Vec<Value>, Vec<Value>) {
+        let (new, old) = self.added_and_removed_items("Tags");
         let stays = |tag: &Value| items(self.desired, "Tags").iter().any(|kept| kept["Key"] == tag["Key"]);
         (new, old.iter().filter(|tag| !stays(tag)).map(|tag| tag["Key"].clone()).collect())
     }
@@ -697,7 +702,7 @@ impl Change<'_> {
 
 /// Splits an identifier at `|`. Hands the call to Cloud Control if the number of parts is wrong, if a part is a secret,
 /// or if a part is empty, because the request would then name the parent.
-fn parts<const COUNT: usize>(identifier: &str) -> Step<[&str; COUNT]> {
+fn parts<const COUNT: usize>(identifier: &str) -> OrStop<[&str; COUNT]> {
     let parts: Vec<&str> = identifier.split('|').collect();
     if parts.contains(&"") || identifier.contains(MASK) || identifier.contains("{{resolve:") {
         return Err(Stop::ByCloudControl);
@@ -710,6 +715,7 @@ fn items(properties: &Value, name: &str) -> Vec<Value> {
     properties.get(name).and_then(Value::as_array).cloned().unwrap_or_default()
 }
 
+/// Returns a property that is a string. It is empty if the property is missing.
 fn text<'v>(properties: &'v Value, name: &str) -> &'v str {
     properties.get(name).and_then(Value::as_str).unwrap_or_default()
 }

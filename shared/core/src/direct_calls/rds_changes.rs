@@ -62,6 +62,7 @@ impl<'d> Database<'d> {
             let Some(text) = pending.as_str() else { continue };
 
             let wanted = &desired[name];
+            // Cloud Control sends nothing for a value that equals the current one, so the pending value would stay.
             let is_no_change = wanted.is_null() || loosely_equal(wanted, &self.0[field]);
             if is_no_change && !loosely_equal(wanted, pending) {
                 staying.push(format!("{name} {text}"));

@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::sqs_queue::GONE;
-use super::{Calls, ExistenceCheck, ServiceType, Step, Stop, document, items, text};
+use super::{Calls, ExistenceCheck, OrStop, ServiceType, Stop, document, items, text};
 use crate::arn::Arn;
 use crate::resource_types::Service::{Sns, Sqs};
 
@@ -15,21 +15,28 @@ pub(super) const OF_QUEUE: ServiceType = ServiceType {
     name: "AWS::SQS::QueueInlinePolicy",
     properties: &["PolicyDocument", "Queue"],
     create: Some(|calls, policy| {
-        set_of_queue(calls, text(policy, "Queue"), &policy["PolicyDocument"], &[]).map(|()| json!({}))
+        set_queue_policy(calls, text(policy, "Queue"), &policy["PolicyDocument"], NONE_IGNORED)
+            .map(|()| json!({}))
     }),
-    update: Some(|calls, change| set_of_queue(calls, change.identifier, new_document(change.desired)?, &[])),
-    delete: Some(|calls, url| set_of_queue(calls, url, &json!(""), GONE)),
+    update: Some(|calls, change| {
+        set_queue_policy(calls, change.identifier, new_document(change.desired)?, NONE_IGNORED)
+    }),
+    // An empty text removes the policy.
+    delete: Some(|calls, url| set_queue_policy(calls, url, &json!(""), GONE)),
 };
 
 pub(super) const OF_TOPIC: ServiceType = ServiceType {
     name: "AWS::SNS::TopicInlinePolicy",
     properties: &["PolicyDocument", "TopicArn"],
     create: Some(|calls, policy| {
-        set_of_topic(calls, text(policy, "TopicArn"), &policy["PolicyDocument"], &[]).map(|()| json!({}))
+        set_topic_policy(calls, text(policy, "TopicArn"), &policy["PolicyDocument"], NONE_IGNORED)
+            .map(|()| json!({}))
     }),
-    update: Some(|calls, change| set_of_topic(calls, change.identifier, new_document(change.desired)?, &[])),
+    update: Some(|calls, change| {
+        set_topic_policy(calls, change.identifier, new_document(change.desired)?, NONE_IGNORED)
+    }),
     // A topic always has a policy.
-    delete: Some(|calls, arn| set_of_topic(calls, arn, &default_of_topic(arn), &["NotFound"])),
+    delete: Some(|calls, arn| set_topic_policy(calls, arn, &default_topic_policy(arn), &["NotFound"])),
 };
 
 /// SQS and SNS silently overwrite a policy, so the lifecycle checks for an existing one before a create.
@@ -56,26 +63,29 @@ pub(super) const EXISTS_ON_TOPIC: ExistenceCheck = ExistenceCheck {
     },
 };
 
+/// For a create or an update, a missing queue or topic is an error like any other.
+const NONE_IGNORED: &[&str] = &[];
+
 /// The id of the policy that SNS gives a new topic.
 const DEFAULT_ID: &str = "__default_policy_ID";
 
-fn new_document(policy: &Value) -> Step<&Value> {
+fn new_document(policy: &Value) -> OrStop<&Value> {
     policy.get("PolicyDocument").ok_or(Stop::ByCloudControl)
 }
 
 /// Sets the policy of a queue. The error codes in `gone` are ignored.
-fn set_of_queue(calls: &mut Calls<'_>, url: &str, policy: &Value, gone: &[&str]) -> Step<()> {
+fn set_queue_policy(calls: &mut Calls<'_>, url: &str, policy: &Value, gone: &[&str]) -> OrStop<()> {
     let input = json!({ "QueueUrl": url, "Attributes": { "Policy": document(policy) } });
     calls.try_call(Sqs.idempotent("SetQueueAttributes"), input, gone).map(drop)
 }
 
-fn set_of_topic(calls: &mut Calls<'_>, arn: &str, policy: &Value, gone: &[&str]) -> Step<()> {
+fn set_topic_policy(calls: &mut Calls<'_>, arn: &str, policy: &Value, gone: &[&str]) -> OrStop<()> {
     let input = json!({ "TopicArn": arn, "AttributeName": "Policy", "AttributeValue": document(policy) });
     calls.try_call(Sns.idempotent("SetTopicAttributes"), input, gone).map(drop)
 }
 
 /// Returns the policy that SNS gives a new topic. It allows only the account of the topic.
-fn default_of_topic(arn: &str) -> Value {
+fn default_topic_policy(arn: &str) -> Value {
     let actions = [
         "SNS:GetTopicAttributes",
         "SNS:SetTopicAttributes",

@@ -6,8 +6,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    ALREADY_EXISTS, Calls, ExistenceCheck, Refusal, ServiceType, Step, Stop, items, made_by_others, refused,
-    text,
+    ALREADY_EXISTS, Calls, ExistenceCheck, OrStop, Refusal, ServiceType, Stop, items, made_by_others,
+    refused, text,
 };
 use crate::resource_types::Service::S3;
 
@@ -31,7 +31,7 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     find: |calls, bucket| {
         // A bucket without a name gets one that is free.
         let Some(name) = bucket["BucketName"].as_str() else { return Ok(None) };
-        match calls.attempt(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
+        match calls.call_or_refusal(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
             Err(refusal) if refusal.code == "NoSuchBucket" => Ok(None),
             Err(refusal) if !EXISTS.contains(&refusal.code.as_str()) => Err(unreadable(name, refusal)),
             _ => Ok(Some(name.to_owned())),
@@ -60,7 +60,7 @@ fn unreadable(name: &str, refusal: Refusal) -> Stop {
     refused("BucketAlreadyExists", &message)
 }
 
-fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, bucket: &Value) -> OrStop<Value> {
     let name = text(bucket, "BucketName");
     let encryption = items(&bucket["BucketEncryption"], "ServerSideEncryptionConfiguration");
 
@@ -74,14 +74,14 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
         return Err(Stop::ByCloudControl);
     }
 
-    match calls.attempt(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
+    match calls.call_or_refusal(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
         Err(refusal) if refusal.code == "NoSuchBucket" => make(calls, name)?,
         // The name was free before the earlier try, so that try has created this bucket, and stopped before it set the
         // tags.
         Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => {}
         Err(refusal) if refusal.code == "NoSuchTagSet" => return Err(made_by_others()),
         Err(refusal) => return Err(unreadable(name, refusal)),
-        Ok(tagging) => calls.must_be_ours(&tagging["TagSet"])?,
+        Ok(tagging) => calls.must_be_from_earlier_try(&tagging["TagSet"])?,
     }
     calls.created_id = Some(name.to_owned());
 
@@ -115,14 +115,14 @@ fn create(calls: &mut Calls<'_>, bucket: &Value) -> Step<Value> {
     Ok(json!({ "BucketName": name }))
 }
 
-fn make(calls: &mut Calls<'_>, name: &str) -> Step<()> {
+fn make(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     let region = calls.task.region.as_str();
     let mut input = json!({ "Bucket": name });
     // S3 refuses the name of its first region here.
     if region != "us-east-1" {
         input["CreateBucketConfiguration"] = json!({ "LocationConstraint": region });
     }
-    match calls.attempt(S3.action("CreateBucket"), input)? {
+    match calls.call_or_refusal(S3.action("CreateBucket"), input)? {
         Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" && calls.task.again => Ok(()),
         Err(refusal) if refusal.code == "BucketAlreadyOwnedByYou" => Err(made_by_others()),
         Err(refusal) if refusal.code == "BucketAlreadyExists" => {
@@ -132,6 +132,12 @@ fn make(calls: &mut Calls<'_>, name: &str) -> Step<()> {
     }
 }
 
-fn put(calls: &mut Calls<'_>, name: &str, action: &'static str, parameter: &str, value: &Value) -> Step<()> {
+fn put(
+    calls: &mut Calls<'_>,
+    name: &str,
+    action: &'static str,
+    parameter: &str,
+    value: &Value,
+) -> OrStop<()> {
     calls.call(S3.idempotent(action), json!({ "Bucket": name, parameter: value })).map(drop)
 }

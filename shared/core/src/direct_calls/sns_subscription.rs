@@ -7,7 +7,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    Calls, Change, ExistenceCheck, ServiceType, Step, Stop, Timeout, document, items, made_by_others, pick,
+    Calls, Change, ExistenceCheck, OrStop, ServiceType, Stop, Timeout, document, items, made_by_others, pick,
     refused, text,
 };
 use crate::arn::Arn;
@@ -41,7 +41,7 @@ const CREATE: Timeout = Timeout {
     message: "the topic does not list the new subscription after 5 minutes; deploy again",
 };
 
-fn create(calls: &mut Calls<'_>, subscription: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Value> {
     let mut input = pick(subscription, &["Endpoint", "Protocol", "TopicArn"]);
     let attributes = pick(subscription, ATTRIBUTES).into_iter();
     let attributes: Value = attributes.map(|(name, value)| (name, document(&value))).collect();
@@ -51,7 +51,7 @@ fn create(calls: &mut Calls<'_>, subscription: &Value) -> Step<Value> {
 
     let subscribe = |calls: &mut Calls<'_>, _: &str| {
         // This also succeeds if the subscription exists. Only `find` tells whether it does.
-        let arn = match calls.attempt(Sns.idempotent("Subscribe"), input.clone().into())? {
+        let arn = match calls.call_or_refusal(Sns.idempotent("Subscribe"), input.clone().into())? {
             Ok(made) => text(&made, "SubscriptionArn").to_owned(),
             Err(refusal) if refusal.message.contains("already exists") => return Err(made_by_others()),
             Err(refusal) => return Err(Stop::Refused(refusal)),
@@ -67,7 +67,7 @@ fn create(calls: &mut Calls<'_>, subscription: &Value) -> Step<Value> {
 
 /// Whether the topic lists a subscription. For a while, SNS returns that of a deleted topic with the same name, which delivers
 /// nothing (aws-cloudformation-resource-providers-sns, pull request 70).
-fn is_alive(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> Step<bool> {
+fn is_alive(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> OrStop<bool> {
     let is_this_subscription = |listed: &Value| {
         listed["SubscriptionArn"] == arn || !is_confirmed(listed) && has_same_protocol(listed, subscription)
     };
@@ -84,7 +84,7 @@ pub(super) fn region(subscription: &Value) -> Option<Region> {
     Arn::parse(text(subscription, "TopicArn"))?.parsed_region()
 }
 
-fn find(calls: &mut Calls<'_>, subscription: &Value) -> Step<Option<String>> {
+fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
     if let Some(region) = region(subscription).filter(|region| region != calls.task.region) {
         let message = format!(
             "the topic is in {region}, and its subscriptions cannot be listed from the stack's region"
@@ -125,7 +125,7 @@ fn search(
     action: &'static str,
     mut input: Value,
     is_wanted: impl Fn(&Value) -> bool,
-) -> Step<Option<String>> {
+) -> OrStop<Option<String>> {
     loop {
         let page = calls.call(Sns.idempotent(action), input.clone())?;
         if let Some(listed) =
@@ -151,8 +151,8 @@ const ATTRIBUTES: &[&str] = &[
     "SubscriptionRoleArn",
 ];
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
-    change.must_keep(ATTRIBUTES)?;
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
+    change.must_not_remove(ATTRIBUTES)?;
     if change.affects("FilterPolicyScope") {
         // Whether the policy or its scope has to change first depends on both.
         return Err(Stop::ByCloudControl);
@@ -167,7 +167,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
     Ok(())
 }
 
-fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
+fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
     let subscription = json!({ "SubscriptionArn": arn });
     let found = calls.try_call(Sns.idempotent("GetSubscriptionAttributes"), subscription.clone(), &[GONE])?;
     let Some(found) = found else { return Ok(()) };
@@ -177,7 +177,7 @@ fn delete(calls: &mut Calls<'_>, arn: &str) -> Step<()> {
         let message = format!("the subscription {arn} is pending confirmation");
         return Err(refused("InvalidRequest", &message));
     }
-    calls.remove(Sns.idempotent("Unsubscribe"), subscription, &[GONE])
+    calls.call_tolerating(Sns.idempotent("Unsubscribe"), subscription, &[GONE])
 }
 
 const GONE: &str = "NotFound";

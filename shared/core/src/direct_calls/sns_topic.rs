@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, ServiceType, Step, Stop, document, is_on, made_by_others, pick};
+use super::{Calls, Change, OrStop, ServiceType, Stop, document, is_on, made_by_others, pick};
 use crate::resource_types::Service::Sns;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -25,33 +25,33 @@ pub(super) const TYPE: ServiceType = ServiceType {
     create: Some(create),
     update: Some(update),
     delete: Some(|calls, arn| {
-        calls.remove(Sns.idempotent("DeleteTopic"), json!({ "TopicArn": arn }), &["NotFound"])
+        calls.call_tolerating(Sns.idempotent("DeleteTopic"), json!({ "TopicArn": arn }), &["NotFound"])
     }),
 };
 
-fn create(calls: &mut Calls<'_>, topic: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, topic: &Value) -> OrStop<Value> {
     let mut input = json!({ "Name": topic["TopicName"], "Attributes": attributes(topic, |_| true) });
     if let Some(tags) = topic.get("Tags") {
         input["Tags"] = tags.clone();
     }
     // This also succeeds if the topic exists with the same tags. One of them is `cdkd:token`, so an earlier
     // try has made the topic.
-    match calls.attempt(Sns.action("CreateTopic"), input)? {
+    match calls.call_or_refusal(Sns.action("CreateTopic"), input)? {
         Ok(made) => Ok(json!({ "TopicArn": made["TopicArn"] })),
         Err(refusal) if refusal.message.contains("already exists") => Err(made_by_others()),
         Err(refusal) => Err(Stop::Refused(refusal)),
     }
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let arn = change.identifier;
-    change.must_keep(ATTRIBUTES)?;
+    change.must_not_remove(ATTRIBUTES)?;
     for (name, value) in attributes(change.desired, |name| change.affects(name)) {
         let input = json!({ "TopicArn": arn, "AttributeName": name, "AttributeValue": value });
         calls.call(Sns.idempotent("SetTopicAttributes"), input)?;
     }
 
-    let (tags, keys) = change.tags();
+    let (tags, keys) = change.tags_to_set_and_remove();
     if !tags.is_empty() {
         calls.call(Sns.idempotent("TagResource"), json!({ "ResourceArn": arn, "Tags": tags }))?;
     }

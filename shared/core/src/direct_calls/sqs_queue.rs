@@ -5,7 +5,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, MARK, ServiceType, Step, document, is_on, items, tag_map, text};
+use super::{Calls, Change, MARK, OrStop, ServiceType, document, is_on, items, tag_map, text};
 use crate::resource_types::Service::Sqs;
 
 pub(super) const TYPE: ServiceType = ServiceType {
@@ -30,7 +30,9 @@ pub(super) const TYPE: ServiceType = ServiceType {
     ],
     create: Some(create),
     update: Some(update),
-    delete: Some(|calls, url| calls.remove(Sqs.idempotent("DeleteQueue"), json!({ "QueueUrl": url }), GONE)),
+    delete: Some(|calls, url| {
+        calls.call_tolerating(Sqs.idempotent("DeleteQueue"), json!({ "QueueUrl": url }), GONE)
+    }),
 };
 
 /// Two ways in which SQS says that there is no such queue.
@@ -39,7 +41,7 @@ pub(super) const GONE: &[&str] = &["QueueDoesNotExist", "AWS.SimpleQueueService.
 /// Two ways in which SQS says that the name belongs to a queue which it is still deleting.
 const DELETED: &[&str] = &["QueueDeletedRecently", "AWS.SimpleQueueService.QueueDeletedRecently"];
 
-fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
+fn create(calls: &mut Calls<'_>, queue: &Value) -> OrStop<Value> {
     let name = text(queue, "QueueName");
     let mut input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true) });
     let own_tags = tag_map(&items(queue, "Tags"));
@@ -51,11 +53,14 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
     if let Some(url) = found.as_ref().map(|output| &output["QueueUrl"])
         && let Some(tags) = read_tags(calls, url)?
     {
-        let Err(foreign) = calls.must_be_ours(&tags) else { return Ok(attributes_of(calls, url)) };
+        // The create is done if an earlier try of it has made the queue.
+        let Err(foreign) = calls.must_be_from_earlier_try(&tags) else {
+            return Ok(attributes_of(calls, url));
+        };
 
         // A deleted queue may seem to exist for a minute, and only a create tells the difference. This probe is sent
         // without tags, so that it leaves an existing queue unchanged.
-        match calls.attempt(Sqs.action("CreateQueue"), input.clone())? {
+        match calls.call_or_refusal(Sqs.action("CreateQueue"), input.clone())? {
             Err(refusal) if DELETED.contains(&refusal.code.as_str()) => {}
             Ok(_) if has_probe_made_queue(calls, url, &tags)? => {
                 calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": own_tags }))?;
@@ -72,14 +77,14 @@ fn create(calls: &mut Calls<'_>, queue: &Value) -> Step<Value> {
 }
 
 /// Returns the tags of a queue, unless it is gone.
-fn read_tags(calls: &mut Calls<'_>, url: &Value) -> Step<Option<Value>> {
+fn read_tags(calls: &mut Calls<'_>, url: &Value) -> OrStop<Option<Value>> {
     let output = calls.try_call(Sqs.idempotent("ListQueueTags"), json!({ "QueueUrl": url }), GONE)?;
     Ok(output.map(|mut output| output["Tags"].take()))
 }
 
 /// Whether the probe has created a queue, because SQS has released the name just before. The new queue has no tags,
 /// while a deleted queue of cdkd had some.
-fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value) -> Step<bool> {
+fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value) -> OrStop<bool> {
     if earlier_tags[MARK].is_null() {
         return Ok(false);
     }
@@ -88,9 +93,9 @@ fn has_probe_made_queue(calls: &mut Calls<'_>, url: &Value, earlier_tags: &Value
     Ok(tags.is_some_and(|tags| tags.as_object().is_none_or(Map::is_empty)))
 }
 
-fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
+fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let is_setting = |name: &&str| !["QueueName", "Tags"].contains(name);
-    change.must_keep(&TYPE.properties.iter().copied().filter(is_setting).collect::<Vec<_>>())?;
+    change.must_not_remove(&TYPE.properties.iter().copied().filter(is_setting).collect::<Vec<_>>())?;
     let url = change.identifier;
     let attributes = attributes(change.desired, |name| change.affects(name));
     if !attributes.is_empty() {
@@ -98,7 +103,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<()> {
         calls.call(Sqs.idempotent("SetQueueAttributes"), input)?;
     }
 
-    let (tags, keys) = change.tags();
+    let (tags, keys) = change.tags_to_set_and_remove();
     if !tags.is_empty() {
         calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": tag_map(&tags) }))?;
     }

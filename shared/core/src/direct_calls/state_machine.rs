@@ -6,7 +6,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Calls, Change, NOT_FOUND, Step, Stop, Timeout, refused, text};
+use super::{Calls, Change, NOT_FOUND, OrStop, Stop, Timeout, refused, text};
 use crate::resource_types::Service::StepFunctions;
 
 pub(super) const NAME: &str = "AWS::StepFunctions::StateMachine";
@@ -18,7 +18,7 @@ const UPDATE: Timeout = Timeout {
      nobody else is changing the state machine",
 };
 
-pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<String, Value>> {
+pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
     change.must_only_change(NAME, "StateMachineName", &["DefinitionString"])?;
     let definition = &change.desired["DefinitionString"];
     if !definition.is_string() || change.desired.get("DefinitionSubstitutions").is_some() {
@@ -27,7 +27,7 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> Step<Map<Str
 
     let send = |calls: &mut Calls<'_>| {
         let input = json!({ "stateMachineArn": change.identifier, "definition": definition });
-        let updated = calls.attempt(StepFunctions.idempotent("UpdateStateMachine"), input)?;
+        let updated = calls.call_or_refusal(StepFunctions.idempotent("UpdateStateMachine"), input)?;
         let updated = updated.map_err(|refusal| match refusal.code.as_str() {
             "StateMachineDoesNotExist" => refused(NOT_FOUND, &refusal.message),
             _ => Stop::Refused(refusal),

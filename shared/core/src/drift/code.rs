@@ -96,6 +96,7 @@ impl LiveCode {
         // CloudFormation adds this module for custom resources (AWS CloudFormation User Guide, "cfn-response module").
         let is_added = |name: &str| name.replace('-', "").contains("cfnresponse");
         let files: Vec<_> = archive.files().filter(|(name, _)| !is_added(name)).collect();
+        // Inline code is a single file.
         let [(_, content)] = files[..] else { return CodeComparison::Differs };
 
         let pattern = Pattern::new(deployed.trim());

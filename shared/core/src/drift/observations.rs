@@ -113,6 +113,7 @@ impl Observations {
     }
 }
 
+/// Returns the value for [`Observed::deployed`]. `accepted` are the properties whose drift the next deploy undoes.
 fn digest(resource: &Resource) -> Digest {
     Digest::compute(format!("{}{}", resource.deployed, resource.accepted.join(",")).as_bytes())
 }

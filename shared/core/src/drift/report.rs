@@ -23,9 +23,9 @@ use crate::text::{one_line, several};
 use crate::value::MASK;
 
 /// How many stacks the response of an execution lists. The report has all.
-const LISTED: usize = 20;
+const MAX_LISTED_STACKS: usize = 20;
 /// How many resources and properties the text lists as not compared.
-const NAMED: usize = 50;
+const MAX_NOT_COMPARED_LINES: usize = 50;
 
 /// A resource that is not as it was deployed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -98,9 +98,11 @@ impl CheckedStack {
         }
     }
 
-    /// Adds the construct paths, which are by logical id, to the resources that the report names.
+    /// Adds their construct paths to the resources that the report names. `paths` has the path for each logical id.
     pub fn name_constructs(&mut self, paths: &BTreeMap<ResourceAddress, String>) {
         let path_for = |resource: &str| {
+            // For a part of a resource, such as one inline policy, a space and the name of the part follow the logical
+            // id.
             let (id, part) = resource.split_at(resource.find(' ').unwrap_or(resource.len()));
             paths.get(id).map(|path| format!("{path}{part}"))
         };
@@ -172,6 +174,7 @@ impl Report {
 
     /// Returns the report in full, as it is stored. Stacks about which there is nothing to say are left out.
     pub fn document(&self, execution: &str) -> Value {
+        // A stack has findings if it differs from an empty result in more than the number of compared resources.
         let has_findings = |stack: &&CheckedStack| {
             *stack != &CheckedStack { compared: stack.compared, ..CheckedStack::new(stack.key.clone()) }
         };
@@ -186,7 +189,7 @@ impl Report {
     /// true. With `fail`, a busy stack or a resource that could not be read makes the check incomplete, too.
     pub fn respond(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
         let drifted: Vec<&CheckedStack> = self.stacks.iter().filter(|stack| stack.has_drifted()).collect();
-        let stacks = drifted.iter().take(LISTED).map(|stack| {
+        let stacks = drifted.iter().take(MAX_LISTED_STACKS).map(|stack| {
             let count = stack.changed.iter().filter(|change| change.has_drifted()).count();
             json!({ "stack": stack.key.stack, "region": stack.key.region, "resources": count, "accepted": stack.accepted })
         });
@@ -211,7 +214,7 @@ impl Report {
             let names: Vec<String> = drifted.iter().map(|stack| stack.key.to_string()).collect();
             let resources = several(self.drifted(), "resource");
             let message = format!("drift was found in {resources} of {}", abridged(&names, 5, ", "));
-            let show = NextCommand::drift(drifted.iter().take(LISTED).map(|stack| &stack.key));
+            let show = NextCommand::drift(drifted.iter().take(MAX_LISTED_STACKS).map(|stack| &stack.key));
             let hint = format!("{show} shows the changes; add `--revert` to undo them");
             return Err(Error::new(Code::DriftFound, message).hint(hint).detail("answer", response));
         }
@@ -281,11 +284,11 @@ impl Report {
         // A failed read comes first, because somebody can do something about it.
         let mut all: Vec<_> = self.not_compared().collect();
         all.sort_by_key(|(_, entry)| !entry.unreadable);
-        for (key, entry) in all.iter().take(NAMED) {
+        for (key, entry) in all.iter().take(MAX_NOT_COMPARED_LINES) {
             line(out, 2, &entry.describe(key));
         }
-        if all.len() > NAMED {
-            line(out, 2, &format!("and {} more, which `--json` lists", all.len() - NAMED));
+        if all.len() > MAX_NOT_COMPARED_LINES {
+            line(out, 2, &format!("and {} more, which `--json` lists", all.len() - MAX_NOT_COMPARED_LINES));
         }
     }
 }
@@ -310,8 +313,8 @@ impl CheckedStack {
         }
 
         if !self.changed.is_empty() {
-            let is_rolled_back = self.accepted && self.has_drifted();
-            let note = if is_rolled_back {
+            let will_be_undone = self.accepted && self.has_drifted();
+            let note = if will_be_undone {
                 ": the drift is now saved in cdkd's state, so the next deploy undoes these changes; to keep \
              one, write it into the app first"
             } else {
@@ -352,7 +355,11 @@ impl CheckedStack {
 
         if !self.consumers.is_empty() {
             let names: Vec<String> = self.consumers.iter().map(ToString::to_string).collect();
-            line(out, 2, &format!("Stacks that import from this one: {}", abridged(&names, LISTED, ", ")));
+            line(
+                out,
+                2,
+                &format!("Stacks that import from this one: {}", abridged(&names, MAX_LISTED_STACKS, ", ")),
+            );
         }
     }
 }
@@ -368,6 +375,7 @@ fn paragraph(out: &mut String, text: &str) {
     line(out, 0, text);
 }
 
+/// Returns the line of the report for one difference.
 fn describe(difference: &Difference) -> String {
     if let Some(references) = references_in(difference) {
         return format!("{}: does not have the current value of {references}", difference.property);

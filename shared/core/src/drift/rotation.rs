@@ -5,6 +5,9 @@
 //! A direct comparison would fail, because AWS reorders lists and reformats values. Only [`compare`] knows these forms.
 //! So this module puts the current value into the deployed properties, in place of its mask, and checks whether
 //! [`compare`] then finds more differences.
+//!
+//! The caller gets the [`secret_texts`] of a resource, and builds a [`SecretComparison`]. It reads the secrets only for
+//! the texts that AWS returns (`is_returned`), and passes them to `outdated`.
 
 use serde_json::Value;
 
@@ -77,11 +80,13 @@ pub(super) fn references_in(difference: &Difference) -> Option<&str> {
 /// Returns the texts of a resource with dynamic references, apart from those that the next deploy sends anyway.
 pub fn secret_texts(state: &ResourceState) -> Vec<SecretText> {
     let mut texts = Vec::new();
-    collect_texts(&state.lifted(), "", &mut texts);
+    let root_pointer = "";
+    collect_texts(&state.lifted(), root_pointer, &mut texts);
     texts.retain(|text| state.changed_by_hand().all(|name| name != text.property()));
     texts
 }
 
+/// Adds the texts with dynamic references in `node`, which is at the JSON pointer `pointer`.
 fn collect_texts(node: &Node, pointer: &str, texts: &mut Vec<SecretText>) {
     match node {
         Node::Text(text) if text.secrets().any(|secret| !references(secret).is_empty()) => {
@@ -103,6 +108,7 @@ fn collect_texts(node: &Node, pointer: &str, texts: &mut Vec<SecretText>) {
 
 /// Returns the dynamic references of the app behind a secret. Nobody rotates what AWS or a handler has generated.
 fn references(secret: &Secret) -> Vec<String> {
+    // The secret may stand for the Base64 of a text, which has references itself.
     if let Some(encoded) = text_to_encode(secret) {
         return encoded.secrets().flat_map(references).collect();
     }
@@ -126,6 +132,7 @@ pub struct SecretComparison<'c> {
     schema: TypeSchema,
     /// The properties on record, with a mask for each text that has a secret.
     masked: Value,
+    /// The properties in AWS, with a mask for each value that AWS withholds.
     model: Value,
 }
 

@@ -37,6 +37,7 @@ pub struct StackSecrets {
 impl StackSecrets {
     pub fn new(record: &Record, redactor: Option<Redactor>) -> Self {
         let mut on_record = KnownTexts::default();
+        // A stack without secrets has nothing to hide, and needs no list of harmless texts.
         if redactor.as_ref().is_none_or(|redactor| !redactor.is_empty()) {
             on_record.add_all(&record.content());
         }
@@ -44,7 +45,8 @@ impl StackSecrets {
     }
 
     /// Whether a text may contain a secret.
-    fn may_be_in(&self, text: &str) -> bool {
+    fn may_contain_secret(&self, text: &str) -> bool {
+        // ARNs, and texts that the record has anyway, are never hidden.
         let is_new = |part: &str| !is_arn(text) && !self.on_record.contains(part);
         match &self.redactor {
             Some(redactor) => {
@@ -57,19 +59,20 @@ impl StackSecrets {
     /// Hides whole texts, so that later comparisons leave them out.
     pub fn hide(&self, value: &mut Value) {
         edit_strings(value, &mut |text| {
-            if self.may_be_in(text) {
+            if self.may_contain_secret(text) {
                 HIDDEN.clone_into(text);
             }
         });
     }
 
+    /// Hides the possible secrets in the values and the paths of differences.
     pub fn hide_in(&self, differences: &mut Differences) {
         for difference in differences.deployed.iter_mut().chain(&mut differences.others) {
             difference.before.iter_mut().chain(&mut difference.now).for_each(|value| self.hide(value));
 
             // The path of a difference can contain the key of a list item, which may be a secret too.
             if let Some((list, key)) = difference.property.split_once('[')
-                && self.may_be_in(key.split(']').next().unwrap_or(key))
+                && self.may_contain_secret(key.split(']').next().unwrap_or(key))
             {
                 difference.property = format!("{list}[{HIDDEN}]");
             }

@@ -499,7 +499,7 @@ impl Engine<'_> {
         }
 
         for entry in entries.into_iter().filter(|entry| !matches!(entry, Entry::Change(_))) {
-            running.journal.take(entry);
+            running.journal.apply(entry);
         }
         Ok(())
     }

@@ -68,14 +68,16 @@ impl Engine<'_> {
         {
             return match step.operation {
                 stack_plan::Operation::Retain => {
-                    Ok(self.change_record(recorded.leaves()).await?.did(Work::Retain))
+                    Ok(self.change_record(recorded.changes_to_remove()).await?.did(Work::Retain))
                 }
                 _ => Box::pin(self.forget_moved_resource(&recorded, &destination)).await,
             };
         }
 
         match step.operation {
-            stack_plan::Operation::Note => Ok(self.change_record(recorded.leaves()).await?.did(Work::Note)),
+            stack_plan::Operation::Note => {
+                Ok(self.change_record(recorded.changes_to_remove()).await?.did(Work::Note))
+            }
             stack_plan::Operation::Retain => self.dispose(&recorded, DeletionPolicy::Retain).await,
             // The resource state stays, because the resources in the nested stack are found through it (requirement E8).
             _ if planned.state.type_name() == NESTED && self.has_resources_inside(address) => {
@@ -112,7 +114,7 @@ impl Engine<'_> {
             tainted.state.set_failed_delete(Some(self.nonce_of_run()));
         }
 
-        self.change_record(tainted.becomes(tainted.state.clone())).await?;
+        self.change_record(tainted.changes_to_store(tainted.state.clone())).await?;
         Ok(None)
     }
 
@@ -137,12 +139,12 @@ impl Engine<'_> {
             && tainted.taint() == Some(Taint::Unproven)
         {
             match self.ownership(&tainted, &physical).await? {
-                Ownership::Gone => return self.change_record(tainted.leaves()).await,
+                Ownership::Gone => return self.change_record(tainted.changes_to_remove()).await,
                 Ownership::Own => Taint::Proven.note(&mut tainted.state),
                 Ownership::Foreign(why) => {
                     self.warn_that_it_stays(&tainted, &physical, &why);
                     tainted.state.set_deletion_policy(Some(DeletionPolicy::Retain));
-                    return self.change_record(tainted.becomes(tainted.state.clone())).await;
+                    return self.change_record(tainted.changes_to_store(tainted.state.clone())).await;
                 }
             }
         }
@@ -186,7 +188,7 @@ impl Engine<'_> {
             if let Some(state) =
                 Box::pin(self.state_if_stack_has_lost_it(&recorded.state, Operation::Delete)).await?
             {
-                return_if_unfinished!(self.change_record(recorded.becomes(state.clone())).await?);
+                return_if_unfinished!(self.change_record(recorded.changes_to_store(state.clone())).await?);
                 recorded.state = state;
             }
         } else {
@@ -207,7 +209,7 @@ impl Engine<'_> {
         let last = if recorded.state.type_name() == NESTED { None } else { physical_resources.pop() };
         let Some(last) = last else {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
-            return Ok(self.change_record(recorded.leaves()).await?.did(work));
+            return Ok(self.change_record(recorded.changes_to_remove()).await?.did(work));
         };
 
         // The state loses its parts one by one and leaves the record with the last, so another invocation can
@@ -220,13 +222,13 @@ impl Engine<'_> {
             }
 
             return_if_unfinished!(
-                self.dispose_physical(&recorded, &physical, policy, recorded.becomes(rest.clone()))
+                self.dispose_physical(&recorded, &physical, policy, recorded.changes_to_store(rest.clone()))
                     .await?
                     .end()
             );
             recorded.state = rest;
         }
-        self.dispose_physical(&recorded, &last, policy, recorded.leaves()).await
+        self.dispose_physical(&recorded, &last, policy, recorded.changes_to_remove()).await
     }
 
     /// Ends the claim of a recorded resource to one physical resource, and then applies the changes `then` to the
@@ -246,7 +248,7 @@ impl Engine<'_> {
         if Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read() {
             // A delete that fails may have taken effect all the same, so the state is then marked to be read
             // again.
-            request.otherwise = recorded.becomes(after_failed_delete(state, physical));
+            request.otherwise = recorded.changes_to_store(after_failed_delete(state, physical));
         }
 
         if Safeguard::KeepSharedResources.is_on()

@@ -91,7 +91,7 @@ impl Engine<'_> {
 
         let held_back = state_of_retained(&step.id, &state);
         if held_back != state {
-            self.change_record(RecordedResource::live(&step.id, &state).becomes(held_back)).await?;
+            self.change_record(RecordedResource::live(&step.id, &state).changes_to_store(held_back)).await?;
         }
         Ok(StepEnd::Unchanged)
     }

@@ -11,6 +11,11 @@
 //! it cannot (requirement L16). See `docs/contributing/decisions/recovery.md#a-lease-lasts-six-seconds`.
 //!
 //! Each operation is a [`Machine`]: it returns the next requests to make, and its caller passes back the replies.
+//!
+//! The machines are [`TakeOver`] for the first invocation of a run, [`Enter`] for each later one, [`Append`] for each
+//! write, [`Close`] at the end of the run, and [`FenceOff`] before a lock is broken. They check the lock by running the
+//! machine [`Hold`] inside themselves. A method named `follow_…` passes on the requests of such an inner machine, and
+//! continues when it has ended. The reply `Written(None)` means that another writer was faster.
 
 use std::time::Duration;
 
@@ -86,6 +91,7 @@ pub struct Enter {
     state: Entering,
 }
 
+/// What an [`Enter`] waits for, roughly in the order in which it goes through the states.
 #[derive(Clone, Debug, PartialEq)]
 enum Entering {
     Starting {
@@ -106,11 +112,13 @@ enum Entering {
         /// The end of the last fence of another invocation, if that may still be running.
         busy_until: Option<Timestamp>,
     },
+    /// The fences of earlier invocations have not ended yet.
     Waiting(Entered),
     /// The wait is over, and the fence is renewed until this time.
     Renewing(Entered, Timestamp),
     /// The records are read together with the second read of the lock.
     ReadingLockAgain(Entered, Hold),
+    /// The second check of the lock needs more requests.
     RecheckingLock(Entered, Hold),
     /// The invocation ends its fence and then fails with this error.
     Leaving(Error),
@@ -126,17 +134,19 @@ impl Enter {
         Self { lease, tries: 0, renewed: false, state: Entering::Starting { checks_lock: false } }
     }
 
+    /// Enters a state, and requests the effect whose reply that state handles.
     fn wait_in(self, state: Entering, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
     }
 
+    /// Begins the first check of the lock, and reads the journal at the same time.
     fn read_lock(mut self, now: Timestamp) -> Next<Self> {
         match self.lease.hold().step(now, Vec::new()) {
             Next::Go(hold, effects) => {
                 self.state = Entering::ReadingLock(hold);
                 Next::Go(self, [vec![Effect::ReadJournal], effects].concat())
             }
-            ended @ Next::End(_) => self.checking_lock(ended),
+            ended @ Next::End(_) => self.follow_lock_check(ended),
         }
     }
 
@@ -144,13 +154,14 @@ impl Enter {
     fn after_lock_read(self, now: Timestamp, hold: Hold, replies: Vec<Reply>) -> Next<Self> {
         let mut replies = replies.into_iter();
         match (replies.next(), hold.step(now, replies.collect())) {
-            (Some(Reply::Journal(journal)), Next::End(Ok(_))) => self.fence(now, journal),
+            (Some(Reply::Journal(journal)), Next::End(Ok(_))) => self.store_fence(now, journal),
             (Some(Reply::Failed(error)), Next::End(Ok(_))) => Next::failed(error),
-            (_, next) => self.checking_lock(next),
+            (_, next) => self.follow_lock_check(next),
         }
     }
 
-    fn read(mut self) -> Next<Self> {
+    /// Reads the journal, unless other writers have been faster too often.
+    fn read_journal(mut self) -> Next<Self> {
         if self.tries == TRIES {
             let message = format!(
                 "an earlier invocation of cdkd's Lambda function is still working on {}",
@@ -162,14 +173,16 @@ impl Enter {
         self.wait_in(Entering::Reading, Effect::ReadJournal)
     }
 
-    fn fence(self, now: Timestamp, journal: Journal) -> Next<Self> {
+    /// Writes this invocation's fence. If it has to wait for another invocation, the fence ends at once.
+    fn store_fence(self, now: Timestamp, journal: Journal) -> Next<Self> {
         let busy_until = journal.busy_until(&self.lease.invocation).filter(|until| *until + CLOCK_SKEW > now);
         let until = if busy_until.is_some() { now } else { self.lease.fence_end(now) };
-        let fence = self.lease.fence(&journal, until);
+        let fence = self.lease.fence_entry(&journal, until);
         let write = Effect::WriteJournal { number: journal.next, entries: vec![fence] };
         self.wait_in(Entering::Fencing { found: journal, until, busy_until }, write)
     }
 
+    /// Waits for earlier invocations, if there are any and there is time for it, and then checks the lock again.
     fn after_fence_stored(
         self,
         now: Timestamp,
@@ -180,14 +193,14 @@ impl Enter {
         let next = found.next + 1;
         // The new fence is applied too, because the first fence has the id of the stack, which a checkpoint has to keep.
         let mut with_fence = found.clone();
-        with_fence.take(self.lease.fence(&found, until));
+        with_fence.apply(self.lease.fence_entry(&found, until));
         let entered =
             Entered { found, now: with_fence, next, until, renewed: self.renewed, has_records: false };
 
         let Some(deadline) = busy_until else { return self.recheck_lock(now, entered) };
         if deadline + CLOCK_SKEW > self.lease.wait_until.max(now) {
             // This invocation ends its own fence, so that the next try does not wait for it as well.
-            let alive = self.lease.alive(deadline);
+            let alive = self.lease.wait_too_long_error(deadline);
             return self.end_fence_and_fail(alive, next);
         }
         self.wait_in(Entering::Waiting(entered), Effect::Wait { until: deadline + CLOCK_SKEW })
@@ -219,7 +232,7 @@ impl Enter {
                 self.state = Entering::ReadingLockAgain(entered, hold);
                 Next::Go(self, [vec![read], effects].concat())
             }
-            ended @ Next::End(_) => self.rechecking_lock(ended, entered),
+            ended @ Next::End(_) => self.follow_lock_recheck(ended, entered),
         }
     }
 
@@ -232,10 +245,10 @@ impl Enter {
     ) -> Next<Self> {
         let mut replies = replies.into_iter();
         let has_records = replies.next() == Some(Reply::Done);
-        self.rechecking_lock(hold.step(now, replies.collect()), Entered { has_records, ..entered })
+        self.follow_lock_recheck(hold.step(now, replies.collect()), Entered { has_records, ..entered })
     }
 
-    fn rechecking_lock(self, next: Next<Hold>, entered: Entered) -> Next<Self> {
+    fn follow_lock_recheck(self, next: Next<Hold>, entered: Entered) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
                 Next::Go(Self { state: Entering::RecheckingLock(entered, hold), ..self }, effects)
@@ -252,12 +265,12 @@ impl Enter {
         }
     }
 
-    fn checking_lock(mut self, next: Next<Hold>) -> Next<Self> {
+    fn follow_lock_check(mut self, next: Next<Hold>) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => Next::Go(Self { state: Entering::Holding(hold), ..self }, effects),
             Next::End(Ok(renewed)) => {
                 self.renewed |= renewed;
-                self.read()
+                self.read_journal()
             }
             Next::End(Err(error)) => Next::failed(error),
         }
@@ -270,7 +283,8 @@ impl Lease {
         Hold::new(self.key.clone(), self.execution.clone(), self.nonce.clone())
     }
 
-    fn fence(&self, journal: &Journal, until: Timestamp) -> Entry {
+    /// Returns the journal entry for a fence that ends at `until`.
+    fn fence_entry(&self, journal: &Journal, until: Timestamp) -> Entry {
         Entry::Fence {
             invocation: self.invocation.clone(),
             execution: self.execution.clone(),
@@ -308,7 +322,7 @@ impl Lease {
     }
 
     /// Returns the error of an invocation that would have to wait for another one longer than it can.
-    fn alive(&self, deadline: Timestamp) -> Error {
+    fn wait_too_long_error(&self, deadline: Timestamp) -> Error {
         let key = &self.key;
         let until = format_time(deadline);
         still_alive(format!(
@@ -331,25 +345,26 @@ impl Machine for Enter {
         match state {
             Entering::Starting { checks_lock: true } => return self.read_lock(now),
             Entering::ReadingLock(hold) => return self.after_lock_read(now, hold, replies),
-            Entering::Starting { checks_lock: false } => return self.read(),
-            Entering::Holding(hold) => return self.checking_lock(hold.step(now, replies)),
+            Entering::Starting { checks_lock: false } => return self.read_journal(),
+            Entering::Holding(hold) => return self.follow_lock_check(hold.step(now, replies)),
             Entering::ReadingLockAgain(entered, hold) => {
                 return self.after_second_lock_read(now, entered, hold, replies);
             }
             Entering::RecheckingLock(entered, hold) => {
-                return self.rechecking_lock(hold.step(now, replies), entered);
+                return self.follow_lock_recheck(hold.step(now, replies), entered);
             }
             // It does not matter whether the last write succeeded.
             Entering::Leaving(error) => return Next::failed(error),
             _ => {}
         }
         match (state, only(replies)) {
-            (Entering::Reading, Reply::Journal(journal)) => self.fence(now, journal),
+            (Entering::Reading, Reply::Journal(journal)) => self.store_fence(now, journal),
             (Entering::Fencing { found, until, busy_until }, Reply::Written(Some(_))) => {
                 self.after_fence_stored(now, found, until, busy_until)
             }
             (Entering::Renewing(mut entered, until), Reply::Written(Some(_))) => {
-                entered.now.take(self.lease.renew(now).0);
+                let (renewal, _) = self.lease.renew(now);
+                entered.now.apply(renewal);
                 let next = entered.next + 1;
                 self.recheck_lock(now, Entered { next, until, ..entered })
             }
@@ -358,7 +373,7 @@ impl Machine for Enter {
             // fence would hold up that run.
             (Entering::Fencing { .. } | Entering::Renewing(..), Reply::Written(None)) => {
                 let hold = self.lease.hold();
-                self.checking_lock(hold.step(now, Vec::new()))
+                self.follow_lock_check(hold.step(now, Vec::new()))
             }
             (Entering::Waiting(entered), Reply::Done) => self.renew(now, entered),
             (_, reply) => Next::unexpected(reply),
@@ -392,7 +407,7 @@ impl Append {
         Self { key: lease.key.clone(), hold: lease.hold(), number, entries, state: Appending::Starting }
     }
 
-    fn checking_lock(self, next: Next<Hold>) -> Next<Self> {
+    fn follow_lock_check(self, next: Next<Hold>) -> Next<Self> {
         match next {
             Next::Go(hold, effects) => {
                 Next::Go(Self { state: Appending::ReadingLock(hold), ..self }, effects)
@@ -420,12 +435,12 @@ impl Machine for Append {
                 let write = Effect::WriteJournal { number: self.number, entries: self.entries.clone() };
                 Next::go(self, write)
             }
-            Appending::ReadingLock(hold) => self.checking_lock(hold.step(now, replies)),
+            Appending::ReadingLock(hold) => self.follow_lock_check(hold.step(now, replies)),
             Appending::Writing => match only(replies) {
                 Reply::Written(Some(_)) => Next::End(Ok(())),
                 Reply::Written(None) => {
                     let hold = self.hold.clone();
-                    self.checking_lock(hold.step(now, Vec::new()))
+                    self.follow_lock_check(hold.step(now, Vec::new()))
                 }
                 reply => Next::unexpected(reply),
             },
@@ -545,22 +560,23 @@ impl TakeOver {
         Next::go(Self { state, ..self }, effect)
     }
 
-    fn entering(self, next: Next<Enter>) -> Next<Self> {
+    fn follow_entering(self, next: Next<Enter>) -> Next<Self> {
         match next {
             Next::Go(enter, effects) => {
                 Next::Go(Self { state: TakingOver::Entering(Box::new(enter)), ..self }, effects)
             }
             Next::End(Ok(entered)) if entered.has_records => self.rewrite(entered),
-            Next::End(Ok(entered)) => self.read(entered),
+            Next::End(Ok(entered)) => self.read_records(entered),
             Next::End(Err(error)) => Next::failed(error),
         }
     }
 
-    fn read(self, entered: Entered) -> Next<Self> {
+    fn read_records(self, entered: Entered) -> Next<Self> {
         let read = Effect::ReadRecords(Box::new(entered.found.clone()));
         self.wait_in(TakingOver::Reading(entered), read)
     }
 
+    /// Writes the records again if anybody may have worked on the stack before. Otherwise the machine is done.
     fn rewrite(self, entered: Entered) -> Next<Self> {
         if self.had_earlier_owner || entered.found.next > 0 {
             self.wait_in(TakingOver::Rewriting(entered), Effect::Rewrite)
@@ -587,7 +603,7 @@ impl Machine for TakeOver {
 
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         match self.state.clone() {
-            TakingOver::Entering(enter) => self.entering(enter.step(now, replies)),
+            TakingOver::Entering(enter) => self.follow_entering(enter.step(now, replies)),
             TakingOver::Reading(entered) => match only(replies) {
                 Reply::Done => self.rewrite(entered),
                 Reply::Failed(error) => self.retreat(&entered, error),
@@ -599,7 +615,7 @@ impl Machine for TakeOver {
                 // is read again.
                 Reply::Failed(error) if error.code() == Code::StateConflict && self.rewrites < TRIES => {
                     self.rewrites += 1;
-                    self.read(entered)
+                    self.read_records(entered)
                 }
                 Reply::Failed(error) => self.retreat(&entered, error),
                 _ => Next::failed(out_of_step()),
@@ -651,9 +667,10 @@ impl Close {
 
     fn unlock(self, now: Timestamp) -> Next<Self> {
         let next = self.start_unlock(now);
-        self.unlocking(next)
+        self.follow_unlocking(next)
     }
 
+    /// Removes the journal, and reads the lock at the same time.
     fn remove(mut self, now: Timestamp) -> Next<Self> {
         let Next::Go(unlock, read_lock) = self.start_unlock(now) else {
             return Next::failed(out_of_step());
@@ -662,7 +679,7 @@ impl Close {
         Next::Go(self, [read_lock, vec![Effect::RemoveJournal]].concat())
     }
 
-    fn unlocking(self, next: Next<Unlock>) -> Next<Self> {
+    fn follow_unlocking(self, next: Next<Unlock>) -> Next<Self> {
         match next {
             Next::Go(unlock, effects) => {
                 Next::Go(Self { state: Closing::Unlocking(unlock), ..self }, effects)
@@ -671,7 +688,7 @@ impl Close {
         }
     }
 
-    fn appending(self, now: Timestamp, next: Next<Append>) -> Next<Self> {
+    fn follow_appending(self, now: Timestamp, next: Next<Append>) -> Next<Self> {
         match next {
             Next::Go(append, effects) => {
                 Next::Go(Self { state: Closing::Appending(append), ..self }, effects)
@@ -691,16 +708,17 @@ impl Machine for Close {
                 JournalRemainder::Nothing => self.remove(now),
                 JournalRemainder::Open { number, entries } => {
                     let append = Append::new(&self.lease, number, entries);
-                    self.appending(now, append.step(now, Vec::new()))
+                    self.follow_appending(now, append.step(now, Vec::new()))
                 }
             },
+            // The last reply is that for the removal of the journal, and the rest belongs to the unlock.
             Closing::Removing(unlock) => match replies.pop() {
-                Some(Reply::Done) => self.unlocking(unlock.step(now, replies)),
+                Some(Reply::Done) => self.follow_unlocking(unlock.step(now, replies)),
                 Some(Reply::Failed(error)) => Next::failed(error),
                 _ => Next::failed(out_of_step()),
             },
-            Closing::Appending(append) => self.appending(now, append.step(now, replies)),
-            Closing::Unlocking(unlock) => self.unlocking(unlock.step(now, replies)),
+            Closing::Appending(append) => self.follow_appending(now, append.step(now, replies)),
+            Closing::Unlocking(unlock) => self.follow_unlocking(unlock.step(now, replies)),
         }
     }
 }

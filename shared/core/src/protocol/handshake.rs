@@ -6,6 +6,10 @@
 //! See `docs/contributing/decisions/references.md#record-the-intent-then-read`.
 //!
 //! [`Handshake`] is a [`Machine`]: it returns the next requests to make, and its caller passes back the replies.
+//!
+//! A *producer* is a stack that exports a value, and a *consumer* one that imports it. The function `step` at the end
+//! of the file shows the order of the stages. A `check_…` method sends the reads of a stage, and the `judge_…` method
+//! evaluates their replies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +35,7 @@ pub struct StackIntent {
     pub sources: Vec<ImportSource>,
     /// The names that the stack and those nested in it are about to export for the first time, by record.
     pub claims: Vec<(RecordKey, Vec<ExportName>)>,
+    /// Which exports the consumers of the stack lose.
     pub takes: ExportLoss,
     /// The resources that will be deleted, and that other stacks may be using.
     pub deleted: DeletedResources,
@@ -105,6 +110,7 @@ enum Query {
     All,
     Lost,
     Changed,
+    /// The stacks that use a deleted resource or an old value, even without importing it directly.
     Dependents,
 }
 
@@ -128,7 +134,7 @@ impl Handshake {
     }
 
     /// Writes the intent of each stack into its record.
-    fn write(self, now: Timestamp) -> Next<Self> {
+    fn write_intents(self, now: Timestamp) -> Next<Self> {
         let save = |intent: &StackIntent| Effect::Save { key: intent.key.clone(), draft: Draft::Intent };
         let effects = self.intents.iter().map(save).collect();
         self.enter(State::Writing, effects, now)
@@ -136,7 +142,7 @@ impl Handshake {
 
     /// Removes the exports that the run withdraws from the region's index of exports. This comes before the scan for consumers, so
     /// that no new consumer can find their values there.
-    fn index(mut self, replies: &[Reply], now: Timestamp) -> Next<Self> {
+    fn update_index(mut self, replies: &[Reply], now: Timestamp) -> Next<Self> {
         let mut effects = Vec::new();
         for (intent, reply) in self.intents.iter().zip(replies) {
             match reply {
@@ -168,6 +174,7 @@ impl Handshake {
         self.enter(State::CheckingLocks, effects, now)
     }
 
+    /// Refuses the run if the lock of a producer shows that the producer is being destroyed.
     fn judge_locks(&self, replies: Vec<Reply>) -> Result<()> {
         for (source, reply) in self.sources().zip(all(replies)?) {
             let Reply::Lock(found) = reply else { return Err(out_of_step()) };
@@ -285,7 +292,8 @@ impl Handshake {
             let found = match reply {
                 Reply::Scanned(found) => found,
                 Reply::Dependents(mut found) => {
-                    let in_run = found.take(|dependent| self.is_inside(&dependent.consumer));
+                    // This removes the stacks of the run from `found`, because only the others can refuse it.
+                    let in_run = found.take(|dependent| self.is_in_run(&dependent.consumer));
                     result.replaced = in_run.into_iter().map(|dependent| dependent.consumer.export).collect();
                     result.untraced = Some(found.untraced.iter().cloned().collect());
                     dependents_by_stack.push((&intent.key, found));
@@ -300,7 +308,7 @@ impl Handshake {
                     self.refuse_lost_exports(&intent.key, lost, found)?;
                 }
                 (Query::Changed, _) => {
-                    let found = found.without(|consumer| self.is_inside(consumer));
+                    let found = found.without(|consumer| self.is_in_run(consumer));
                     for Consumer { export, key, .. } in &found.consumers {
                         result.warnings.push(format!(
                             "the value of export `{export}` changes. {key} imports it, and keeps the old \
@@ -308,9 +316,10 @@ impl Handshake {
                         ));
                     }
                 }
+                // This is `Query::All`, the scan for a stack that is destroyed.
                 _ => {
                     result.warnings.extend(found.warning(&intent.key));
-                    destroyed.insert(intent.key.clone(), found.without(|consumer| self.is_inside(consumer)));
+                    destroyed.insert(intent.key.clone(), found.without(|consumer| self.is_in_run(consumer)));
                 }
             }
         }
@@ -328,12 +337,12 @@ impl Handshake {
         let is_gone = |name: &ExportName| {
             lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
         };
-        let is_allowed = |consumer: &Consumer| self.is_inside(consumer) && !is_gone(&consumer.export);
+        let is_allowed = |consumer: &Consumer| self.is_in_run(consumer) && !is_gone(&consumer.export);
         scan::refuse(key, &found.without(is_allowed), scan::Intent::Withdraw(lost))
     }
 
     /// Whether the consumer is one of the stacks of this run.
-    fn is_inside(&self, consumer: &Consumer) -> bool {
+    fn is_in_run(&self, consumer: &Consumer) -> bool {
         self.run_stacks.contains(&root_stack_of(&consumer.key))
     }
 
@@ -352,7 +361,7 @@ impl Handshake {
     }
 
     /// Puts the exports into the index again, after the records are back as they were.
-    fn index_back(self, error: Error, replies: &[Reply], now: Timestamp) -> Next<Self> {
+    fn restore_index(self, error: Error, replies: &[Reply], now: Timestamp) -> Next<Self> {
         if let Err(failed) = first_failure(replies) {
             return Next::failed(failed);
         }
@@ -381,8 +390,8 @@ impl Machine for Handshake {
 
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         let refusal = match self.state.clone() {
-            State::Starting => return self.write(now),
-            State::Writing => return self.index(&replies, now),
+            State::Starting => return self.write_intents(now),
+            State::Writing => return self.update_index(&replies, now),
             State::Indexing => return self.check_locks(now),
             State::CheckingLocks => match self.judge_locks(replies) {
                 Ok(()) => return self.check_records(now),
@@ -400,7 +409,7 @@ impl Machine for Handshake {
                 Ok(results) => return Next::End(Ok(results)),
                 Err(error) => error,
             },
-            State::RollingBack(error) => return self.index_back(error, &replies, now),
+            State::RollingBack(error) => return self.restore_index(error, &replies, now),
             State::IndexingBack(error) => return Next::failed(error),
         };
 

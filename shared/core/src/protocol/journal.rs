@@ -61,6 +61,7 @@ pub fn removed_ids<'c>(record: &Record, changes: &'c [Change]) -> BTreeSet<&'c R
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Entry {
+    /// A change of the state record.
     Change(Change),
     /// An invocation works on the stack until its `End`, or until `deadline` at the latest.
     #[serde(untagged)]
@@ -116,6 +117,7 @@ pub enum Entry {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Checkpoint {
+    /// How many calls were intended so far.
     #[serde(rename = "checkpoint")]
     pub intents: u64,
     pub stack_id: Option<String>,
@@ -202,7 +204,7 @@ pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
         for entry in segment.entries.into_owned() {
             begun |= matches!(entry, Entry::Fence { .. } | Entry::Checkpoint(_));
             if begun {
-                journal.take(entry);
+                journal.apply(entry);
             }
         }
         journal.next = number + 1;
@@ -223,7 +225,7 @@ impl Journal {
     }
 
     /// Applies the next entry.
-    pub fn take(&mut self, entry: Entry) {
+    pub fn apply(&mut self, entry: Entry) {
         match entry {
             Entry::Fence { invocation, deadline, stack_id, .. } => {
                 // Only the step `begin` knows the id. Another invocation writes the first fence if a commit died after
@@ -434,9 +436,9 @@ pub(crate) mod tests {
     fn a_checkpoint_stands_for_all_before_it() {
         let mut journal = Journal::default();
         for entry in &entries()[..10] {
-            journal.take(entry.clone());
+            journal.apply(entry.clone());
         }
-        journal.take(Entry::Rollback { execution: "e".into(), cause: json!({"code": "X"}) });
+        journal.apply(Entry::Rollback { execution: "e".into(), cause: json!({"code": "X"}) });
         assert_eq!((journal.open.len(), journal.changes.len(), journal.fences.len()), (1, 4, 1));
         let checkpoint = journal.checkpoint();
         assert_eq!(
@@ -464,13 +466,13 @@ pub(crate) mod tests {
         let mut journal = Journal::default();
         let table = [(fence("1", ""), None), (fence("2", "a"), Some("a")), (fence("3", "b"), Some("a"))];
         for (entry, known) in table {
-            journal.take(entry);
+            journal.apply(entry);
             assert_eq!(journal.stack_id.as_deref(), known);
         }
         let checkpoint = journal.checkpoint();
         let mut later = Journal::default();
-        later.take(checkpoint);
-        later.take(fence("4", ""));
+        later.apply(checkpoint);
+        later.apply(fence("4", ""));
         assert_eq!(later.stack_id.as_deref(), Some("a"));
     }
 

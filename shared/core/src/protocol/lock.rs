@@ -5,6 +5,9 @@
 //!
 //! Every write is conditional on the `ETag` of the lock that was read. If another writer was faster, a
 //! machine that takes or renews the lock reads it again.
+//!
+//! The machines are [`Acquire`], [`Hold`], [`Unlock`] and [`ForceUnlock`]. In each, `wait_in` enters a state and
+//! requests the effect whose reply that state handles. The reply `Written(None)` means that another writer was faster.
 
 use super::fence::FenceOff;
 use super::step::{Effect, FoundLock, Machine, Next, Reply, only, out_of_step};
@@ -50,6 +53,7 @@ enum Acquiring {
     ReadingLock,
     Creating,
     TakingOver,
+    /// Step Functions is asked whether this execution, which holds the lock, is still running.
     Asking(String),
 }
 
@@ -74,10 +78,7 @@ impl Acquire {
         self.wait_in(Acquiring::ReadingLock, read_lock)
     }
 
-    fn taken(self, over: bool) -> Next<Self> {
-        Next::End(Ok(Taken { nonce: self.owner.nonce, over }))
-    }
-
+    /// Creates the lock, takes it over, asks about its owner or fails, depending on the lock that was `found`.
     fn decide(self, now: Timestamp, found: Option<FoundLock>) -> Next<Self> {
         let (lock, etag) = match found {
             Some(FoundLock { lock: Ok(lock), etag }) => (Some(lock), etag),
@@ -112,8 +113,12 @@ impl Machine for Acquire {
         }
         match (self.state.clone(), only(replies)) {
             (Acquiring::ReadingLock, Reply::Lock(found)) => self.decide(now, found),
-            (Acquiring::Creating, Reply::Written(Some(_))) => self.taken(false),
-            (Acquiring::TakingOver, Reply::Written(Some(_))) => self.taken(true),
+            (Acquiring::Creating, Reply::Written(Some(_))) => {
+                Next::End(Ok(Taken { nonce: self.owner.nonce, over: false }))
+            }
+            (Acquiring::TakingOver, Reply::Written(Some(_))) => {
+                Next::End(Ok(Taken { nonce: self.owner.nonce, over: true }))
+            }
             (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_lock(),
             (Acquiring::Asking(execution), Reply::Execution(liveness)) => {
                 self.execution_status = Some((execution, liveness));
@@ -210,7 +215,8 @@ impl Machine for Hold {
                     return self.lost(&format!("`{}` has the lock now", owner_of(&lock)));
                 }
                 if !lock.wants_renewal(now) {
-                    return Next::End(Ok(false));
+                    let was_renewed = false;
+                    return Next::End(Ok(was_renewed));
                 }
                 self.wait_in(Holding::Renewing, Effect::ReplaceLock { lock: lock.renewed(now), etag })
             }
@@ -337,10 +343,10 @@ impl ForceUnlock {
     fn fence(self, now: Timestamp) -> Next<Self> {
         let is_lock_of_run = self.lock().is_some_and(|lock| lock.execution().is_some());
         let fence = FenceOff::new(self.key.clone(), self.invocation.clone(), self.deadline, is_lock_of_run);
-        self.fencing(fence.step(now, Vec::new()))
+        self.follow_fence_off(fence.step(now, Vec::new()))
     }
 
-    fn fencing(self, next: Next<FenceOff>) -> Next<Self> {
+    fn follow_fence_off(self, next: Next<FenceOff>) -> Next<Self> {
         let etag = self.found.as_ref().map(|found| found.etag.clone()).unwrap_or_default();
         match next {
             Next::Go(fence, effects) => {
@@ -365,7 +371,7 @@ impl Machine for ForceUnlock {
             return self.wait_in(ForceUnlocking::ReadingLock, read_lock);
         }
         if let ForceUnlocking::Fencing(fence) = self.state.clone() {
-            return self.fencing(fence.step(now, replies));
+            return self.follow_fence_off(fence.step(now, replies));
         }
         match (self.state.clone(), only(replies)) {
             (ForceUnlocking::ReadingLock, Reply::Lock(None)) => Next::End(Ok(None)),

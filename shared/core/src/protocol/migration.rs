@@ -37,6 +37,7 @@ pub(crate) fn provider_of_open_call(
     let provider = if schema::is_custom(type_name) {
         ProviderKind::Custom
     } else if intent.operation == Operation::Delete && is_direct_delete {
+        // In current journals, this field marks a delete that goes directly to the service.
         if !has_options {
             intent.body[WITH_OPTIONS] = json!({});
         }
@@ -46,6 +47,7 @@ pub(crate) fn provider_of_open_call(
     } else if let (None, Ok(body)) = (&open.request_token, &Node::from_document(&intent.body))
         && !direct_calls::was_left_to_cloud_control(type_name)
     {
+        // Without a request token, nothing shows that Cloud Control has got the call. So the usual choice is repeated.
         choose(Subject::Call(
             routing,
             ProviderCall { operation: intent.operation, type_name, identifier, body, state },

@@ -31,16 +31,16 @@ impl RecordedResource {
     }
 
     /// Returns the changes that replace the entry with another version of its state.
-    pub(crate) fn becomes(&self, state: ResourceState) -> Vec<Change> {
+    pub(crate) fn changes_to_store(&self, state: ResourceState) -> Vec<Change> {
         if self.is_pending {
-            [self.leaves(), vec![Change::Later(pending(&self.address, &state))]].concat()
+            [self.changes_to_remove(), vec![Change::Later(pending(&self.address, &state))]].concat()
         } else {
             vec![put(&self.address, state)]
         }
     }
 
     /// Returns the changes that remove the entry from the record.
-    pub fn leaves(&self) -> Vec<Change> {
+    pub fn changes_to_remove(&self) -> Vec<Change> {
         let address = self.address.clone();
         if self.is_pending {
             vec![Change::Forget(pending(&address, &self.state))]
@@ -50,6 +50,7 @@ impl RecordedResource {
     }
 }
 
+/// Returns the change that stores `state` as the live resource of an address.
 pub(crate) fn put(address: &ResourceAddress, state: ResourceState) -> Change {
     Change::Put { address: address.to_owned(), state }
 }

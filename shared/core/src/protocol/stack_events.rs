@@ -54,6 +54,7 @@ impl StackEvent {
         self.is_about_stack() && self.resource_status_reason.contains("DescribeEvents")
     }
 
+    /// Whether this is the first event of an operation on the stack.
     fn starts(&self, operation: StackOperation) -> bool {
         let starts_operation = match self.resource_status.as_str() {
             "CREATE_IN_PROGRESS" | "UPDATE_IN_PROGRESS" | "IMPORT_IN_PROGRESS" => true,
@@ -95,6 +96,8 @@ pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackE
         }
 
         if event.is_failed_resource() {
+            // A failed delete during a create or an update belongs to its rollback or clean-up. The events are
+            // inserted at the front, because the newest comes first.
             let is_delete = event.resource_status == "DELETE_FAILED";
             if is_delete == (operation == StackOperation::Delete) {
                 failed_resources.insert(0, event);

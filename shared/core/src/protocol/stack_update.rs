@@ -44,6 +44,7 @@ pub enum Action {
 }
 
 impl Stage {
+    /// Returns the stage in the form in which the journal stores it as a request token.
     pub fn token(&self) -> String {
         json!(self).to_string()
     }
@@ -76,6 +77,7 @@ impl Stage {
         let code = match (status, failure_of(message.clone())) {
             // cdkd makes replacements itself, and only if the plan has announced them.
             _ if is_replacement => "NotUpdatable".to_owned(),
+            // The import has worked, and CloudFormation has refused or undone the change itself.
             (
                 "IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE" | "DELETE_FAILED",
                 Status::Failed { code, .. },

@@ -156,7 +156,7 @@ pub enum Reply {
     Found(ProviderResult<Option<Progress>>),
     /// The properties of the resource, or `None` if it does not exist.
     Model(ProviderResult<Option<Value>>),
-    /// The answer to a yes-or-no question. See [`Effect::Discard`].
+    /// Whether the create may be tried again. See [`Effect::Discard`].
     Discarded(bool),
     Number(u64),
     /// The effect could not be carried out.

@@ -17,6 +17,7 @@ use crate::state::ProvisionedBy;
 pub enum ProviderKind {
     /// The API of the resource's own service.
     Service,
+    /// The Cloud Control API, which is the default.
     CloudControl,
     /// CloudFormation, in a stack that has no other resource.
     SingleResourceStack,
@@ -32,13 +33,15 @@ pub enum ProviderKind {
 }
 
 impl ProviderKind {
-    /// The providers that are chosen for calls.
+    /// The providers that receive calls. `Expansion` and `Nested` are left out, because only plans name them.
     pub const ALL: [Self; 5] =
         [Self::Service, Self::CloudControl, Self::SingleResourceStack, Self::TemporaryStack, Self::Custom];
 
-    /// Whether a third party (CloudFormation or a handler) manages the resource for cdkd. That party names the
-    /// resource, returns its attributes, and may replace it in an update. It returns only identifiers of resources that
-    /// it has created for this stack.
+    /// Whether a third party (CloudFormation or a handler) manages the resource, so that cdkd does not see its calls to
+    /// AWS.
+    ///
+    /// cdkd therefore leaves the name and the attributes to that party, and expects that an update may replace the
+    /// resource. It also trusts that an identifier from that party names a resource of this stack.
     pub const fn is_opaque(self) -> bool {
         matches!(self, Self::SingleResourceStack | Self::Custom)
     }
@@ -88,18 +91,20 @@ impl ProviderKind {
         matches!(self, Self::CloudControl)
     }
 
-    /// Whether a call continues without being polled, and its request token is enough to look up the outcome later.
+    /// Whether the provider finishes an accepted call by itself, and any later run can ask for the outcome with the
+    /// request token alone. A direct call to a service, in contrast, advances only while cdkd polls it.
     pub const fn works_unattended(self) -> bool {
         matches!(self, Self::CloudControl)
     }
 
-    /// Whether the service may continue a create after cdkd has stopped waiting for it.
+    /// Whether AWS may still be creating the resource after cdkd has cancelled the call, or stopped polling it. Later
+    /// calls for that resource then have to expect conflicts.
     pub const fn goes_on_with_creates(self) -> bool {
         matches!(self, Self::Service | Self::CloudControl)
     }
 
-    /// Whether a model in the response to a create proves that the resource was created. Cloud Control may only echo
-    /// the request.
+    /// Whether the *model* (the JSON of the properties) in the first response to a create describes the resource that
+    /// really exists. Dependent resources can then start without another read. Cloud Control may only echo the request.
     pub const fn returns_only_own_models(self) -> bool {
         matches!(self, Self::Service)
     }
@@ -119,7 +124,9 @@ impl ProviderKind {
         !matches!(self, Self::Service)
     }
 
-    /// Whether each poll returns the request token and the time of the next one, so that a call can have several stages.
+    /// Whether the provider carries out a call in several stages, and sets the pace of the polls. Each response says
+    /// when to poll next, and a new request token in it begins the next stage. Other providers keep one token, and cdkd
+    /// chooses the pauses.
     pub const fn directs_polls(self) -> bool {
         matches!(self, Self::Service | Self::TemporaryStack)
     }
@@ -131,6 +138,8 @@ impl ProviderKind {
 
     /// Whether the resource is certainly unchanged after a call has failed with this code.
     pub fn has_rolled_back(self, operation: Operation, code: &str) -> bool {
+        // CloudFormation rolls a failed update back, unless the code says otherwise. A delete has certainly changed
+        // nothing only if its import has failed.
         let is_as_before =
             if operation == Operation::Delete { code == CANNOT_IMPORT } else { code != NOT_ROLLED_BACK };
         self == Self::TemporaryStack && is_as_before
@@ -146,7 +155,9 @@ impl ProviderKind {
         self != Self::CloudControl || schema::lookup(type_name).is_some_and(|schema| schema.provisionable())
     }
 
-    /// Returns the form in which the provider returns physical ids.
+    /// Returns the value for the field `provisionedBy` of a new resource state, which says how to read its physical id.
+    /// `CloudControl` means that the id is Cloud Control's identifier. `Sdk` stands for all other providers, whose ids
+    /// may have other forms, such as the value of `Ref`.
     pub const fn provisioned_by(self) -> ProvisionedBy {
         if matches!(self, Self::CloudControl) { ProvisionedBy::CloudControl } else { ProvisionedBy::Sdk }
     }

@@ -64,6 +64,7 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
         Subject::Call(_, call) => (call.type_name, call.state),
     };
 
+    // A resource that CloudFormation manages stays with it, even if it is a custom resource.
     let is_in_stack = state.is_some_and(|state| state.stack().is_some());
     if schema::is_custom(type_name) && !is_in_stack {
         return ProviderKind::Custom;
@@ -83,6 +84,8 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
                 return ProviderKind::Service;
             }
 
+            // A dry run of the direct call, without any response yet, shows whether the service's API can make this
+            // change.
             let allows_service = routing.service_calls && !call.needs_live_model(&body);
             let States { before, desired } = States::new(call.operation, body, state);
             let read_task = reading(&routing.account, &routing.region, type_name, call.identifier, &desired);
@@ -113,6 +116,7 @@ fn for_whole_resource(type_name: &ResourceType) -> ProviderKind {
 }
 
 impl ProviderCall<'_> {
+    /// Whether the call is a delete with parameters that only the service's own API takes, such as a final snapshot.
     fn is_delete_with_options(&self, body: &Value) -> bool {
         self.operation == Operation::Delete && body[WITH_OPTIONS].is_object()
     }

@@ -19,7 +19,7 @@ use crate::timestamp::Timestamp;
 use crate::value::{Node, Piece, Secret, Text};
 
 /// The longest time that a handler may take, in seconds. It is also the default for `ServiceTimeout`.
-const LONGEST: u64 = 3600;
+const MAX_TIMEOUT_SECONDS: u64 = 3600;
 
 /// How long S3 keeps a response at least. `infra/template.yaml` has that lifecycle rule.
 const RESPONSE_LIFE: Duration = Duration::from_hours(24);
@@ -34,7 +34,7 @@ pub const RESPONSE_EXPIRED: &str = "ResponseExpired";
 pub fn status_without_response(deadline: Timestamp, now: Timestamp) -> Status {
     let failed =
         |code: &str, message: &str| Status::Failed { code: code.to_owned(), message: message.to_owned() };
-    let earliest_response = deadline - Duration::from_secs(LONGEST);
+    let earliest_response = deadline - Duration::from_secs(MAX_TIMEOUT_SECONDS);
 
     if now <= deadline {
         Status::InProgress
@@ -88,9 +88,9 @@ fn with_references(text: &Text) -> Text {
 /// # Errors
 /// Returns `InvalidTemplate` for anything but a number from 1 to 3600.
 pub fn timeout(properties: &Value) -> Result<u64> {
-    let Some(given) = properties.get("ServiceTimeout") else { return Ok(LONGEST) };
+    let Some(given) = properties.get("ServiceTimeout") else { return Ok(MAX_TIMEOUT_SECONDS) };
     let seconds = given.as_u64().or_else(|| given.as_str()?.trim().parse().ok());
-    seconds.filter(|seconds| (1..=LONGEST).contains(seconds)).ok_or_else(|| {
+    seconds.filter(|seconds| (1..=MAX_TIMEOUT_SECONDS).contains(seconds)).ok_or_else(|| {
         Error::new(
             Code::InvalidTemplate,
             format!("the custom resource has an invalid `ServiceTimeout`: {given}"),

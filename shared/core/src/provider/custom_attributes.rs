@@ -4,6 +4,9 @@
 //! like a credential, such as `Password`. Its value then goes to the resource's [attribute
 //! store](crate::secrets::attribute_store) in Secrets Manager, and the record gets a reference or a mask.
 //! [`Response::conceal`] does that for each response.
+//!
+//! For an attribute inside an object, `name` is its path with dots. The path of the whole response is empty, so a walk
+//! over all attributes starts with `""`. `named_in` tells whether a text is a reference to an attribute store already.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +44,8 @@ fn is_hidden(value: &Value) -> bool {
         .any(|text| attribute_store::pieces(text).secrets().any(|secret| !is_kept_on_suspicion(secret)))
 }
 
-/// Calls a function for each text in an attribute, with its name as `Fn::GetAtt` would have it.
+/// Calls `edit` for each text in `value`, with the name that `Fn::GetAtt` would use for it. `name` is the name of
+/// `value` itself, and is empty for the object with all attributes.
 pub(crate) fn edit_texts(name: &str, value: &mut Value, edit: &mut impl FnMut(&str, &mut String)) {
     match value {
         Value::String(text) => edit(name, text),
@@ -81,6 +85,7 @@ pub struct Response<'r> {
 impl Response<'_> {
     /// Moves the secrets in `data` to the `store`, and returns the data to record.
     pub fn conceal(&self, data: &Value, redactor: &Redactor, store: &mut AttributeStore) -> Value {
+        // With `NoEcho`, the whole response goes to the store, and the record gets a mask for each attribute.
         if data.get(NO_ECHO).is_some() {
             store.keep_response(self.kept_response.call, self.execution, data);
             let mut masked: Value = data
@@ -93,6 +98,7 @@ impl Response<'_> {
             return masked;
         }
 
+        // Otherwise the credentials are hidden first, and then the known secrets.
         let mut concealed = data.clone();
         self.state.edit_credentials(&mut concealed, |name, text| {
             if !self.is_in_name(name) {
@@ -106,7 +112,8 @@ impl Response<'_> {
         let earlier = self.state.stored_attributes().unwrap_or(&Value::Null);
         let had_no_echo = |value: &Value| value == MASK && self.state.attribute_store().is_some();
         edit_texts("", &mut concealed, &mut |name, text| {
-            let was_hidden = schema::attribute("", earlier, name)
+            let no_particular_type = "";
+            let was_hidden = schema::attribute(no_particular_type, earlier, name)
                 .is_some_and(|value| had_no_echo(value) || value.is_string() && is_hidden(value));
             if was_hidden && !self.is_in_name(name) && named_in(text).is_none() {
                 *text = store.conceal_credential(text, &self.delimiters(name));
@@ -159,6 +166,7 @@ impl ResourceState {
     pub fn exposed_credentials(&self) -> Vec<(String, String)> {
         let mut exposed = Vec::new();
         if let Some(attributes) = self.stored_attributes().filter(|_| schema::is_custom(self.type_name())) {
+            // The copy is only visited, not changed.
             self.edit_credentials(&mut attributes.clone(), |name, text| {
                 exposed.push((name.to_owned(), text.clone()));
             });
@@ -218,6 +226,7 @@ impl ResourceState {
         }
     }
 
+    /// Whether an attribute is recorded in plain text on purpose, although it looks like a credential.
     fn is_public(&self, attribute: &str) -> bool {
         self.cdkd_metadata().public_attributes.items().any(|name| name == attribute)
     }

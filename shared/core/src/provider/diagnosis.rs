@@ -23,13 +23,13 @@ use crate::resource_types::{ECS_SERVICE, Service};
 use crate::value::MASK;
 
 /// The maximum number of lines. Errors have to fit into the state of a Step Functions execution.
-const LINES: usize = 12;
+const MAX_LINES: usize = 12;
 /// The maximum number of characters of a line.
-const LONGEST: usize = 240;
+const MAX_LINE_LENGTH: usize = 240;
 /// How often a log is read until it has the end of the invocation. CloudWatch Logs needs some seconds for it.
 const TRIES: u32 = 5;
 /// The most pages of a log that are read.
-const PAGES: usize = 4;
+const MAX_PAGES: usize = 4;
 /// The margin for clocks that differ.
 const CLOCK_SKEW: Duration = Duration::from_secs(1);
 
@@ -84,10 +84,16 @@ pub async fn diagnose(
 /// Masks sensitive values, and returns the last lines of the text, shortened.
 fn last_lines(text: &str) -> Vec<String> {
     let Some(sensitive) = SENSITIVE.as_ref() else { return Vec::new() };
+    // The groups of `SENSITIVE` capture what stays readable: group 5 is the `@` after a password in a URL, and the
+    // others precede the value. A group that has not matched is empty.
     let text = sensitive.replace_all(text, format!("${{1}}${{2}}${{3}}${{4}}${{6}}{MASK}${{5}}"));
     let lines: Vec<&str> =
         text.split(['\n', '\r']).map(str::trim_end).filter(|line| !line.is_empty()).collect();
-    lines.iter().skip(lines.len().saturating_sub(LINES)).map(|line| clipped(line, LONGEST)).collect()
+    lines
+        .iter()
+        .skip(lines.len().saturating_sub(MAX_LINES))
+        .map(|line| clipped(line, MAX_LINE_LENGTH))
+        .collect()
 }
 
 /// Returns what a custom resource's handler has logged for this call, or `None` if that cannot be read safely.
@@ -98,6 +104,7 @@ async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Opt
     // The provider framework of CDK passes the event on to a function of the app, whose log says more.
     let mut groups = Vec::new();
     let mut secrets = secret_arns(&intent.body);
+    // At most two functions are read: the handler, and the function to which it passes the event.
     for _ in 0..2 {
         let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function }));
         let configuration = &sources.ask(request, &region).await.unwrap_or_default()["Configuration"];
@@ -127,6 +134,7 @@ async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Opt
                     return Some(lines.join("\n"));
                 }
                 Some(Invocation { lines, .. }) if !lines.is_empty() => partial = Some(lines.join("\n")),
+                // The outer function has ended, so the logs will get no further lines.
                 Some(Invocation { has_ended: true, .. }) if groups.first() == Some(group) => return partial,
                 _ => {}
             }
@@ -162,7 +170,7 @@ async fn events(
 ) -> Option<Vec<Value>> {
     let mut events = Vec::new();
     let mut input = json!({ "logGroupName": group, "startTime": since - CLOCK_SKEW });
-    for _ in 0..PAGES {
+    for _ in 0..MAX_PAGES {
         let page = match sources
             .ask(Service::Logs.idempotent("FilterLogEvents").with(input.clone()), region)
             .await
@@ -178,6 +186,7 @@ async fn events(
     Some(events)
 }
 
+/// What one invocation of a Lambda function has logged.
 #[derive(Debug, Default, PartialEq)]
 struct Invocation {
     lines: Vec<String>,
@@ -197,6 +206,7 @@ fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
         let message = event["message"].as_str().unwrap_or_default().trim_end();
         let structured: Value = serde_json::from_str(message).unwrap_or_default();
 
+        // Returns the request id if the event is a given line of Lambda itself, in the text or the JSON log format.
         let id_after = |text: &str, kind: &str| {
             let plain = message.strip_prefix(text).and_then(|rest| rest.split_whitespace().next());
             plain.or(if structured["type"] == kind {
@@ -247,6 +257,7 @@ async fn stop_reasons(
     intent: &Intent,
     identifier: Option<&PhysicalId>,
 ) -> Option<String> {
+    // The identifier of a service is `<ARN>|<cluster>`. A failed create may have none.
     let (service, cluster) = match identifier
         .or(intent.identifier.as_ref())
         .and_then(|identifier| identifier.split_once('|'))

@@ -101,6 +101,8 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
     let type_name = state.type_name();
     let id = state.id();
     let parts: Vec<&str> = id.split('|').collect();
+    // `tool_id` describes the tool's form for a type, with a function that converts it. An `Unrelated` id is of no
+    // use, so the identifier comes from the recorded properties and attributes.
     match facts(type_name).migration.tool_id {
         Some(ToolId::Whole(identifier)) if parts.len() == 1 => identifier(id).map(Into::into),
         Some(ToolId::Parts(count, identifier)) if parts.len() == count => {
@@ -133,6 +135,7 @@ pub fn located(identifier: &PhysicalId, account: &Account, region: &Region) -> P
         return identifier.into();
     }
 
+    // The region and the account are the fields 3 and 4 of an ARN.
     let parts = identifier.split(':').enumerate().map(|part| match part {
         (3, MASK) => region.as_str(),
         (4, MASK) => account.as_str(),

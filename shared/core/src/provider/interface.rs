@@ -34,7 +34,8 @@ pub struct Address<'a> {
 }
 
 impl<'a> Address<'a> {
-    /// Returns the resource that a call changes. Only the response to a create may tell its `identifier`.
+    /// Returns the address of the resource that a call changes. Pass the `identifier` from the response to a create,
+    /// because the call itself may not know it.
     pub fn from_call(call: Sent<'a>, identifier: Option<&'a PhysicalId>) -> Self {
         let identifier = identifier.unwrap_or(call.intent.target());
         Self { type_name: &call.intent.type_name, identifier, state: call.state, call: Some(call.intent) }
@@ -100,7 +101,8 @@ pub trait Provider {
         Box::pin(ready(Ok(Value::Null)))
     }
 
-    /// Whether an update may delete the resource at once, in favour of a new one.
+    /// Whether the provider would carry out this update by replacing the resource and deleting the old one at once, as
+    /// CloudFormation does.
     fn replaces_in_place<'a>(
         &'a self,
         _state: &'a ResourceState,
@@ -141,6 +143,7 @@ pub async fn call_service(
     now: impl Fn() -> Timestamp,
 ) -> ProviderResult<Progress> {
     let mut responses = Vec::new();
+    // A task with a checkpoint continues a call of which an earlier poll has sent the first requests.
     let mut has_changed = task.checkpoint.is_some();
 
     let (identifier, status, model) = loop {

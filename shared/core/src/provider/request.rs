@@ -93,6 +93,7 @@ impl Intent {
 #[serde(rename_all = "camelCase")]
 pub struct Open {
     pub intent: Intent,
+    /// The token with which the call is polled. It is `None` unless the journal says that the call was accepted.
     pub request_token: Option<String>,
     pub identifier: Option<PhysicalId>,
 }
@@ -144,6 +145,7 @@ pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Val
     let properties = state.properties();
     let options = deletes::options(type_name, properties, takes_snapshot);
 
+    // A security group rule without a recorded id can only be revoked by its properties.
     let lacks_id =
         state.model().get("Id").is_none() && deletes::rule(type_name, state.id(), properties).is_some();
     let is_special = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
@@ -187,7 +189,7 @@ impl States {
     }
 }
 
-/// Returns a task that only reads.
+/// Returns a task for a read through [`crate::direct_calls`]. The fields that only a change needs have dummy values.
 pub fn reading<'a>(
     account: &'a Account,
     region: &'a Region,

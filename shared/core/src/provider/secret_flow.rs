@@ -17,6 +17,8 @@ impl Address<'_> {
     /// Returns the secrets to mask in the model of this resource, and the texts that are public anyway. `record` is
     /// that of its stack.
     pub fn secret_flow(self, account: &Account, key: &RecordKey, record: &Record) -> SecretFlow {
+        // `states` collects the resource states whose secrets may be in the model. The first are those that the
+        // running call will record.
         let changes = self.call.iter().flat_map(|call| &call.then);
         let mut states: Vec<&ResourceState> =
             changes.filter_map(Change::resource).map(|(_, state)| state).collect();

@@ -185,6 +185,7 @@ pub fn template(
     state: &ResourceState,
     properties: &Value,
 ) -> Value {
+    // From here on, this is the logical id in the single-resource stack.
     let address = id_in_stack(address, state);
 
     let mut outputs = Map::new();
@@ -220,6 +221,8 @@ pub fn template(
     if let Some(policy) = state.update_replace_policy() {
         resource["UpdateReplacePolicy"] = json!(policy);
     }
+    // Resource attributes such as `UpdatePolicy` move from the properties to the resource, and a transform moves to
+    // the top of the template.
     if cloudformation_only::is_needed(&schema.type_name, properties)
         && let Some(properties) = resource["Properties"].as_object_mut()
     {
@@ -289,8 +292,9 @@ pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &PhysicalI
     properties
 }
 
-/// Returns the operations of a patch that would change the `live` resource. CloudFormation does nothing while its
-/// template stays the same, even if somebody has changed the resource by hand.
+/// Returns the operations of a patch that would change the `live` resource, without those that only CloudFormation
+/// understands. They undo a manual change. CloudFormation itself would not, because it does nothing while its template
+/// stays the same.
 pub fn rollback_patch(patch: &Value, live: &Value) -> Value {
     let is_needed = |operation: &&Value| {
         patched(operation).is_some_and(|name| {
@@ -323,6 +327,7 @@ pub fn import_of(address: &ResourceAddress, state: &ResourceState) -> Option<Imp
 /// Returns the properties that identify a resource, with their values.
 pub(crate) fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<String, String>> {
     let schema = schema::lookup(state.type_name()).filter(|schema| schema.provisionable())?;
+    // A resource of several parts has no single identifier.
     let [(_, identifier)] = identifiers(state).try_into().ok()?;
     let names = schema.primary_identifier.iter().map(ToString::to_string);
     let identifier: IndexMap<String, String> =
@@ -361,6 +366,8 @@ fn has_attribute(schema: &TypeSchema, properties: &Value, attribute: &str) -> bo
         .conditional_attributes
         .iter()
         .find(|(conditional_name, _)| attribute == *conditional_name);
+    // A conditional attribute exists only if a certain property has one of the listed values. If it is listed without
+    // a condition, it never exists.
     conditional.is_none_or(|(_, condition)| {
         condition.is_some_and(|(name, values)| values.iter().any(|value| properties[name] == **value))
     })

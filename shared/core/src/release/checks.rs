@@ -39,6 +39,7 @@ pub fn check_releasable(
     records: &BTreeMap<StackPath, Record>,
     revision: &Revision,
 ) -> Result<()> {
+    // The root stack has the empty path. Its record lists the resources that the last deploy has yet to delete.
     let left_over = records.get("").and_then(Record::deploy).unwrap_or_default().left_over;
     if Safeguard::CheckBeforeRelease.is_on() {
         for (path, record) in records {
@@ -122,10 +123,11 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
     Err(Error::new(Code::CannotRelease, message).hint("deploy its app with cdkd first, and release again"))
 }
 
-/// Returns an error for each custom resource that must not be created a second time, because its handler is known to
-/// do harm, or because its value [names another resource or is a secret](drawn_names).
+/// Returns an error for each custom resource that must not be created a second time, because its handler is known to do
+/// harm, or because its value [names another resource or is a secret](drawn_names).
 ///
-/// `accepted` names the resources whose second create the user has accepted with `--recreate`.
+/// `stacks` has the release plan and the record of each stack. `foreign_reads` are the values that other stacks read
+/// from them. `accepted` names the resources whose second create the user has accepted with `--recreate`.
 pub fn obstacles_of_handlers(
     stacks: &[(&HandBack, Record)],
     foreign_reads: &[ForeignRead],
@@ -214,6 +216,7 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hi
         Some(attribute) => (format!("{logical_id}.{attribute}"), state.attributes().get(attribute).cloned()),
         None => (logical_id.clone(), Some(state.id().into())),
     };
+    // A secret must not appear in the hint.
     let value = value.filter(|value| *value != MASK && lift(value, None).secrets().is_empty());
     let mut properties = state.properties().as_object().into_iter().flat_map(Map::values);
     if properties.any(|property| value.as_ref() == Some(property)) {
@@ -273,6 +276,7 @@ fn difference(
         ));
     }
 
+    // A pending delete beside a live resource shows a replacement, unless it is only the remains of a failed create.
     let mut replaced = record.pending_resources().filter(|(address, old)| {
         record.view(address).is_some()
             && Taint::from_state(old).is_none()
@@ -290,6 +294,7 @@ fn difference(
         ));
     }
 
+    // An export name that is an expression cannot be compared. Each such name may account for one unlisted export.
     let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
     let names: Vec<&Value> = outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();
     let computed_count = names.iter().filter(|name| !name.is_string()).count();

@@ -51,6 +51,7 @@ pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
         lookups.patterns.extend([format!("{{\"Ref\":\"{name}\"}}"), format!("${{{name}}}")]);
     }
 
+    // A condition that depends on Parameter Store becomes a constant with its deployed value.
     for condition in lookups.add_conditions(template) {
         if let Some(holds) = was_true(&condition, template, record) {
             template["Conditions"][&condition] = json!({ "Fn::Equals": ["true", holds.to_string()] });

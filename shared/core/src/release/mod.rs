@@ -11,6 +11,9 @@
 //!
 //! Sources: AWS CloudFormation User Guide, "Import AWS resources into a CloudFormation stack", "Nesting an existing
 //! stack", and "Metadata", which cannot be the only change of an update.
+//!
+//! [`draft`] calls `hand_back` for each stack, which asks `choose_handover` about each resource. The result is a
+//! [`HandBack`]. Maps by stack path have the root stack under the empty path.
 
 mod checks;
 mod effects;
@@ -149,7 +152,7 @@ impl HandBack {
         let batches = self.imported.chunks(IMPORT_BATCH_SIZE).enumerate().map(|(number, batch)| {
             let mut template = self.template.clone();
             let later = self.imported.iter().skip((number + 1) * IMPORT_BATCH_SIZE);
-            let later: BTreeSet<&String> = later.map(|step| &step.logical_id).collect();
+            let later: BTreeSet<&String> = later.map(|resource| &resource.logical_id).collect();
             if let Some(resources) = template["Resources"].as_object_mut() {
                 resources.retain(|logical_id, _| !later.contains(logical_id));
             }
@@ -291,6 +294,7 @@ pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
         .hint("write the current stack id into the app as a string, deploy, and release again"))
 }
 
+/// Plans the release of each stack. The paths are visited in reverse order, so that nested stacks precede the root.
 fn hand_back_all(
     account: &Account,
     root: &RecordKey,
@@ -386,6 +390,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         );
     }
 
+    // Only a resource that the adoption has left in a CloudFormation stack has an address.
     if Address::from_state(state) == Some(address) {
         return Ok(Handover::Stay);
     }
@@ -422,6 +427,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     }
 
     if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
+        // Such a resource, for example a wait condition handle, has nothing in AWS that a new one could collide with.
         if is_only_a_note(type_name, state.id(), state.properties()) {
             return Ok(Handover::CreateAgain);
         }
@@ -443,7 +449,8 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         return moved(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
     }
 
-    // A resource that cannot be imported is created a second time, which some types do not allow.
+    // A resource that cannot be imported is created a second time, which some types do not allow. Others allow it only
+    // without a fixed name. A security group rule without a recorded id cannot be imported either.
     let has_name =
         facts(type_name).migration.coexists_without.is_none_or(|name| state.properties().get(name).is_some());
     let has_identifiers = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
@@ -500,6 +507,7 @@ fn hand_back(
     for (logical_id, state) in record.resource_states() {
         let handover = choose_handover(key, Address { stack: &name, logical_id }, state);
 
+        // A refused resource is noted as an obstacle and skipped, so that the other resources are checked too.
         match handover.map_err(|error| obstacles.push(error)).unwrap_or(Handover::Stay) {
             Handover::Import(mut resource) => {
                 // An optional part of an identifier may be empty, but `ResourceToImport` accepts no empty value.
@@ -508,12 +516,12 @@ fn hand_back(
                     *value = located(PhysicalId::borrowed(value), account, &key.region).into();
                 }
                 let mut definition = definition(state);
-                definition["Properties"] = imports.add(logical_id, state);
+                definition["Properties"] = imports.properties_to_import(logical_id, state);
                 resources.insert(logical_id.to_string(), definition);
                 imported.push(resource);
             }
             Handover::Move(mut resource) => {
-                resource.definition["Properties"] = imports.add(logical_id, state);
+                resource.definition["Properties"] = imports.properties_to_import(logical_id, state);
                 moved.insert(logical_id.to_owned(), resource);
             }
             Handover::Stay => {}
@@ -531,6 +539,7 @@ fn hand_back(
     obstacles.extend(import_obstacles);
     AddedStatements::write(&statements, &mut deployed.template);
 
+    // A stack needs at least one resource, and this one costs nothing.
     if imported.is_empty() {
         let placeholder = json!({ "Type": "AWS::CloudFormation::WaitConditionHandle" });
         resources.insert("CdkdRelease".to_owned(), placeholder);
@@ -541,6 +550,7 @@ fn hand_back(
     };
     let order = dependencies_first(&moved.keys().map(needs_of).collect())?;
     deployed.moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
+    // The metadata of the import template carries everything that the later phases need.
     let mut template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
     let protected = record.resource_states().filter(|(_, state)| state.is_protected());
     let protected: Vec<&str> = protected.map(|(logical_id, _)| logical_id.as_str()).collect();

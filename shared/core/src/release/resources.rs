@@ -78,7 +78,7 @@ pub(super) struct Imports<'a> {
 
 impl Imports<'_> {
     /// Returns the properties of a resource for the import template, and collects the effects of its release.
-    pub fn add(&mut self, logical_id: &ResourceAddress, state: &ResourceState) -> Value {
+    pub fn properties_to_import(&mut self, logical_id: &ResourceAddress, state: &ResourceState) -> Value {
         let schema = schema::lookup(state.type_name()).unwrap_or_default();
         if known_name(state.type_name(), state.properties()).is_some() {
             self.effects.new_user_data.push(logical_id.to_string());
@@ -124,6 +124,8 @@ impl Imports<'_> {
             );
         }
 
+        // The import template gets `live`. The final template gets `lasting`, which lacks the statements that AWS has
+        // added to the policy of a repository.
         let mut without_added_statements = model.clone();
         self.statements.extend(AddedStatements::take(schema, state, &mut without_added_statements));
         let lasting =
@@ -136,7 +138,8 @@ impl Imports<'_> {
             if properties.is_null() {
                 *properties = json!({});
             }
-            lasting.carry_over(properties, &[]);
+            let no_exceptions = &[];
+            lasting.carry_over(properties, no_exceptions);
         }
 
         for difference in &lasting.differences {

@@ -115,8 +115,8 @@ impl<'p> PlannedUpdate<'p> {
         }
 
         for change in differences_as(ValueType::for_resource(type_name), &self.before, &self.desired) {
-            let is_code =
-                is_new_code(&change) || facts(type_name).request.not_sent_again.contains(&top(&change.path));
+            let is_code = is_new_code(&change)
+                || facts(type_name).request.not_sent_again.contains(&top_level_property(&change.path));
             let passes_value_on = match (&change.before, &change.after) {
                 (Some(Value::String(before)), Some(Value::String(after))) => {
                     Preview::parse(after).may_become(before)
@@ -143,11 +143,14 @@ impl<'p> PlannedUpdate<'p> {
 
         let schema = schema::lookup(&self.resource.type_name).unwrap_or_default();
         let sides = self.sides(&schema, live);
+        // `drift` is what somebody has changed since the deploy, and `changes` is what the update would change in AWS.
+        // A hotfix is in both. In each difference, `before` is the deployed or desired value, and `now` is the one in
+        // AWS.
         let drift = all_differences(&schema, &sides.deployed, &sides.live);
         let changes = all_differences(&schema, &sides.desired, &sides.live);
 
         for drifted in drift {
-            let property = top(&drifted.property);
+            let property = top_level_property(&drifted.property);
             if !self.sent.iter().any(|name| name == property)
                 || self.is_from_failed_update(&schema, property, &sides.live)
             {
@@ -180,6 +183,7 @@ impl<'p> PlannedUpdate<'p> {
                 }
             }
 
+            // A property that the update removes gets its default, so the comparison expects that value.
             let default = default_value(&schema.type_name, name, &self.desired);
             if let Some(default) = default.filter(|_| sides.live.get(name).is_some()) {
                 for properties in [&mut sides.deployed, &mut sides.desired] {
@@ -202,9 +206,10 @@ impl<'p> PlannedUpdate<'p> {
         attempted.is_null() || all_differences(schema, &json!({ property: attempted }), live).is_empty()
     }
 
+    /// Converts a drifted value to the entry for the plan, and hides what may be a secret.
     fn without_secrets(&self, drifted: Difference, secrets: Option<&StackSecrets>) -> Overwrite {
         // Somebody may have typed the very secret that the template now refers to.
-        let gets_secret = has_secret(&self.desired[top(&drifted.property)]);
+        let gets_secret = has_secret(&self.desired[top_level_property(&drifted.property)]);
 
         let mut differences = Differences { deployed: vec![drifted], ..Differences::default() };
         if let Some(secrets) = secrets {
@@ -241,7 +246,7 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
     // record agrees with the template, which may even leave it out.
     let mut compared = before.clone();
     if let Some(properties) = compared.as_object_mut() {
-        for name in step.why.iter().map(|path| top(path)) {
+        for name in step.why.iter().map(|path| top_level_property(path)) {
             if desired.get(name).is_some() {
                 properties.shift_remove(name);
             } else if resource.accepted.iter().any(|accepted| accepted == name) {
@@ -255,6 +260,7 @@ fn sent_properties(step: &Step, resource: &Resource, before: &Value, desired: &V
         patch(&schema, &compared, desired).iter().filter_map(schema::patched).collect();
     sent.retain(|name| !kept.contains(name));
 
+    // A direct call sends some properties only together, so a change of one overwrites all of them.
     let together = sent_together(&resource.type_name);
     let sends_them = sent.iter().any(|name| together.contains(&name.as_str()));
     if sends_them && step.provider == Some(ProviderKind::Service) {
@@ -304,7 +310,7 @@ fn is_within(inner: &str, outer: &str) -> bool {
 }
 
 /// Returns the top-level property of a path: `Environment` for `Environment.Variables.A`.
-fn top(path: &str) -> &str {
+fn top_level_property(path: &str) -> &str {
     path.split(['.', '[']).next().unwrap_or(path)
 }
 

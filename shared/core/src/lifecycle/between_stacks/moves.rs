@@ -34,7 +34,7 @@ impl Engine<'_> {
                  `{id}` now leaves this stack, but is not deleted. Delete it yourself if no stack needs it"
             );
             self.log.warn(logical_id, warning);
-            return Ok(self.change_record(moved.leaves()).await?.did(Work::Retain));
+            return Ok(self.change_record(moved.changes_to_remove()).await?.did(Work::Retain));
         };
 
         let is_move_unfinished = |arrived: &ResourceState| {
@@ -56,7 +56,7 @@ impl Engine<'_> {
                 .detail("logicalId", logical_id.as_str()));
         }
 
-        Ok(self.change_record(moved.leaves()).await?.did(Work::Note))
+        Ok(self.change_record(moved.changes_to_remove()).await?.did(Work::Note))
     }
 
     /// Refuses to create a resource under a logical id whose earlier resource has moved to another stack, together with

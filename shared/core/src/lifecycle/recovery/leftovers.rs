@@ -174,7 +174,7 @@ impl Engine<'_> {
 
         let mut state = leftover.state.clone();
         state.set_failed_delete(Some(self.nonce_of_run()));
-        self.change_record(leftover.becomes(state)).await.map(drop)
+        self.change_record(leftover.changes_to_store(state)).await.map(drop)
     }
 
     /// Tells the user what later deploys do with a leftover, and how to get rid of it.

@@ -116,7 +116,10 @@ impl Engine<'_> {
     async fn forget_if_gone(&self, address: &ResourceAddress) -> Result<()> {
         let Some(state) = self.resource(address) else { return Ok(()) };
         match self.read(&state, state.type_name(), &self.identifier(&state)).await {
-            Ok(None) => self.change_record(RecordedResource::live(address, &state).leaves()).await.map(drop),
+            Ok(None) => self
+                .change_record(RecordedResource::live(address, &state).changes_to_remove())
+                .await
+                .map(drop),
             Err(error) if is_raised(&error) => Err(error),
             _ => Ok(()),
         }
@@ -239,14 +242,14 @@ impl Engine<'_> {
             }
 
             if !schema::is_expanded(state.type_name()) {
-                return self.change_record(recorded.leaves()).await.map(|_| None);
+                return self.change_record(recorded.changes_to_remove()).await.map(|_| None);
             }
             state.remove_part(&physical.identifier, &physical.type_name);
             state.set_incomplete(true);
         }
 
         state.set_doubtful(false);
-        self.change_record(recorded.becomes(state.clone())).await?;
+        self.change_record(recorded.changes_to_store(state.clone())).await?;
         Ok(Some(state))
     }
 

@@ -178,7 +178,7 @@ impl Rollback<'_> {
         // because it may have received data by now. A later deploy reuses it.
         if !holds_data(&step.type_name) {
             recorded.state.change_cdkd_metadata(|fields| fields.remnant.set(Some(Taint::Proven)));
-            engine.change_record(recorded.becomes(recorded.state.clone())).await?;
+            engine.change_record(recorded.changes_to_store(recorded.state.clone())).await?;
         }
         engine.dispose(&recorded, stack_plan::policy_of(&recorded.state)).await
     }
@@ -195,19 +195,19 @@ impl Rollback<'_> {
         if self.plan.step(address)?.operation == Operation::Adopt {
             // The run has only imported the resource. All that it has created is the store of the secret attributes.
             self.engine.delete_attribute_store(state).await?;
-            return Ok(self.engine.change_record(recorded.leaves()).await?.did(Work::Retain));
+            return Ok(self.engine.change_record(recorded.changes_to_remove()).await?.did(Work::Retain));
         }
 
         // The run has reused a resource that was waiting for its delete. The resource becomes a pending delete again.
         if let Some(earlier) = earlier_delete(self.plan, address, state) {
-            return self.roll_back_reuse(address, earlier, recorded.leaves()).await;
+            return self.roll_back_reuse(address, earlier, recorded.changes_to_remove()).await;
         }
 
         // The run has reused a resource that an earlier deploy had retained. It leaves the record again, and stays in
         // AWS.
         if is_reused(self.plan, address, state) {
             return_if_unfinished!(self.restore_retained(address).await?);
-            return Ok(self.engine.change_record(recorded.leaves()).await?.did(Work::Retain));
+            return Ok(self.engine.change_record(recorded.changes_to_remove()).await?.did(Work::Retain));
         }
 
         if self.engine.has_resources_inside(address) {
@@ -236,7 +236,7 @@ impl Rollback<'_> {
             // The resource state stays too, so that the next deploy continues with it.
             return Ok(self
                 .engine
-                .change_record(recorded.becomes(state_of_retained(address, state)))
+                .change_record(recorded.changes_to_store(state_of_retained(address, state)))
                 .await?
                 .did(Work::Retain));
         }

@@ -239,12 +239,12 @@ impl Rollback<'_> {
         let mut changes = match &old_pending {
             // An update may have failed half way before the resource was replaced.
             Some(old) => [
-                old.leaves(),
+                old.changes_to_remove(),
                 vec![put(address, Target::from_state(address, before)?.state_with_new_policies(&old.state))],
             ]
             .concat(),
             // `recreate` creates the old resource again if it was deleted to make room.
-            None if is_gone => new_resource.leaves(),
+            None if is_gone => new_resource.changes_to_remove(),
             None => vec![put(address, before.clone())],
         };
 

@@ -162,7 +162,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let ReusableResource { state, pending } = returning;
 
-        let mut changes = pending.map(|pending| pending.leaves()).unwrap_or_default();
+        let mut changes = pending.map(|pending| pending.changes_to_remove()).unwrap_or_default();
         changes.push(put(target.address, state.clone()));
         changes.extend(current.map(|current| schedule_delete_of_old(target, current)));
         self.change_record(changes).await?;

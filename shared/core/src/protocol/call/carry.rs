@@ -4,6 +4,10 @@
 //! [`Carry`] is a [`Machine`]: each method takes one reply, and returns the next state with the request to make (an [`Effect`]).
 //! A *model* is the JSON of a resource's properties that AWS returns. The *mark* of a create is a tag that is derived from its
 //! client token, and proves that this create has made the resource.
+//!
+//! A successful try goes through `try_to_send`, `on_accepted`, then `pause` and `on_poll_response` in turns, then
+//! `on_request_ended`, `read_attributes` and `succeed`. A failed one ends in `fail`. The argument `tries` counts the
+//! earlier tries of the same request, so it begins with 0.
 
 use std::time::Duration;
 
@@ -11,7 +15,8 @@ use serde_json::{Map, Value};
 
 use super::outcome::{completed, failed_update, put_states, tainted_resource, unanswered_create};
 use super::verdict::{
-    attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design, unknown,
+    attributes, attributes_of_identifier, failed_call, model_of_identifier, stays_by_design,
+    unknown_outcome_error,
 };
 use super::{MAX_TRIES, TimeBudget};
 use crate::direct_calls::{self, Operation};
@@ -32,9 +37,9 @@ const MAX_READ_RETRIES: u32 = 5;
 /// How often a call that may have arrived is sent again if it is denied.
 const MAX_DENIALS: u32 = 2;
 /// The first wait for an outcome. Each wait is 1.5 times as long as the one before, up to
-/// `LAST_POLL`.
+/// `LONGEST_POLL`.
 const FIRST_POLL: Duration = Duration::from_millis(100);
-const LAST_POLL: Duration = Duration::from_millis(250);
+const LONGEST_POLL: Duration = Duration::from_millis(250);
 /// The longest wait that Cloud Control's `RetryAfter` can cause.
 const LONGEST_HINT: Duration = Duration::from_secs(30);
 /// The margin for clocks that differ when a request is looked for by its time (requirement L9).
@@ -232,9 +237,9 @@ impl Carry {
     }
 
     /// Notes that the provider has accepted the call, or has begun its next stage.
-    fn accepted(self, progress: Progress) -> Next<Self> {
+    fn on_accepted(self, progress: Progress) -> Next<Self> {
         if progress.status != Status::InProgress {
-            return self.finished(progress);
+            return self.on_request_ended(progress);
         }
 
         let accepted = Entry::Accepted {
@@ -245,6 +250,7 @@ impl Carry {
         let mut entries = vec![accepted];
         let request = AcceptedRequest::new(progress.request_token, progress.identifier);
 
+        // The response of a direct create may describe the resource already, which saves the early read.
         if self.intent.provider.is_some_and(ProviderKind::returns_only_own_models)
             && self.may_be_used_early()
             && let Some(model) = &progress.model
@@ -256,6 +262,7 @@ impl Carry {
         self.wait_in(CarryState::StoringToken(request), Effect::Append(entries))
     }
 
+    /// Waits until the next poll.
     fn pause(self, request: AcceptedRequest) -> Next<Self> {
         let pause = Effect::Pause { duration: request.wait, jitter: false };
         self.wait_in(CarryState::Pausing(request), pause)
@@ -263,14 +270,14 @@ impl Carry {
 
     /// Handles the response to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
     /// never the call (requirement P1).
-    fn polled(
+    fn on_poll_response(
         mut self,
         now: Timestamp,
         mut request: AcceptedRequest,
         response: ProviderResult<Progress>,
     ) -> Next<Self> {
         let refused = match response {
-            Ok(progress) => return self.take_status(now, request, progress),
+            Ok(progress) => return self.on_status(now, request, progress),
             Err(refused) => refused,
         };
 
@@ -287,14 +294,14 @@ impl Carry {
         // Cloud Control forgets a request after seven days. A delete is planned again, and if the resource is gone by then, it
         // counts as deleted.
         if self.intent.operation == Operation::Delete {
-            return self.not_sent();
+            return self.end_as_not_sent();
         }
         self.intent.identifier = request.identifier.or(self.intent.identifier);
         self.inspect()
     }
 
     /// Handles the status of a request, and decides when to poll again.
-    fn take_status(self, now: Timestamp, mut request: AcceptedRequest, mut progress: Progress) -> Next<Self> {
+    fn on_status(self, now: Timestamp, mut request: AcceptedRequest, mut progress: Progress) -> Next<Self> {
         // A status need not repeat the identifier that an earlier one had.
         request.failed_polls = 0;
         request.identifier = progress.identifier.take().or(request.identifier);
@@ -305,13 +312,13 @@ impl Carry {
             return Self { may_have_arrived: true, ..self }.try_to_send(0);
         }
         if progress.status != Status::InProgress {
-            return self.finished(progress);
+            return self.on_request_ended(progress);
         }
 
         // Such a provider says exactly when to ask again, and begins each stage of its work with a new token.
         if self.intent.provider.is_some_and(ProviderKind::directs_polls) {
             if progress.request_token != request.request_token {
-                return self.accepted(progress);
+                return self.on_accepted(progress);
             }
             request.wait = match progress.retry_after {
                 Some(next_poll) if next_poll >= now => next_poll.since(now),
@@ -322,9 +329,10 @@ impl Carry {
             let hint = if self.may_be_used_early() { None } else { progress.retry_after };
             let hint = hint.map_or(Duration::ZERO, |complete| complete.since(now)).min(LONGEST_HINT);
             let longer = Duration::from_millis(millis(request.wait).unsigned_abs() * 3 / 2);
-            request.wait = longer.min(LAST_POLL).max(hint);
+            request.wait = longer.min(LONGEST_POLL).max(hint);
         }
 
+        // From time to time, the unfinished resource is read, to see whether others can use it already.
         if let Some(identifier) = request.identifier.clone()
             && now >= request.next_early_read
             && self.may_be_used_early()
@@ -343,15 +351,14 @@ impl Carry {
         let is_readable =
             self.intent.part.is_empty() && !self.intent.provider.is_some_and(ProviderKind::is_opaque);
         match self.intent.operation {
-            Operation::Update if is_readable => self.fail(
-                None,
-                "NotKnown",
-                "an earlier deploy started this update, and AWS no longer reports how it ended; deploy \
-                 again",
-                true,
-            ),
+            Operation::Update if is_readable => {
+                let message = "an earlier deploy started this update, and AWS no longer reports how it ended; deploy \
+                     again";
+                let may_have_changed = true;
+                self.fail(None, "NotKnown", message, may_have_changed)
+            }
             Operation::Create if is_readable && self.intent.identifier.is_some() => self.check_existence(0),
-            _ => Next::failed(unknown(&self.intent)),
+            _ => Next::failed(unknown_outcome_error(&self.intent)),
         }
     }
 
@@ -359,13 +366,13 @@ impl Carry {
     fn decide_from_model(self, model: Option<&Value>) -> Next<Self> {
         let identifier = self.target_identifier();
         match (self.intent.operation, model) {
-            (Operation::Delete, None) => self.done(&identifier, None),
-            (Operation::Delete, Some(_)) | (_, None) => self.not_sent(),
+            (Operation::Delete, None) => self.succeed(&identifier, None),
+            (Operation::Delete, Some(_)) | (_, None) => self.end_as_not_sent(),
             (_, Some(model)) => match schema::lookup(&self.intent.type_name) {
                 Some(schema) if stack_plan::is_marked(&schema, model, mark(&self.intent.client_token)) => {
-                    self.done(&identifier, Some(&attributes(&schema, model)))
+                    self.succeed(&identifier, Some(&attributes(&schema, model)))
                 }
-                _ => Next::failed(unknown(&self.intent)),
+                _ => Next::failed(unknown_outcome_error(&self.intent)),
             },
         }
     }
@@ -387,7 +394,7 @@ impl Carry {
     ///
     /// AWS may not find the resource yet. It may also return somebody else's resource with the same name, in which case the create is
     /// about to fail. In both cases, polling continues.
-    fn read_early(self, request: AcceptedRequest, response: ProviderResult<Option<Value>>) -> Next<Self> {
+    fn on_early_model(self, request: AcceptedRequest, response: ProviderResult<Option<Value>>) -> Next<Self> {
         let (Ok(Some(model)), Some(identifier)) = (response, &request.identifier) else {
             return self.pause(request);
         };
@@ -421,7 +428,7 @@ impl Carry {
     }
 
     /// Handles a request that has ended.
-    fn finished(self, progress: Progress) -> Next<Self> {
+    fn on_request_ended(self, progress: Progress) -> Next<Self> {
         if let Status::Failed { code, message } = &progress.status {
             let is_rolled_back = self
                 .intent
@@ -432,7 +439,7 @@ impl Carry {
 
         let identifier = progress.identifier.unwrap_or_else(|| self.target_identifier());
         if self.intent.operation == Operation::Delete || !self.intent.part.is_empty() {
-            return self.done(&identifier, None);
+            return self.succeed(&identifier, None);
         }
         self.read_attributes(identifier, progress.model)
     }
@@ -443,11 +450,11 @@ impl Carry {
         if self.intent.provider.is_some_and(ProviderKind::is_opaque) {
             // The response of the handler, or the stack, has all attributes.
             let returned = model.as_ref().and_then(Value::as_object).cloned().unwrap_or_else(Map::new);
-            return self.done(&identifier, Some(&returned));
+            return self.succeed(&identifier, Some(&returned));
         }
 
         let Some(schema) = schema::lookup(&self.intent.type_name) else {
-            return self.done(&identifier, Some(&Map::new()));
+            return self.succeed(&identifier, Some(&Map::new()));
         };
 
         // After an update of some types, the model in the response may still have the old attributes.
@@ -459,10 +466,10 @@ impl Carry {
         if let Some(model) = model
             && schema.read_only.iter().all(|path| model.get(path.top()).is_some())
         {
-            return self.done(&identifier, Some(&attributes(&schema, &model)));
+            return self.succeed(&identifier, Some(&attributes(&schema, &model)));
         }
         match attributes_of_identifier(&schema, &identifier) {
-            Some(attributes) => self.done(&identifier, Some(&attributes)),
+            Some(attributes) => self.succeed(&identifier, Some(&attributes)),
             None => self.read(identifier, 0),
         }
     }
@@ -493,7 +500,7 @@ impl Carry {
     /// Handles the model of a resource after a create or an update. AWS may not find a new resource at once
     /// (requirement P19). If the resource cannot be read at all, it is recorded with the attributes in its identifier
     /// (requirement P26).
-    fn take_model(
+    fn on_model(
         self,
         now: Timestamp,
         identifier: PhysicalId,
@@ -512,14 +519,14 @@ impl Carry {
         let model = response.ok().flatten();
         // The resource state keeps what it has if the resource cannot be read after an update.
         if model.is_none() && self.intent.operation == Operation::Update {
-            return self.done(&identifier, None);
+            return self.succeed(&identifier, None);
         }
         let Some(schema) = schema::lookup(&self.intent.type_name) else {
-            return self.done(&identifier, None);
+            return self.succeed(&identifier, None);
         };
 
         let model = model.unwrap_or_else(|| model_of_identifier(&schema, &identifier));
-        self.done(&identifier, Some(&attributes(&schema, &model)))
+        self.succeed(&identifier, Some(&attributes(&schema, &model)))
     }
 
     /// Returns the number of the next try and the pause before it, or `None` if the read is not repeated.
@@ -531,26 +538,29 @@ impl Carry {
         Some((tries, Effect::Pause { duration: backoff(tries), jitter: true }))
     }
 
-    fn done(self, identifier: &PhysicalId, attributes: Option<&Map<String, Value>>) -> Next<Self> {
+    /// Ends a call that has succeeded. Without `attributes`, the resource state keeps the ones that it has.
+    fn succeed(self, identifier: &PhysicalId, attributes: Option<&Map<String, Value>>) -> Next<Self> {
         let changes = completed(&self.intent, identifier, attributes);
         let outcome = Outcome::Done { identifier: identifier.to_owned() };
         self.end(Carried::Done, outcome, changes)
     }
 
     /// Ends a call that has had no effect, or not all of it, so that its step is planned again.
-    fn not_sent(self) -> Next<Self> {
+    fn end_as_not_sent(self) -> Next<Self> {
         let outcome = Outcome::Failed { code: "NotSent".to_owned(), message: String::new() };
         // A delete may have been begun, and have failed half way.
         let changes = self.intent.otherwise.clone();
         self.end(Carried::NotSent, outcome, changes)
     }
 
+    /// Stores the outcome and the changes of the record. The machine then returns `carried`.
     fn end(self, carried: Carried, outcome: Outcome, changes: Vec<Change>) -> Next<Self> {
-        let entries = self.outcome(outcome, changes);
+        let entries = self.outcome_entries(outcome, changes);
         self.wait_in(CarryState::Ending(carried), Effect::Append(entries))
     }
 
-    fn outcome(&self, outcome: Outcome, changes: Vec<Change>) -> Vec<Entry> {
+    /// Returns the journal entries for an outcome and its changes of the record.
+    fn outcome_entries(&self, outcome: Outcome, changes: Vec<Change>) -> Vec<Entry> {
         let mut entries = vec![Entry::Outcome { id: self.intent.id.clone(), outcome }];
         entries.extend(changes.into_iter().map(Entry::Change));
         entries
@@ -570,7 +580,7 @@ impl Carry {
             let identifier = self.target_identifier();
             // A resource that does not exist counts as deleted (requirement P4).
             if Fault::from_code(code) == Fault::NotFound {
-                return self.done(&identifier, None);
+                return self.succeed(&identifier, None);
             }
             if let Some(error) = stays_by_design(&self.intent, message) {
                 let warn = Effect::Warn { address: address.clone(), identifier: identifier.clone(), error };
@@ -578,6 +588,8 @@ impl Carry {
             }
         }
 
+        // A failed create may have left a resource. It is recorded as a pending delete before anything tries to delete
+        // it.
         let leftover = if !self.is_on_record && (reported_id.is_some() || self.may_have_arrived) {
             tainted_resource(&self.intent, reported_id, code)
         } else {
@@ -606,8 +618,8 @@ impl Carry {
             error = error.with_message(message);
         }
 
-        let entries =
-            self.outcome(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
+        let entries = self
+            .outcome_entries(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
         self.wait_in(CarryState::Failing { error, leftover: leftover.map(Box::new) }, Effect::Append(entries))
     }
 }
@@ -617,6 +629,7 @@ impl Machine for Carry {
 
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         let state = self.state.clone();
+        // The states in which the machine begins have no reply to handle.
         match state {
             CarryState::Send => return self.try_to_send(0),
             CarryState::Follow(request) => return self.pause(request),
@@ -632,7 +645,7 @@ impl Machine for Carry {
         };
 
         match (state, reply) {
-            (CarryState::Sending { .. }, Reply::ProviderResult(Ok(progress))) => self.accepted(progress),
+            (CarryState::Sending { .. }, Reply::ProviderResult(Ok(progress))) => self.on_accepted(progress),
             (CarryState::Sending { tries }, Reply::ProviderResult(Err(refused))) => {
                 self.send_again_or_fail(now, *refused, tries)
             }
@@ -646,20 +659,22 @@ impl Machine for Carry {
                 self.wait_in(CarryState::Polling(request), poll)
             }
             (CarryState::Polling(request), Reply::ProviderResult(response)) => {
-                self.polled(now, request, response)
+                self.on_poll_response(now, request, response)
             }
-            (CarryState::ReadingEarly(request), Reply::Model(response)) => self.read_early(request, response),
+            (CarryState::ReadingEarly(request), Reply::Model(response)) => {
+                self.on_early_model(request, response)
+            }
             (CarryState::PuttingOnRecord(request), Reply::Done) => {
                 Self { is_on_record: true, ..self }.pause(request)
             }
             (CarryState::Reading { identifier, tries }, Reply::Model(response)) => {
-                self.take_model(now, identifier, tries, response)
+                self.on_model(now, identifier, tries, response)
             }
             (CarryState::PausingToRead { identifier, tries }, Reply::Done) => self.read(identifier, tries),
             (CarryState::FindingDelete { .. }, Reply::Found(Ok(Some(progress))))
                 if progress.status == Status::InProgress =>
             {
-                self.accepted(progress)
+                self.on_accepted(progress)
             }
             // A delete that has ended may be that of an earlier resource with the same name. Only the
             // resource itself can tell.
@@ -678,8 +693,8 @@ impl Machine for Carry {
                 match self.retry_read(now, refused.is_retryable(), tries) {
                     Some((tries, pause)) => self.wait_in(CarryState::PausingToCheck { tries }, pause),
                     None if refused.is_retryable() => Next::failed(refused.error),
-                    None if self.intent.operation == Operation::Delete => self.not_sent(),
-                    None => Next::failed(unknown(&self.intent)),
+                    None if self.intent.operation == Operation::Delete => self.end_as_not_sent(),
+                    None => Next::failed(unknown_outcome_error(&self.intent)),
                 }
             }
             (CarryState::PausingToCheck { tries }, Reply::Done) => self.check_existence(tries),
@@ -692,7 +707,7 @@ impl Machine for Carry {
                 let carried = if is_on_record { Carried::FailedOnRecord } else { Carried::Failed };
                 Next::End(Ok(carried(error)))
             }
-            (CarryState::Leaving { identifier }, Reply::Done) => self.done(&identifier, None),
+            (CarryState::Leaving { identifier }, Reply::Done) => self.succeed(&identifier, None),
             (CarryState::Ending(carried), Reply::Done) => Next::End(Ok(carried)),
             _ => Next::failed(out_of_step()),
         }

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use self::carry::{Carried, Carry};
 use self::outcome::put_states;
-use self::verdict::{Again, FailedCall, again};
+use self::verdict::{FailedCall, RetryReason, retry_reason};
 pub use self::verdict::{attributes, is_refused_as_too_many};
 pub(crate) use self::verdict::{attributes_of_identifier, failed_call, is_denied_to};
 use super::journal::{Entry, client_token};
@@ -317,26 +317,32 @@ impl Call {
         };
 
         let elapsed = now.since(self.began.unwrap_or(now));
-        let duration = match again(code, error.message(), call) {
-            Again::Throttled if elapsed < THROTTLING.timeout => backoff(self.tries).min(THROTTLING.interval),
-            Again::Busy if self.tries < MAX_TRIES => backoff(self.tries),
-            Again::Conflict if self.request.busy_until.is_some_and(|until| now < until) => {
+        // The reason for the failure decides for how long the call is repeated, and how long the pause before the next
+        // try is.
+        let duration = match retry_reason(code, error.message(), call) {
+            RetryReason::Throttled if elapsed < THROTTLING.timeout => {
+                backoff(self.tries).min(THROTTLING.interval)
+            }
+            RetryReason::Busy if self.tries < MAX_TRIES => backoff(self.tries),
+            RetryReason::Conflict if self.request.busy_until.is_some_and(|until| now < until) => {
                 backoff(self.tries - 1).min(BUSY_INTERVAL)
             }
             // Most conflicts are over in a moment.
-            Again::Conflict if elapsed < CONFLICT.timeout => {
+            RetryReason::Conflict if elapsed < CONFLICT.timeout => {
                 backoff(self.tries - 1).min(CONFLICT.interval) / 2
             }
-            Again::Propagating if elapsed < USUAL_IAM_PROPAGATION => self.request.permission_interval,
-            Again::Propagating if elapsed < IAM_PROPAGATION.timeout => IAM_PROPAGATION.interval,
-            Again::MayPropagate if elapsed < FOREIGN_IAM_PROPAGATION.timeout => {
+            RetryReason::Propagating if elapsed < USUAL_IAM_PROPAGATION => self.request.permission_interval,
+            RetryReason::Propagating if elapsed < IAM_PROPAGATION.timeout => IAM_PROPAGATION.interval,
+            RetryReason::MayPropagate if elapsed < FOREIGN_IAM_PROPAGATION.timeout => {
                 FOREIGN_IAM_PROPAGATION.interval
             }
-            Again::Inactive if elapsed < REACTIVATION.timeout => {
+            RetryReason::Inactive if elapsed < REACTIVATION.timeout => {
                 backoff(self.tries).min(REACTIVATION.interval)
             }
-            Again::NotKnownYet if elapsed < RESOURCE_PROPAGATION.timeout => RESOURCE_PROPAGATION.interval,
-            Again::InUse if now < self.budget.in_use_until => IN_USE_INTERVAL,
+            RetryReason::NotKnownYet if elapsed < RESOURCE_PROPAGATION.timeout => {
+                RESOURCE_PROPAGATION.interval
+            }
+            RetryReason::InUse if now < self.budget.in_use_until => IN_USE_INTERVAL,
             _ => return Next::failed(error),
         };
 
@@ -445,11 +451,11 @@ fn is_final(
         return false;
     }
 
-    match again(code, error.message(), call) {
-        Again::No => true,
-        Again::InUse => !may_wait_for_users,
-        Again::Throttled => elapsed >= THROTTLING.timeout,
-        Again::Inactive => elapsed >= REACTIVATION.timeout,
+    match retry_reason(code, error.message(), call) {
+        RetryReason::No => true,
+        RetryReason::InUse => !may_wait_for_users,
+        RetryReason::Throttled => elapsed >= THROTTLING.timeout,
+        RetryReason::Inactive => elapsed >= REACTIVATION.timeout,
         _ => !may_be_propagating,
     }
 }

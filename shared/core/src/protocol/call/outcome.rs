@@ -129,6 +129,7 @@ pub(crate) fn tainted_resource(
         Change::Put { state, .. } if intent.part.is_empty() => Some(state.clone()),
         _ => None,
     });
+    // The call for a part has no state of its own. The physical id is set below.
     let mut state = state.unwrap_or_else(|| ResourceState::new(&intent.type_name, ""));
     if !schema::is_custom(&intent.type_name) {
         // The attributes are unknown, so the identifier could not be derived from another form of the physical id.

@@ -631,7 +631,8 @@ fn each_error_of_a_direct_call_is_retried_or_listed_as_final() {
 
     let is_retried = |code: &str, message: &str| {
         let refusal = Refusal { code: code.to_owned(), message: message.to_owned() };
-        again(handler_code(&refusal), &format!("{code}: {message}"), FailedCall::default()) != Again::No
+        retry_reason(handler_code(&refusal), &format!("{code}: {message}"), FailedCall::default())
+            != RetryReason::No
     };
     for line in include_str!("../../direct_calls/errors.txt").lines().filter(|line| !line.starts_with('#')) {
         let words: Vec<&str> = line.split(' ').collect();

@@ -68,7 +68,7 @@ pub(super) fn stays_by_design(intent: &Intent, message: &str) -> Option<Error> {
 
 /// Why a failed call is worth retrying, or `No` if it is not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Again {
+pub(super) enum RetryReason {
     Throttled,
     /// Another operation on the resource is in progress.
     Busy,
@@ -182,36 +182,36 @@ pub fn is_refused_as_too_many(code: &str, message: &str) -> bool {
 }
 
 /// Decides whether a failed call is tried again, by the error code of the call or of its request.
-pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
+pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> RetryReason {
     let message = message.to_lowercase();
     match code {
-        _ if is_refused_as_too_many(code, &message) => Again::Throttled,
+        _ if is_refused_as_too_many(code, &message) => RetryReason::Throttled,
         "ConcurrentOperationException"
         | "ConcurrentModificationException"
         | "NetworkFailure"
         | "ServiceInternalError"
         | "InternalFailure"
-        | "HandlerInternalFailureException" => Again::Busy,
+        | "HandlerInternalFailureException" => RetryReason::Busy,
         // S3 is strongly consistent, so a missing object will not appear later.
-        _ if message.contains("s3 error code: nosuchkey") => Again::No,
+        _ if message.contains("s3 error code: nosuchkey") => RetryReason::No,
         "GeneralServiceException" | "InvalidRequest" | "NotFound"
             if call.has_new_dependencies && MISSING.iter().any(|phrase| message.contains(phrase)) =>
         {
-            Again::NotKnownYet
+            RetryReason::NotKnownYet
         }
-        "AlreadyExists" | "NotFound" => Again::No,
-        _ if is_inactive_function(code) => Again::Inactive,
+        "AlreadyExists" | "NotFound" => RetryReason::No,
+        _ if is_inactive_function(code) => RetryReason::Inactive,
         _ if call.is_delete
             && (IN_USE.iter().any(|phrase| message.contains(phrase))
                 || message.contains("certificate") && message.contains("is in use")) =>
         {
-            Again::InUse
+            RetryReason::InUse
         }
         // Some handlers report a resource that exists already with this code.
         "ResourceConflict" | "ResourceConflictException" if !message.contains("already exist") => {
-            Again::Conflict
+            RetryReason::Conflict
         }
-        _ if CONFLICTS.iter().any(|phrase| message.contains(phrase)) => Again::Conflict,
+        _ if CONFLICTS.iter().any(|phrase| message.contains(phrase)) => RetryReason::Conflict,
         "InvalidRequest"
         | "AccessDenied"
         | "AccessDeniedException"
@@ -219,18 +219,18 @@ pub(super) fn again(code: &str, message: &str, call: FailedCall<'_>) -> Again {
         | "InvalidCredentials"
             if call.has_new_permissions && lacks_permissions(&message, call.acting_role) =>
         {
-            Again::Propagating
+            RetryReason::Propagating
         }
         // Lambda has accepted a function, and could not use its new role afterwards (terraform-provider-aws issue 29828).
         NOT_STABILIZED if call.has_new_permissions && message.contains("insufficientrolepermissions") => {
-            Again::Propagating
+            RetryReason::Propagating
         }
         "InvalidRequest" | "AccessDenied" | "GeneralServiceException"
             if UNSEEN_ROLES.iter().any(|phrase| message.contains(phrase)) =>
         {
-            Again::MayPropagate
+            RetryReason::MayPropagate
         }
-        _ => Again::No,
+        _ => RetryReason::No,
     }
 }
 
@@ -245,6 +245,7 @@ pub(crate) fn is_denied_to(acting_role: &str, code: &str, message: &str) -> bool
     code == "AccessDenied" && names_caller(message, acting_role)
 }
 
+/// Whether a message names a session of the role with which cdkd acts.
 fn names_caller(message: &str, acting_role: &str) -> bool {
     message.to_lowercase().contains(&format!("assumed-role/{}/", acting_role.to_lowercase()))
 }
@@ -338,7 +339,7 @@ pub(crate) fn failed_call(
 }
 
 /// Returns the error for an interrupted call whose outcome can no longer be determined.
-pub(super) fn unknown(intent: &Intent) -> Error {
+pub(super) fn unknown_outcome_error(intent: &Intent) -> Error {
     Error::new(
         Code::UnknownOutcome,
         format!(
@@ -387,7 +388,11 @@ mod tests {
         ];
         for (code, message, is_denied) in table {
             assert_eq!(is_denied_to(call.acting_role, code, message), is_denied, "{message}");
-            assert_eq!(again(code, message, call) == Again::Propagating, !is_denied, "{message}");
+            assert_eq!(
+                retry_reason(code, message, call) == RetryReason::Propagating,
+                !is_denied,
+                "{message}"
+            );
         }
         assert!(!is_denied_to("cdkd-Exec", "InvalidRequest", "assumed-role/cdkd-Exec/cdkd is no principal"));
     }
@@ -395,43 +400,43 @@ mod tests {
     #[test]
     fn p7_p17_what_another_call_prevents_is_tried_again() {
         let table = [
-            ("Throttling", "Rate exceeded", Again::Throttled),
-            ("ThrottlingException", "", Again::Throttled),
+            ("Throttling", "Rate exceeded", RetryReason::Throttled),
+            ("ThrottlingException", "", RetryReason::Throttled),
             (
                 "InvalidRequest",
                 "Invalid request provided: Too Many Requests (Service: ApiGateway, Status Code: 429)",
-                Again::Throttled,
+                RetryReason::Throttled,
             ),
-            ("ConcurrentOperationException", "", Again::Busy),
+            ("ConcurrentOperationException", "", RetryReason::Busy),
             (
                 "ResourceConflict",
                 "The function could not be updated due to a concurrent update operation",
-                Again::Conflict,
+                RetryReason::Conflict,
             ),
-            ("ResourceConflictException", "", Again::Conflict),
+            ("ResourceConflictException", "", RetryReason::Conflict),
             (
                 "GeneralServiceException",
                 "Unable to complete operation due to concurrent modification.",
-                Again::Conflict,
+                RetryReason::Conflict,
             ),
             (
                 "GeneralServiceException",
                 "OperationAborted: A conflicting conditional operation is currently in progress against this resource.",
-                Again::Conflict,
+                RetryReason::Conflict,
             ),
             // Amazon CloudWatch Logs, while somebody else changes the log group (aws-cdk issue 17546).
             (
                 "InvalidRequest",
                 "OperationAbortedException: A conflicting operation is currently in progress against this resource. Please try again.",
-                Again::Conflict,
+                RetryReason::Conflict,
             ),
-            ("ResourceConflict", "Resource of type 'T' with identifier 'i' already exists.", Again::No),
-            ("InvalidRequest", "AWS.SimpleQueueService.QueueDeletedRecently: wait", Again::Conflict),
-            ("InvalidRequest", "bad", Again::No),
-            ("AlreadyExists", "", Again::No),
+            ("ResourceConflict", "Resource of type 'T' with identifier 'i' already exists.", RetryReason::No),
+            ("InvalidRequest", "AWS.SimpleQueueService.QueueDeletedRecently: wait", RetryReason::Conflict),
+            ("InvalidRequest", "bad", RetryReason::No),
+            ("AlreadyExists", "", RetryReason::No),
         ];
         for (code, message, expected) in table {
-            assert_eq!(again(code, message, FailedCall::default()), expected, "{code}");
+            assert_eq!(retry_reason(code, message, FailedCall::default()), expected, "{code}");
         }
     }
 
@@ -461,8 +466,8 @@ mod tests {
             ("HandlerFailed", "access denied", false),
         ];
         for (code, message, waits) in table {
-            let expected = if waits { Again::Propagating } else { Again::No };
-            assert_eq!(again(code, message, call), expected, "{message}");
+            let expected = if waits { RetryReason::Propagating } else { RetryReason::No };
+            assert_eq!(retry_reason(code, message, call), expected, "{message}");
         }
     }
 
@@ -472,14 +477,18 @@ mod tests {
             (
                 "InvalidRequest",
                 "The role defined for the function cannot be assumed by Lambda.",
-                Again::MayPropagate,
+                RetryReason::MayPropagate,
             ),
-            ("GeneralServiceException", "Invalid principal in policy", Again::MayPropagate),
-            ("InvalidRequest", "The policy has a syntax error", Again::No),
-            ("HandlerFailed", "the role cannot be assumed", Again::No),
-            ("CodeArtifactUserPendingException", "Lambda is initializing your function.", Again::Inactive),
+            ("GeneralServiceException", "Invalid principal in policy", RetryReason::MayPropagate),
+            ("InvalidRequest", "The policy has a syntax error", RetryReason::No),
+            ("HandlerFailed", "the role cannot be assumed", RetryReason::No),
+            (
+                "CodeArtifactUserPendingException",
+                "Lambda is initializing your function.",
+                RetryReason::Inactive,
+            ),
         ] {
-            assert_eq!(again(code, message, FailedCall::default()), expected, "{message}");
+            assert_eq!(retry_reason(code, message, FailedCall::default()), expected, "{message}");
         }
     }
 
@@ -505,9 +514,9 @@ mod tests {
             ("AlreadyExists", "", false),
         ];
         for (code, message, waits) in table {
-            let expected = if waits { Again::NotKnownYet } else { Again::No };
-            assert_eq!(again(code, message, call), expected, "{message}");
-            assert_eq!(again(code, message, FailedCall::default()), Again::No, "{message}");
+            let expected = if waits { RetryReason::NotKnownYet } else { RetryReason::No };
+            assert_eq!(retry_reason(code, message, call), expected, "{message}");
+            assert_eq!(retry_reason(code, message, FailedCall::default()), RetryReason::No, "{message}");
         }
     }
 
@@ -520,9 +529,9 @@ mod tests {
             "Certificate arn:aws:acm:us-east-1:1:certificate/c is in use.",
             "Network vpc-1 has some mapped public address(es). Please unmap those before detaching the gateway.",
         ] {
-            assert_eq!(again("InvalidRequest", message, delete), Again::InUse);
-            assert_eq!(again("ResourceConflict", message, delete), Again::InUse);
-            assert_eq!(again("InvalidRequest", message, FailedCall::default()), Again::No);
+            assert_eq!(retry_reason("InvalidRequest", message, delete), RetryReason::InUse);
+            assert_eq!(retry_reason("ResourceConflict", message, delete), RetryReason::InUse);
+            assert_eq!(retry_reason("InvalidRequest", message, FailedCall::default()), RetryReason::No);
         }
     }
 
