@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     /// Returns what is noted before a resource without properties gets some.
-    fn state_with_new_policies(type_name: &str, desired: &Value, live: &Value) -> Value {
+    fn noted(type_name: &str, desired: &Value, live: &Value) -> Value {
         let schema = schema::lookup(type_name).unwrap();
         let state = ResourceState::new(type_name, "id");
 
