@@ -3,6 +3,10 @@
 //!
 //! A deploy or a scrub *conceals* such a credential: it moves the value to Secrets Manager, and records a reference instead. The
 //! resources that use the attribute get the same reference, so that the next plan does not see a change.
+//!
+//! The functions are called in this order: `resources_to_repair` finds both kinds of damage, [`uses_of_exposed`] tells how
+//! each credential is used, and [`with_concealed_attributes`] records the repaired attributes. Secrets Manager is called
+//! elsewhere.
 
 use serde_json::{Map, Value};
 
@@ -15,7 +19,7 @@ use crate::secrets::used_attribute::{UsedAttribute, Visibility};
 use crate::stack_plan::changes::snapshots::keep_snapshots_current;
 use crate::state::{Change, Record, ResourceState};
 
-/// Returns the custom resources whose attributes have to be repaired.
+/// Returns the custom resources that have a plaintext credential, or a reference in an object key, in their attributes.
 pub(crate) fn resources_to_repair(record: &Record) -> Vec<ResourceAddress> {
     let needs_repair =
         |state: &ResourceState| !state.exposed_credentials().is_empty() || !hidden_keys(state).is_empty();
@@ -34,7 +38,7 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
 
     // The credential may appear in the properties of dependent resources, and in the outputs.
     let dependents = record.resource_states().filter(|(_, other)| depends_on(other, address));
-    let values: Value = dependents
+    let consuming_values: Value = dependents
         .map(|(_, dependent)| dependent.properties().clone())
         .chain([record.outputs().into()])
         .collect();
@@ -46,7 +50,8 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
     for (name, plain) in state.exposed_credentials() {
         // A piece of the credential that appears without the rest shows that the template splits it.
         let appears_alone = |piece: &str| {
-            piece.len() > 3 && strings(&values).any(|text| text.contains(piece) && !text.contains(&plain))
+            piece.len() > 3
+                && strings(&consuming_values).any(|text| text.contains(piece) && !text.contains(&plain))
         };
         let is_split = plain.split(|character: char| !character.is_alphanumeric()).any(appears_alone);
         let separators = plain.chars().filter(|character| !character.is_alphanumeric());
@@ -65,19 +70,25 @@ fn depends_on(state: &ResourceState, address: &ResourceAddress) -> bool {
     state.depends_on().any(|dependency| dependency == address)
 }
 
-/// Returns the changes that record the concealed attributes of a resource, and put the same references into its dependents.
+/// Returns the changes that record the repaired attributes of a resource, and put the same references into its dependents.
+/// `concealed` has the attributes with a reference in place of each credential.
 pub fn with_concealed_attributes(
     before: &Record,
     address: &ResourceAddress,
     concealed: Map<String, Value>,
 ) -> Vec<Change> {
     let Some(mut state) = before.resource(address) else { return Vec::new() };
+
+    // Collect each text of the old attributes with its `Fn::GetAtt` name. `edit_texts` only serves to walk over a copy here, and
+    // `""` is the name of the root.
     let mut plaintexts = Vec::new();
     edit_texts("", &mut state.attributes().into(), &mut |name, text| {
         plaintexts.push((name.to_owned(), text.clone()));
     });
     state.set_response_data(concealed);
 
+    // Each old text is replaced with what the attribute of the same name has now. The lookup gets no type name, because only
+    // AWS's own types have aliases for attributes.
     let attributes = Value::from(state.attributes());
     let mut conceal = |text: &mut String| {
         for (name, plain) in &plaintexts {
@@ -94,10 +105,12 @@ pub fn with_concealed_attributes(
         edit_strings(&mut properties, &mut conceal);
         edit_strings(&mut dependent_attributes, &mut conceal);
 
-        let mut concealed = dependent.state.clone();
-        concealed.set_properties(properties);
-        concealed.set_attributes(dependent_attributes.as_object().cloned().unwrap_or_default());
-        changes.extend(dependent.becomes(concealed));
+        let mut repaired = dependent.state.clone();
+        repaired.set_properties(properties);
+        repaired.set_attributes(dependent_attributes.as_object().cloned().unwrap_or_default());
+
+        // `becomes` returns the changes that store the repaired state in place of the recorded one.
+        changes.extend(dependent.becomes(repaired));
     }
 
     // The new references must not make a Lambda version or an API deployment look outdated.
@@ -105,6 +118,7 @@ pub fn with_concealed_attributes(
     for change in &changes {
         change.apply(&mut after);
     }
-    changes.extend(keep_snapshots_current(before, &after, &|_| true));
+    let every_resource_stays = |_: &ResourceAddress| true;
+    changes.extend(keep_snapshots_current(before, &after, &every_resource_stays));
     changes
 }

@@ -40,10 +40,13 @@ pub(super) fn unmask(stack: &mut UnplannedStack, models: &BTreeMap<ResourceAddre
 /// Returns the names of the masked attributes that can be read from AWS again.
 pub(crate) fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
     let type_name = state.type_name();
+
+    // `choose` returns the provider of the resource. One that can import a resource can also read it by its id.
     let can_be_read = || choose(Subject::Existing(state)).can_import() && !state.is_unfinished();
 
     let mut names = Vec::new();
     for (name, value) in state.stored_attributes().and_then(Value::as_object).into_iter().flatten() {
+        // A secret that AWS itself has generated (a minted secret) is masked on purpose.
         if json::strings(value).any(has_mask)
             && !schema::minted_secrets(type_name).contains(&name.as_str())
             && can_be_read()
@@ -56,6 +59,7 @@ pub(crate) fn readable_masked_attributes(state: &ResourceState) -> Vec<String> {
 
 /// Restores the masked attributes that cannot contain a secret. This does not read any secret, so a plan can do it.
 fn unmask_attributes(state: &mut ResourceState, model: &Value, account: &Account, region: &Region) {
+    // AWS can only repeat a secret that it was given: in the recorded properties, or in an update that has failed.
     let has_secrets = !state.lifted().secrets().is_empty() || !state.last_sent().secrets().is_empty();
     let mask_account_and_region =
         |text: &str| text.replace(account.as_str(), MASK).replace(region.as_str(), MASK);

@@ -3,6 +3,9 @@
 //! These attributes came from a handler's response, and cannot be read again. But the recorded properties and outputs that use an
 //! attribute still have its value, perhaps with a dynamic reference instead of the masked part. For example, if the attribute `Url` is
 //! `https://***.example.com` and an output with `Fn::GetAtt` of it is `https://prod.example.com`, the output has the original.
+//!
+//! A [`Pattern`] is a text with gaps where it has masks or references to secrets. The repair looks for the one recorded text
+//! that fits the pattern of the attribute.
 
 use std::collections::BTreeSet;
 
@@ -27,9 +30,11 @@ pub(super) fn restore_all(stack: &mut UnplannedStack) {
 
     for address in addresses {
         let template = stack.deployed.templates.get(&address.stack());
-        let Some((response, healed)) = restore(&address, &stack.record, template) else { continue };
+        let Some((response, repaired_state)) = recover_response(&address, &stack.record, template) else {
+            continue;
+        };
 
-        if let Some(state) = healed {
+        if let Some(state) = repaired_state {
             stack.record.put_resource(&address, state);
             stack.has_healed_attributes = true;
         }
@@ -38,7 +43,7 @@ pub(super) fn restore_all(stack: &mut UnplannedStack) {
 }
 
 /// Recovers the response of one resource. If the response contains no secret, the repaired resource state is returned too.
-fn restore(
+fn recover_response(
     address: &ResourceAddress,
     record: &Record,
     template: Option<&Template>,
@@ -68,11 +73,13 @@ fn restored_attributes(
     record: &Record,
     template: Option<&Template>,
 ) -> Option<Node> {
+    // An opaque provider leaves the resource to a third party, such as the handler of a custom resource.
     let state = record.view(address).filter(|state| choose(Subject::Existing(state)).is_opaque())?;
     let attributes =
         state.stored_attributes().filter(|attributes| json::strings(attributes).any(has_mask))?;
     let (path, logical_id) = address.parts();
 
+    // The attribute may be used in the properties of dependent resources, and in outputs.
     let mut uses = Vec::new();
     for (dependent, state) in record.resource_states() {
         if !state.depends_on().any(|dependency| dependency == address) {
@@ -85,6 +92,7 @@ fn restored_attributes(
         });
     }
 
+    // The recorded outputs are those of the top-level stack, so the template of a nested stack has no expressions for them.
     let outputs = record.outputs();
     for (name, recorded) in &outputs {
         let output =
@@ -107,7 +115,7 @@ fn restore_masks(value: &Value, reference: Option<&Value>, uses: &[Use<'_>]) -> 
         Value::Object(members) => Node::Map(
             members.iter().map(|(key, member)| (key.clone(), restore_masks(member, None, uses))).collect(),
         ),
-        Value::String(text) if has_mask(text) => match original(&Pattern::new(text), reference, uses) {
+        Value::String(text) if has_mask(text) => match find_original(&Pattern::new(text), reference, uses) {
             Some(original_text) => Node::Text(stored_pieces(original_text)),
             None => Node::literal(value),
         },
@@ -116,7 +124,7 @@ fn restore_masks(value: &Value, reference: Option<&Value>, uses: &[Use<'_>]) -> 
 }
 
 /// Returns the text that a masked pattern stands for, if the uses show exactly one candidate.
-fn original<'u>(pattern: &Pattern, reference: Option<&Value>, uses: &[Use<'u>]) -> Option<&'u str> {
+fn find_original<'u>(pattern: &Pattern, reference: Option<&Value>, uses: &[Use<'u>]) -> Option<&'u str> {
     let mut matches: Vec<&str> = uses.iter().flat_map(|used| used.values_of(reference)).collect();
     if matches.is_empty() {
         // No use can be traced to the expression, so search all recorded strings for the pattern.
@@ -126,13 +134,15 @@ fn original<'u>(pattern: &Pattern, reference: Option<&Value>, uses: &[Use<'u>]) 
             .flat_map(|text| pattern.find_in(text))
             .collect();
     }
+
+    // A candidate must not hide its value itself, by a mask or by a reference to cdkd's store of secret attributes.
     matches.retain(|text| pattern.matches(text) && !has_mask(text) && named_in(text).is_none());
 
     // Plain text is preferred, because the secret of a reference may have been rotated since. The exception is a value that is
     // only a mask: `NoEcho` leaves that too, and plain text would then come from an earlier response.
-    let (plain, rewritten): (BTreeSet<&str>, BTreeSet<&str>) =
+    let (plain, with_references): (BTreeSet<&str>, BTreeSet<&str>) =
         matches.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
-    let candidates = if plain.is_empty() || !pattern.has_text() { rewritten } else { plain };
+    let candidates = if plain.is_empty() || !pattern.has_text() { with_references } else { plain };
     if candidates.len() == 1 { candidates.first().copied() } else { None }
 }
 
@@ -193,7 +203,7 @@ mod tests {
         ] {
             let uses =
                 [Use { expression: &json!({ "Url": expression }), recorded: &json!({ "Url": recorded }) }];
-            assert_eq!(original(&Pattern::new(masked), Some(&reference), &uses), expected, "{masked}");
+            assert_eq!(find_original(&Pattern::new(masked), Some(&reference), &uses), expected, "{masked}");
         }
     }
 }

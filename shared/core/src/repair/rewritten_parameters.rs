@@ -15,7 +15,8 @@ use crate::stack_plan::changes::masked::undecided_pointers;
 use crate::state::Record;
 use crate::template::parse_document;
 
-/// Returns the record with the original values of its parameters, or `None` if there is nothing to repair.
+/// Returns the record with the original values of its parameters, or `None` if there is nothing to repair. `deployed` has the
+/// saved templates and parameters of the last deploy, and `inputs` has those of the current one.
 ///
 /// # Errors
 /// Returns `InvalidParameter` if a condition may depend on a value that cannot be recovered.
@@ -30,6 +31,7 @@ pub fn with_original_parameters(
         return Ok(None);
     }
 
+    // The top-level template has the empty path.
     let body = inputs.documents().find(|(path, _)| path.is_empty());
     let template = body.and_then(|(_, body)| parse_document(body).ok()).map(Value::from).unwrap_or_default();
     for (name, value) in &mut deploy.parameters {
@@ -65,11 +67,13 @@ fn original_value(
     }
 
     // It did rewrite the saved template. Where that has the same reference, the current template has the original text.
-    let Some(before) = deployed.templates.get("") else { return Ok(recorded.clone()) };
+    let Some(saved_template) = deployed.templates.get("") else { return Ok(recorded.clone()) };
     let sections = [
-        (&before["Parameters"][name], &template["Parameters"][name]),
-        (&before["Conditions"], &template["Conditions"]),
+        (&saved_template["Parameters"][name], &template["Parameters"][name]),
+        (&saved_template["Conditions"], &template["Conditions"]),
     ];
+
+    // An undecided pointer leads to a text that differs between the two templates only by a mask or a reference.
     for (old, new) in sections {
         for pointer in undecided_pointers(old, new) {
             if old.pointer(&pointer) == Some(recorded)
@@ -80,9 +84,10 @@ fn original_value(
         }
     }
 
+    // If only the saved conditions compare with the rewritten value, the current conditions may get another result for it.
     let compares_recorded =
         |template: &Value| json::strings(&template["Conditions"]).any(|text| recorded == text);
-    if compares_recorded(before) && !compares_recorded(template) {
+    if compares_recorded(saved_template) && !compares_recorded(template) {
         let message = format!(
             "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \
                  value may have been masked as a secret"

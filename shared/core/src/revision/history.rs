@@ -36,6 +36,7 @@ pub enum RunKind {
     #[default]
     Deploy,
     Adopt,
+    /// The stack was deployed again from its saved templates.
     Redeploy,
     /// The stack was redeployed only because it imports from another stack of the run.
     Follow,
@@ -74,8 +75,11 @@ impl fmt::Display for Before {
 pub struct EntryKey {
     /// When the run has locked its stacks, in milliseconds since 1970. See also [`Self::time`].
     pub at: i64,
+    /// Why the run has changed the stack.
     pub occasion: RunKind,
+    /// What the stack was before the run.
     pub before: Before,
+    /// The name of the run.
     pub run: String,
 }
 
@@ -105,7 +109,7 @@ impl EntryKey {
     }
 }
 
-/// Returns the folder of the entries of a stack.
+/// Returns the folder of the entries of a stack. Here and below, `prefix` is the state prefix of the installation.
 pub fn folder(stack: &RecordKey, prefix: &str) -> String {
     format!("{}history/", stack.templates(prefix))
 }
@@ -162,6 +166,7 @@ impl History {
     /// Divides the entries into those to delete and those to keep. At most `revisions` revisions stay,
     /// including `current`.
     pub fn split_expired(&self, current: &Digest, revisions: usize) -> (&[EntryKey], &[EntryKey]) {
+        // Walk from the newest entry to the oldest, and count a revision wherever an entry names another one than its successor.
         let mut newer = &Before::Revision(current.clone());
         let mut revisions_seen = 1;
         let mut entries_to_keep = 0;

@@ -28,6 +28,7 @@ pub const BEFORE: &str = "~1";
 pub struct RollbackPoint {
     pub run: String,
     pub at: Timestamp,
+    /// Whether the moment is the one before the run.
     pub is_before: bool,
 }
 
@@ -37,6 +38,7 @@ impl RollbackPoint {
         format!("{}{}", self.run, if self.is_before { BEFORE } else { "" })
     }
 
+    /// Whether the run of this point has written a history entry.
     pub fn is_of(&self, entry: &EntryKey) -> bool {
         entry.run == self.run && entry.time() == self.at
     }
@@ -154,6 +156,7 @@ impl LoggedRun {
         self.kind.is_deploy()
     }
 
+    /// Returns the moment just before this run, or just after it.
     pub fn point(&self, is_before: bool) -> RollbackPoint {
         RollbackPoint { run: self.name.clone(), at: self.at, is_before }
     }
@@ -201,7 +204,7 @@ impl Log {
         // The histories say which stacks each run has changed, and add the runs that have no summary.
         for (stack, history) in &histories {
             for entry in history.entries.iter().filter(|entry| entry.occasion != RunKind::Follow) {
-                let of_entry = || LoggedRun {
+                let run_from_entry = || LoggedRun {
                     name: entry.run.clone(),
                     at: entry.time(),
                     kind: entry.occasion,
@@ -210,7 +213,7 @@ impl Log {
                     changed: BTreeSet::new(),
                 };
                 runs.entry((entry.time(), entry.run.clone()))
-                    .or_insert_with(of_entry)
+                    .or_insert_with(run_from_entry)
                     .changed
                     .insert(stack.clone());
             }
@@ -235,14 +238,15 @@ impl Log {
 
     /// Returns the keys of redundant confirmations: all runs since the previous confirmation of the same stacks have completed.
     fn needless_confirmations(&self) -> Vec<&str> {
-        let unmarked: BTreeSet<Timestamp> =
+        let incomplete_run_times: BTreeSet<Timestamp> =
             self.runs.iter().filter(|run| !self.is_marked_complete(run)).map(|run| run.at).collect();
-        let mut last_times = BTreeMap::new();
+        let mut last_confirmed_at = BTreeMap::new();
 
         let mut needless = Vec::new();
         for Confirmation { run, digest_of_stacks } in &self.confirmations {
-            let since = last_times.insert(digest_of_stacks, run.at).unwrap_or(Timestamp::MIN);
-            if unmarked.range(since..run.at).next().is_none() {
+            // `insert` returns the time of the previous confirmation of the same stacks.
+            let since = last_confirmed_at.insert(digest_of_stacks, run.at).unwrap_or(Timestamp::MIN);
+            if incomplete_run_times.range(since..run.at).next().is_none() {
                 needless.push(run.object_key.as_str());
             }
         }
@@ -251,6 +255,7 @@ impl Log {
 
     /// Whether a run has written its [`completion_marker`].
     pub(crate) fn is_marked_complete(&self, run: &LoggedRun) -> bool {
+        // Names of runs can repeat, so the marker must not be older than the run.
         self.completions
             .range((run.name.clone(), run.at)..(run.name.clone(), Timestamp::MAX))
             .next()
@@ -259,6 +264,7 @@ impl Log {
 
     /// Returns the run that has written a history entry. A run without a summary that only redeployed consumers is not in the log.
     pub fn run_of(&self, entry: &EntryKey) -> Option<&LoggedRun> {
+        // The comparison is reversed, because the newest run comes first.
         let position = self.runs.binary_search_by(|run| (entry.time(), &entry.run).cmp(&(run.at, &run.name)));
         self.runs.get(position.ok()?)
     }
@@ -273,6 +279,7 @@ impl Log {
                 && let Some(first) = history.entries.first()
             {
                 for run in history.entries.iter().filter_map(|entry| self.run_of(entry)) {
+                    // A trimmed history is complete only from its first entry on. The latest such time counts for the app.
                     let horizon = horizons.entry(&run.owner).or_insert(first.time());
                     *horizon = first.time().max(*horizon);
                 }
@@ -284,21 +291,23 @@ impl Log {
     /// Returns the objects that no rollback can need any more. `is_deployed` says whether a stack has a state record.
     pub fn obsolete(&self, is_deployed: impl Fn(&RecordKey) -> bool, now: Timestamp) -> Obsolete<'_> {
         // For each owner, the time of its oldest run that has changed a stack which still exists.
-        let mut oldest_targets = BTreeMap::new();
+        let mut oldest_target_times = BTreeMap::new();
         for run in self.runs.iter().filter(|run| run.changed.iter().any(&is_deployed)) {
             // The newest run comes first, so the oldest one is inserted last and stays.
-            oldest_targets.insert(&run.owner, run.at);
+            oldest_target_times.insert(&run.owner, run.at);
         }
 
+        // A rollback can go back to that run, and to every later run of the same owner.
         let is_rollback_target =
-            |run: &LoggedRun| oldest_targets.get(&run.owner).is_some_and(|first| *first <= run.at);
+            |run: &LoggedRun| oldest_target_times.get(&run.owner).is_some_and(|first| *first <= run.at);
         // Runs from before the log have no owner, so they may belong to any app.
-        let has_earlier_runs =
-            |run: &LoggedRun| oldest_targets.get(&None).is_some_and(|first| *first <= run.at);
+        let follows_ownerless_target =
+            |run: &LoggedRun| oldest_target_times.get(&None).is_some_and(|first| *first <= run.at);
         let is_kept = |run: &LoggedRun| {
-            is_rollback_target(run) || now.since(run.at) < SHORTEST_STAY && has_earlier_runs(run)
+            is_rollback_target(run) || now.since(run.at) < SHORTEST_STAY && follows_ownerless_target(run)
         };
 
+        // The history of a destroyed stack goes once its last run is of no use any more.
         let mut obsolete = Obsolete::default();
         for (stack, history) in self.histories.iter().filter(|(stack, _)| !is_deployed(stack)) {
             // A first deploy writes its entry before its record.
@@ -309,6 +318,7 @@ impl Log {
             }
         }
 
+        // The summary of a run stays at least as long as any history has an entry of that run.
         let horizons = self.horizons(&is_deployed);
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
             if now.since(run.at) >= SHORTEST_STAY && (!is_rollback_target(run) || horizons.are_past(run)) {
@@ -316,6 +326,7 @@ impl Log {
             }
         }
 
+        // A completion marker goes after its run has left the log.
         let names: BTreeSet<&String> = self.runs.iter().map(|run| &run.name).collect();
         for ((run, at), object_key) in &self.completions {
             // A listing of several pages may show the marker of a new run without its summary.
@@ -340,6 +351,7 @@ impl Horizons<'_> {
     }
 }
 
+/// What [`Log::obsolete`] has found to be deletable.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Obsolete<'l> {
     /// The destroyed stacks whose histories and saved templates can be deleted.

@@ -5,6 +5,8 @@
 //! a run reads anyway. Only if one of them is suspicious does [`examine`] decide, from the S3 versions of the record.
 //!
 //! "The tool" is the separate npm tool `cdkd`, which may write and delete the same records legitimately.
+//!
+//! A record is *intact* if its checksum matches, which shows that cdkd wrote it last and nobody has edited it since.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,9 +31,12 @@ const CLOCK_SKEW: Duration = Duration::from_mins(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Loss {
+    /// The record does not exist, although it should.
     Missing,
     Damaged,
+    /// The record names another stack than its object key does.
     OfAnotherStack,
+    /// The record is an outdated copy.
     Older,
 }
 
@@ -146,6 +151,7 @@ pub struct StoredVersion {
 #[derive(Clone, Debug, PartialEq)]
 enum Content {
     Record(Box<Record>),
+    /// The record has a format version that this cdkd does not know.
     OfNewerTool,
     Damaged,
 }
@@ -174,7 +180,7 @@ pub struct Versions {
     pub current: Option<StoredVersion>,
     /// The most recent noncurrent versions, the newest first.
     pub earlier: Vec<StoredVersion>,
-    /// Whether any earlier version has the `ETag` of the current one.
+    /// Whether any earlier version has the `ETag` of the current one, which shows that somebody has put an old version back.
     pub is_repeated: bool,
     /// When the tool last destroyed the stack, according to its [locks](is_lock_for_removal) or its [log](destroyed_at).
     pub removed_by_tool_at: Option<Timestamp>,
@@ -248,27 +254,27 @@ impl Traces {
     pub fn contradict(&self, root: Option<&Record>) -> bool {
         match root {
             None => !self.objects.is_empty(),
-            Some(record) => self.later_entry(record).is_some(),
+            Some(record) => self.entry_after_record(record).is_some(),
         }
     }
 
-    /// Whether [`examine`] needs the log of deploys.
+    /// Whether [`examine`] needs the deploy log, to see if a run that the record does not reflect has completed.
     pub fn need_log(&self, versions: &Versions) -> bool {
-        self.unknown_deploy(versions.current.as_ref().and_then(StoredVersion::record)).is_some()
+        self.entry_with_unknown_revision(versions.current.as_ref().and_then(StoredVersion::record)).is_some()
     }
 
     /// Returns the last entry of the history, if its run has begun after the record was written.
-    fn later_entry(&self, record: &Record) -> Option<&EntryKey> {
+    fn entry_after_record(&self, record: &Record) -> Option<&EntryKey> {
         let written_at = record.written_at()?;
         self.history.entries.last().filter(|entry| entry.time() > written_at)
     }
 
-    /// Returns the last entry if its run has saved a revision (its templates) that the record does not name. The run may also have died
-    /// right after it saved the revision.
-    fn unknown_deploy(&self, root: Option<&Record>) -> Option<&EntryKey> {
+    /// Returns the last history entry, if its run has saved a revision (its templates) that neither the record nor the history
+    /// names. That suggests a lost record, but the run may also have died right after it saved the revision.
+    fn entry_with_unknown_revision(&self, root: Option<&Record>) -> Option<&EntryKey> {
         let Self { key, prefix, .. } = self;
         let last = match root {
-            Some(record) => self.later_entry(record)?,
+            Some(record) => self.entry_after_record(record)?,
             None => self.history.entries.last()?,
         };
 
@@ -291,13 +297,14 @@ impl Traces {
         let is_complete = |entry: &EntryKey| {
             log.is_some_and(|log| log.run_of(entry).is_some_and(|run| log.is_marked_complete(run)))
         };
-        if self.unknown_deploy(root).is_some_and(is_complete) {
+        if self.entry_with_unknown_revision(root).is_some_and(is_complete) {
             return true;
         }
 
+        // A failed deploy leaves a record, so its marker proves that there was one.
         let Some(record) = root else { return self.has_failure() };
         let recorded_revision = record.deploy().and_then(|deploy| deploy.revision);
-        let Some(entry) = self.later_entry(record) else { return false };
+        let Some(entry) = self.entry_after_record(record) else { return false };
 
         // A later run started from another revision than the one that the record names.
         matches!(&entry.before, Before::Revision(revision) if Some(revision) != recorded_revision.as_ref())
@@ -336,6 +343,7 @@ pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> O
         }
     };
 
+    // An outdated record is only worth replacing with a version that is newer.
     let current_time = versions.current.as_ref().and_then(StoredVersion::record).map(Record::written_at);
     let is_worth_restoring =
         |record: &&Record| loss != Loss::Older || Some(record.written_at()) > current_time;
@@ -353,6 +361,8 @@ fn is_emptied(record: &Record, last_written: Option<&Record>) -> bool {
 
 /// Whether a record that does not exist should exist.
 fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evidence<'_>) -> bool {
+    // The tool may have deleted the record itself. It may also have written the last version, in a format that cdkd cannot
+    // judge.
     let is_of_tool = |version: &StoredVersion| version.content == Content::OfNewerTool;
     if versions.is_removed_by_tool() || versions.earlier.first().is_some_and(is_of_tool) {
         return false;
@@ -366,6 +376,7 @@ fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evid
         }
         (Evidence::OfRoot { traces, log }, None) => traces.prove_later_record(None, log),
         (Evidence::OfRoot { traces, .. }, Some(last)) => {
+            // A stack is dissolving while it is removed after it has left its app.
             let is_meant_to_stay = last
                 .deploy()
                 .is_some_and(|deploy| traces.has_failure() || deploy.deployed && !deploy.is_dissolving);
@@ -379,13 +390,15 @@ fn is_older(record: &Record, versions: &Versions, last: Option<&Record>, evidenc
     let Some(written_at) = record.written_at() else { return false };
 
     if let Some(last) = last
-        && let Some(last_at) = last.written_at().filter(|last_at| *last_at > written_at)
+        && let Some(last_written_at) =
+            last.written_at().filter(|last_written_at| *last_written_at > written_at)
     {
         // Another writer may just have a slow clock. But then its record has a new timestamp, and no valid checksum.
         let mut earlier = versions.earlier.iter().filter_map(StoredVersion::record);
-        let was_replaced =
+        let is_old_version_again =
             versions.is_repeated || earlier.any(|earlier| earlier.written_at() == Some(written_at));
-        let is_behind = was_replaced || record.is_intact() && last_at > written_at + CLOCK_SKEW;
+        let is_behind =
+            is_old_version_again || record.is_intact() && last_written_at > written_at + CLOCK_SKEW;
         return is_behind && !last.says_the_same(record);
     }
 

@@ -53,8 +53,10 @@ pub struct Revision {
     pub notification_arns: Vec<String>,
     /// The role that changes the resources, if it is not that of cdkd.
     pub role: Option<RoleArn>,
+    /// The settings of the proxy stack, which offers the stack's exports to CloudFormation stacks.
     #[serde(rename = "proxyStack")]
     pub proxy: ProxySettings,
+    /// The app to which the stack belongs.
     pub app: Option<AppMembership>,
 }
 
@@ -76,7 +78,8 @@ impl From<Vec<u8>> for EncodedRevision {
 }
 
 impl Revision {
-    /// Returns the document. It is the same whether the stack comes from its app or from its last revision.
+    /// Serializes the revision. Keys are sorted and file names removed, so that the bytes are the same whether the stack comes
+    /// from its app or from its last revision.
     pub fn encode(mut self) -> EncodedRevision {
         self.tags.sort_keys();
         self.parameters.sort_keys();
@@ -84,6 +87,7 @@ impl Revision {
         format::write(&self).into()
     }
 
+    /// Whether the top-level template, which has the empty path, declares any resource.
     pub fn has_resources(&self) -> bool {
         self.templates
             .get("")
@@ -124,6 +128,7 @@ impl Revision {
         }
     }
 
+    /// Returns a description with only the template at `path` and those of its nested stacks.
     fn templates_below(&self, path: &StackPath) -> StackDescription {
         let template = self.templates.get(path).cloned().unwrap_or_default();
         let nested = nested_stacks(&template)
@@ -139,6 +144,7 @@ impl Revision {
 pub(crate) fn required_resources(template: &Value) -> impl Iterator<Item = &str> {
     let is_required = |resource: &Value| {
         resource["Type"].as_str().is_some_and(|type_name| {
+            // cdkd skips some resources, such as the metadata of CDK, and never records them.
             let is_passed_over = facts(type_name)
                 .plan
                 .is_passed_over

@@ -115,17 +115,17 @@ impl RestoredRecord {
         }
 
         let mut record = lost.current_record().cloned().unwrap_or_else(|| Record::new(&lost.key));
-        let foreign = remove_foreign_resources(&mut record, is_in_other_stack);
+        let of_other_stacks = remove_foreign_resources(&mut record, is_in_other_stack);
 
         // If the record is a copy of another existing stack's record, nothing in it belongs to this stack, not even the exports.
-        let is_copy = lost.loss == Loss::OfAnotherStack && !foreign.is_empty();
+        let is_copy = lost.loss == Loss::OfAnotherStack && !of_other_stacks.is_empty();
         if is_copy {
             record = Record::new(&lost.key);
         }
         record.assign_to(&lost.key);
 
         let mut forgotten = only_in(lost.last_written.as_ref(), Some(&record));
-        forgotten.extend(foreign);
+        forgotten.extend(of_other_stacks);
         forgotten.sort();
         forgotten.dedup();
 
@@ -153,7 +153,7 @@ fn remove_foreign_resources(
     foreign
 }
 
-/// Returns the resources that one record has and the other lacks.
+/// Returns the addresses at which `one` has a resource, and `other` has none or one with another physical id.
 fn only_in(one: Option<&Record>, other: Option<&Record>) -> Vec<ResourceAddress> {
     let mut addresses = Vec::new();
     for (address, state) in one.into_iter().flat_map(Record::resource_states) {

@@ -23,20 +23,22 @@ use crate::template::parse_document;
 pub struct RevisionSource {
     key: RecordKey,
     prefix: String,
-    kind: Kind,
+    location: Location,
 }
 
 #[derive(Clone, Debug)]
-enum Kind {
+enum Location {
     /// The record names the revision, and only cdkd has changed the stack since.
     Stored(Digest),
     /// An earlier version of cdkd may have deployed the stack last. It has kept the settings in the record,
     /// and a template beside each record.
     KeptTemplates {
+        /// The revision without its templates.
         settings: Box<Revision>,
+        /// The paths of the stack and of its nested stacks, parents first.
         paths: Vec<StackPath>,
         /// Whether the record names a revision that no longer belongs to it.
-        is_changed: bool,
+        has_stale_revision: bool,
     },
     /// The stack has no revision. The text is the reason for the error message.
     Nowhere(&'static str),
@@ -54,21 +56,23 @@ impl RevisionSource {
         Self {
             key: key.clone(),
             prefix: prefix.to_owned(),
-            kind: Kind::classify(&records.into_iter().collect()),
+            location: Location::classify(&records.into_iter().collect()),
         }
     }
 
     /// Whether the revision is a single document, and need not be assembled from the templates that an earlier version of cdkd kept.
     pub const fn is_stored(&self) -> bool {
-        matches!(self.kind, Kind::Stored(_))
+        matches!(self.location, Location::Stored(_))
     }
 
     /// Returns the keys of the objects in the state bucket from which the revision is read.
     pub fn object_keys(&self) -> Vec<String> {
-        match &self.kind {
-            Kind::Stored(digest) => vec![self.key.revision(&self.prefix, digest)],
-            Kind::KeptTemplates { paths, .. } => paths.iter().map(|path| self.kept_template(path)).collect(),
-            Kind::Nowhere(_) => Vec::new(),
+        match &self.location {
+            Location::Stored(digest) => vec![self.key.revision(&self.prefix, digest)],
+            Location::KeptTemplates { paths, .. } => {
+                paths.iter().map(|path| self.kept_template(path)).collect()
+            }
+            Location::Nowhere(_) => Vec::new(),
         }
     }
 
@@ -78,8 +82,8 @@ impl RevisionSource {
     /// Returns `StackNotFound` if the stack has no revision, and `RevisionMismatch` if the records and the revision do not belong
     /// together.
     pub fn read(&self, objects: &BTreeMap<String, Vec<u8>>) -> Result<Revision> {
-        match &self.kind {
-            Kind::Stored(digest) => {
+        match &self.location {
+            Location::Stored(digest) => {
                 let object_key = self.key.revision(&self.prefix, digest);
                 let body = objects.get(&object_key).ok_or_else(|| self.mismatch("it is missing"))?;
                 if Digest::compute(body) != *digest {
@@ -92,7 +96,7 @@ impl RevisionSource {
                     )
                 })
             }
-            Kind::KeptTemplates { settings, paths, is_changed } => {
+            Location::KeptTemplates { settings, paths, has_stale_revision } => {
                 let mut revision = (**settings).clone();
                 // Parents come first. A nested stack that only waits for its delete needs no template.
                 for path in paths {
@@ -104,7 +108,7 @@ impl RevisionSource {
                     let kept = objects.get(&self.kept_template(path));
                     let template = match kept.and_then(|body| parse_document(body).ok()) {
                         Some(template) => template.into(),
-                        None if *is_changed => {
+                        None if *has_stale_revision => {
                             return Err(
                                 self.mismatch("another tool has changed the state of the stack since")
                             );
@@ -115,10 +119,11 @@ impl RevisionSource {
                 }
                 Ok(revision)
             }
-            Kind::Nowhere(why) => Err(self.not_found(why)),
+            Location::Nowhere(why) => Err(self.not_found(why)),
         }
     }
 
+    /// Returns the object key of the template that an earlier version of cdkd kept for the stack at `path`.
     fn kept_template(&self, path: &StackPath) -> String {
         path.record_key(&self.key).kept_template(&self.prefix)
     }
@@ -137,7 +142,8 @@ impl RevisionSource {
     }
 }
 
-impl Kind {
+impl Location {
+    /// Finds out from the records of a stack and its nested stacks where the revision is.
     fn classify(records: &BTreeMap<&StackPath, &Record>) -> Self {
         let Some(root) = records.get(StackPath::root()) else { return Self::Nowhere("it is not deployed") };
         let Some(deploy) = root.deploy().filter(|deploy| !deploy.is_taken_over) else {
@@ -165,7 +171,7 @@ impl Kind {
                     ..Revision::default()
                 }),
                 paths: records.keys().map(|path| (*path).to_owned()).collect(),
-                is_changed: named.is_some(),
+                has_stale_revision: named.is_some(),
             },
         }
     }
@@ -187,6 +193,8 @@ pub fn is_obsolete(records: &StackRecords, prefix: &str, object_key: &str) -> bo
     if !records.is_intact() {
         return false;
     }
+
+    // The current revision stays, and so does the attempted template of each stack that still has a record.
     let mut attempts =
         records.all_stored().keys().map(|path| records.key_of(path).attempted_template(prefix));
     object_key != records.key_of(&StackPath::ROOT).revision(prefix, &digest)
