@@ -2,6 +2,10 @@
 //!
 //! [`build`] visits the resources in the order of their dependencies, and `Planner` decides the step of each: create, update,
 //! replace, or none. Later resources are evaluated with the values that earlier steps will produce. Deletes are planned last.
+//!
+//! A [`StackTree`] has the templates of a stack and its nested stacks, and evaluates their expressions. It gets the values of
+//! resources from `PlannedResources`, which learns of each step as soon as that is planned. Most decisions are in
+//! `Planner::plan_resource`.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -80,7 +84,7 @@ pub(crate) fn build_with_options(
         tree.resource(id).map_or(1, |(_, resource)| typical_seconds(&resource.type_name))
     });
 
-    let planned_values = PlannedResources::nothing(record);
+    let planned_values = PlannedResources::without_steps(record);
     let imports = &planned_values.with_imports(imports);
     let planner = Planner {
         tree,
@@ -113,9 +117,14 @@ pub(crate) fn build_with_options(
 
         // A nested stack has a step if anything in it has one.
         let step = if tree.stack(&id.nested_stack()).is_ok() {
-            planner.nested(id, resource, dependencies, applies.iter().any(|step| step.id.is_inside(id)))
+            planner.plan_nested_stack(
+                id,
+                resource,
+                dependencies,
+                applies.iter().any(|step| step.id.is_inside(id)),
+            )
         } else {
-            planner.step(id, resource, dependencies, &applies)
+            planner.plan_resource(id, resource, dependencies, &applies)
         };
 
         match step {
@@ -123,8 +132,10 @@ pub(crate) fn build_with_options(
                 step.weight = weights.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
 
+                // Later resources are evaluated with the result of this step. The cell says how likely the inputs of the step
+                // are to change.
                 let likelihood = planned_values.likelihood_of_used_values.get();
-                planned_values.note(&step, likelihood);
+                planned_values.add_step(&step, likelihood);
                 if let Some(likelihood) = likelihood {
                     change_likelihoods.insert(id.clone(), likelihood);
                 }
@@ -149,15 +160,18 @@ pub(crate) fn build_with_options(
     wait_only_for_steps(&mut applies, &needs);
 
     let mut deletes = deletes_in(tree, record)?;
+
+    // A rollback keeps the resources that return, and those that it may not delete. The warnings about retaining policies come
+    // first, because `retain_undeletable` changes the policies.
     if let Some(rollback_resources) = rollback_resources {
         cancel_deletes(&applies, &mut deletes);
         warnings.extend(rollback_resources.warnings_of_retained(applies.iter().chain(&deletes)));
-        warnings.extend(rollback_resources.spare(&mut applies));
-        warnings.extend(rollback_resources.spare(&mut deletes));
+        warnings.extend(rollback_resources.retain_undeletable(&mut applies));
+        warnings.extend(rollback_resources.retain_undeletable(&mut deletes));
         warnings.extend(rollback_resources.warnings_of_successors(&applies, record));
     }
 
-    warnings.extend(deletes.iter().filter_map(|left| warning_about_revival(left, &applies)));
+    warnings.extend(deletes.iter().filter_map(|delete| warning_about_revival(delete, &applies)));
     warnings.extend(super::removal::parts::warnings(applies.iter().chain(&deletes)));
 
     let mut plan = Plan {
@@ -174,7 +188,7 @@ pub(crate) fn build_with_options(
     };
 
     plan.warnings.extend(warnings);
-    plan.warnings.extend(plan.repointed());
+    plan.warnings.extend(plan.warning_of_moved_assets());
     Ok(plan)
 }
 
@@ -197,10 +211,12 @@ pub(super) struct Planner<'p> {
     pub tree: &'p StackTree<'p>,
     pub record: &'p Record,
     pub planned_values: &'p PlannedResources<'p>,
+    /// The values from other stacks.
     pub imports: &'p dyn Imports,
     recreate: &'p [ResourceAddress],
     rollback_resources: Option<&'p RollbackResources>,
     is_adoption: bool,
+    /// Tells which Lambda versions and similar resources keep an earlier state on purpose.
     pins: Pins<'p>,
     /// The warnings about earlier resources that may be reused, and about outdated snapshots that are kept.
     warnings: RefCell<Vec<String>>,
@@ -267,14 +283,13 @@ impl Planner<'_> {
         ValueSources { resources: self.planned_values, imports: self.imports }
     }
 
-    /// Plans the step of a resource, if it needs one. `dependencies` are its dependencies, all in its own stack, and `earlier` are the steps
-    /// that are planned so far.
-    fn step(
+    /// Plans the step of a resource, if it needs one. `dependencies` are all in the resource's own stack.
+    fn plan_resource(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
         dependencies: &[ResourceAddress],
-        earlier: &[Step],
+        planned_steps: &[Step],
     ) -> Result<Option<Step>> {
         let type_name = &resource.type_name;
         let properties = &resource.properties;
@@ -283,13 +298,13 @@ impl Planner<'_> {
         let provider = choose(Subject::Planned { type_name, properties, state: state_of_same_type });
         // The evaluation of the properties sets this cell if they use a value that an earlier step may change.
         self.planned_values.likelihood_of_used_values.set(None);
-        let desired = self.desired(address, schema)?;
+        let desired = self.desired_properties(address, schema)?;
 
         // An adoption leaves some resources in their CloudFormation stack. They may have properties that cdkd could not set on a
         // new resource, so the second check fails the plan only if the resource is replaced.
-        let is_unadopted =
+        let stays_in_cloudformation =
             self.is_adoption || state_of_same_type.is_some_and(|state| Address::from_state(state).is_some());
-        check_service_only(type_name, &desired, is_unadopted)?;
+        check_service_only(type_name, &desired, stays_in_cloudformation)?;
         let check_for_new_resource = check_service_only(type_name, &desired, self.is_adoption);
         let uses_changing_value = self.planned_values.likelihood_of_used_values.get().is_some();
 
@@ -298,6 +313,8 @@ impl Planner<'_> {
         let state = self.record.view(address);
         let with_unread_attributes = self.properties_with_unread_attributes(&desired);
         let is_certain = desired.unknown().is_none();
+
+        // `in_recorded_form` turns unknown parts into plain text, so keep a copy that still tells them apart.
         let with_unknowns = (!is_certain).then(|| desired.clone());
         // A rollback ignores an update to which the handler of a custom resource has not responded. It often follows a
         // cancellation at once, while the handler is still working, so the next deploy repeats the rollback.
@@ -323,9 +340,12 @@ impl Planner<'_> {
             undecided
                 .retain(|pointer| desired.pointer(pointer).is_some_and(|value| value.unknown().is_none()));
         }
-        let assumed = (!undecided.is_empty()).then(|| masked::assume_same(&before, &desired, &undecided));
+        let assumed_before =
+            (!undecided.is_empty()).then(|| masked::assume_same(&before, &desired, &undecided));
+
+        // `as_stored` compares with the record as it is, and `change` treats the masked values as unchanged.
         let as_stored = PropertyChange { provider, schema, before: &before, desired: &desired };
-        let change = PropertyChange { before: assumed.as_ref().unwrap_or(&before), ..as_stored };
+        let change = PropertyChange { before: assumed_before.as_ref().unwrap_or(&before), ..as_stored };
 
         if let Some(earlier) = self.earlier_resource_to_restore(address, change, is_certain)? {
             return self.rollback_step(address, resource, provider, desired, earlier).map(Some);
@@ -341,17 +361,22 @@ impl Planner<'_> {
         let is_forced = self.recreate.iter().any(|forced| forced == address);
         let is_replaced = || is_forced || matches!(change.required(), RequiredChange::Replace { .. });
         let freshness = state_of_same_type
-            .and_then(|state| self.freshness(address, state, dependencies, earlier, &is_replaced));
-        let is_doubtful = matches!(freshness, Some(Freshness::Doubtful(_)));
+            .and_then(|state| self.freshness(address, state, dependencies, planned_steps, &is_replaced));
+        let may_be_outdated = matches!(freshness, Some(Freshness::Doubtful(_)));
         let outdated_by = if let Some(Freshness::Outdated(source)) = freshness { Some(source) } else { None };
 
+        // A `Check` lets the deploy compare again once all values are known. A `Note` changes only the record.
         let (operation, why) = match state {
             None => (Operation::Create, Vec::new()),
-            Some(state) => match change.plan(state, is_forced, outdated_by.map(String::from))? {
+            Some(state) => match change.decide(state, is_forced, outdated_by.map(String::from))? {
                 RequiredChange::Replace { because } => (Operation::Replace, because),
-                _ if assumed.is_some() => (Operation::Update, schema::changed(type_name, &before, &desired)),
+                _ if assumed_before.is_some() => {
+                    (Operation::Update, schema::changed(type_name, &before, &desired))
+                }
                 RequiredChange::Update { changed } => (Operation::Update, changed),
-                RequiredChange::Same if uses_changing_value || is_doubtful => (Operation::Check, Vec::new()),
+                RequiredChange::Same if uses_changing_value || may_be_outdated => {
+                    (Operation::Check, Vec::new())
+                }
                 RequiredChange::Same if differs_on_record(state, resource, dependencies) => {
                     (Operation::Note, Vec::new())
                 }
@@ -372,9 +397,9 @@ impl Planner<'_> {
             Some(state) if is_in_place => {
                 // A masked value may turn out to differ, but that never allows the replacement of a stateful resource.
                 let by_masked_value =
-                    assumed.is_some() && !holds_data(type_name) && as_stored.may_replace(state);
+                    assumed_before.is_some() && !holds_data(type_name) && as_stored.may_replace(state);
 
-                if is_doubtful || by_masked_value || change.may_replace(state) {
+                if may_be_outdated || by_masked_value || change.may_replace(state) {
                     true
                 } else {
                     uses_changing_value && self.may_replace_if_inputs_change(address, state, change, &tags)
@@ -415,7 +440,7 @@ impl Planner<'_> {
     /// An attribute of a custom resource may be stored as a secret, and then can neither be split nor become part of a name. If
     /// the handler runs again in this deploy, it returns the attribute anew. So after such an error, the properties are evaluated
     /// again with the attribute as an unknown value.
-    fn desired(&self, address: &ResourceAddress, schema: &TypeSchema) -> Result<Node> {
+    fn desired_properties(&self, address: &ResourceAddress, schema: &TypeSchema) -> Result<Node> {
         let evaluate = || self.tree.properties(address, self.value_sources());
         let mut desired = evaluate();
 
@@ -427,6 +452,8 @@ impl Planner<'_> {
                         .into_iter()
                         .all(|secret| is_kept_on_suspicion(secret) || is_kept_credential(secret))
             }
+
+            // The error of an `Fn::Split` that is applied to a secret has this detail.
             Err(error) => error.details().contains_key("delimiter"),
         };
         if needs_new_response {
@@ -452,12 +479,12 @@ impl Planner<'_> {
             if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
 
-        let earlier = rollback_resources.earlier(address, self.record);
+        let earlier = rollback_resources.find_earlier(address, self.record);
         let Some(earlier) = earlier else {
             // The logical id may still have the resource of the earlier deploy. Then there is nothing to get back, but the
             // rollback must not replace that resource.
             if let Some(current) = self.record.view(address)
-                && rollback_resources.has(address, current)
+                && rollback_resources.had_at(address, current)
                 && is_certain
                 && let RequiredChange::Replace { because } =
                     (PropertyChange { before: current.properties(), ..change }).required()
@@ -532,24 +559,27 @@ impl Planner<'_> {
         Ok(Step { restores: Some(earlier.id().to_owned()), ..step })
     }
 
-    /// Says whether a snapshot has to be made anew. A snapshot is a resource that captures others, its sources, as a version captures
-    /// its Lambda function. Returns `None` for other resources, and for a snapshot that is pinned, which means that the app keeps
-    /// its earlier state on purpose. That gets a warning if it is outdated, unless it `is_replaced` for another reason.
+    /// Says whether a snapshot has to be recreated after `planned_steps`. A snapshot is a resource that captures others, its
+    /// sources, as a version captures its Lambda function.
+    ///
+    /// Returns `None` for other resources, and for a pinned snapshot, whose earlier state the app keeps on purpose. A pinned
+    /// snapshot that is outdated gets a warning, unless it `is_replaced` for another reason.
     fn freshness(
         &self,
         address: &ResourceAddress,
         state: &ResourceState,
         dependencies: &[ResourceAddress],
-        earlier: &[Step],
+        planned_steps: &[Step],
         is_replaced: &dyn Fn() -> bool,
     ) -> Option<Freshness> {
-        let freshness = Capture::for_snapshot(state, dependencies)?.freshness(state, self.record, earlier)?;
+        let freshness =
+            Capture::for_snapshot(state, dependencies)?.freshness(state, self.record, planned_steps)?;
 
         if freshness == Freshness::Current {
             return Some(freshness);
         }
 
-        let Some(pin) = self.pins.pin_for(address, state, earlier) else { return Some(freshness) };
+        let Some(pin) = self.pins.pin_for(address, state, planned_steps) else { return Some(freshness) };
         if let Freshness::Outdated(source) = freshness
             && !is_replaced()
         {

@@ -23,11 +23,13 @@ pub(crate) fn change_beyond_drift(step: &Step) -> Option<String> {
         return None;
     }
 
+    // After a failed update, and for the replacement of a resource with data, every change counts as more than a revert.
     let has_failed_update = state.attempted().next().is_some();
     if has_failed_update || step.operation == Operation::Replace && holds_data(&step.type_name) {
         return Some(step.why.join(", "));
     }
 
+    // Ignore the differences that are not real: other spellings, masked secrets, and values that are not known yet.
     let mut deployed = Cow::Borrowed(state.properties());
     take_spelling(&step.type_name, &mut deployed, || step.desired.clone());
     let undecided = masked::undecided_pointers(&deployed, &step.desired);

@@ -19,18 +19,18 @@ pub(crate) fn is_usable_early(type_name: &ResourceType) -> bool {
 
 /// Whether a resource of the type `dependent` can use one of the type `needed` on which AWS still works.
 pub fn can_use_early(dependent: &ResourceType, needed: &ResourceType) -> bool {
+    // The facts list the types that can use this one early. A type that only stores names can use any such resource early.
     let others = facts(needed).timing.usable_early_by;
     others.is_some_and(|others| {
         others.contains(&dependent.as_str()) || facts(dependent).timing.only_stores_names
     })
 }
 
-/// Returns what each step of a plan waits for, in the order of the steps. `applies` has dependencies first, and
-/// `depends_on` returns the ids that the template names in `DependsOn` of a resource. These are always
-/// awaited to their end.
+/// Returns what each step of a plan waits for, in the order of the steps. `applies` has dependencies first. `depends_on` returns
+/// the ids in the `DependsOn` of a resource, which always have to be done.
 ///
-/// A step also waits for resources that it needs only through others. The handler of a custom resource may
-/// write to a table whose name its function has got early, so the custom resource waits for the table, too.
+/// A step also waits for indirect dependencies. For example, a function may be created as soon as the name of a new table is
+/// known. A custom resource that calls this function may write to the table, so it waits until the table is done.
 pub(crate) fn early_needs(
     applies: &[Step],
     depends_on: impl Fn(&ResourceAddress) -> Vec<ResourceAddress>,
@@ -40,16 +40,18 @@ pub(crate) fn early_needs(
     let mut unfinished: HashMap<&ResourceAddress, BTreeSet<&ResourceAddress>> = HashMap::new();
     let mut needs_of_steps = Vec::new();
     for step in applies {
-        let explicit: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
+        let in_depends_on: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
         let has_callers = has_callers(step);
-        let referred_to = step.needs.iter().filter(|need| !explicit.contains(*need));
+        let referred_to = step.needs.iter().filter(|need| !in_depends_on.contains(*need));
         let reads_new_queue = reads_new_queue(step, referred_to.filter_map(|need| steps.get(need).copied()));
         let may_use_early = |address: &ResourceAddress| {
             !has_callers
                 && steps.get(address).is_some_and(|needed| can_use_early(&step.type_name, &needed.type_name))
-                && !explicit.contains(address)
+                && !in_depends_on.contains(address)
         };
 
+        // The step waits until the resources in `done` are finished, and until those in `usable` can be used. `not_awaited` has
+        // all resources, also indirect dependencies, that may still be unfinished after the step.
         let mut done = BTreeSet::new();
         let mut usable = BTreeSet::new();
         let mut not_awaited = BTreeSet::new();
@@ -102,8 +104,8 @@ fn reads_new_queue<'s>(step: &Step, mut referred_to: impl Iterator<Item = &'s St
         })
 }
 
-/// Returns the logical ids of the new resources on which AWS may still work when the run ends. `needs` says what
-/// each step waits for, and `exported` which resources have to be finished because their importers cannot wait for them.
+/// Returns the resources that the run need not wait for, so that AWS may still work on them when it ends. `needs` says what each
+/// step waits for. The `exported` resources have to be finished, because the stacks that import them cannot wait for them.
 pub(crate) fn stabilize_later(
     applies: &[Step],
     needs: &[Needs],

@@ -49,6 +49,8 @@ impl ResourceIdentity {
         let facts = facts(type_name);
         // A mask or a dynamic reference does not tell whether two values are the same.
         let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
+
+        // This is `None` if any identifying property is missing or hidden.
         let values: Option<Vec<String>> = facts
             .identity
             .identified_by
@@ -61,6 +63,8 @@ impl ResourceIdentity {
             .filter(|values| !values.is_empty())
             .map(|values| values.join("|"))
             .or(identifier.cloned().map(String::from))?;
+
+        // Some identifiers lack the parent within which they are unique, such as the group of a schedule.
         if let Some(scope) = facts.hidden_scope(properties) {
             name = format!("{scope}|{name}");
         }
@@ -73,7 +77,7 @@ impl ResourceIdentity {
         Some(Self { kind, name })
     }
 
-    /// Whether the resource is named after a resource on record, as a policy is after its role.
+    /// Whether a part of the name is the physical id of `parent`, as the name of an inline policy includes that of its role.
     pub(crate) fn belongs_to(&self, parent: &ResourceState) -> bool {
         self.name.split('|').any(|part| part.eq_ignore_ascii_case(parent.id()))
     }
@@ -137,8 +141,8 @@ impl Described {
     }
 }
 
-/// Returns the physical resources that make up a resource with these properties, as far as the properties
-/// tell.
+/// Returns the physical resources that these properties describe: one for most types, and several for a type that cdkd deploys
+/// in parts. A resource is left out if its identity is known only after its create.
 pub fn described(type_name: &ResourceType, properties: &Value) -> Vec<Described> {
     match schema::expand(type_name, properties) {
         Some(parts) => parts
@@ -155,6 +159,8 @@ pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Describ
     let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
     let describe = |item: &Value| {
         let mut item = item.clone();
+
+        // With the name of its parent, the item has the properties of the equivalent separate resource.
         item[embedded.parent] = json!(state.id());
         Described::from_properties(&embedded.type_name.into(), item)
     };

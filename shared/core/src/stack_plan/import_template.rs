@@ -50,7 +50,8 @@ fn has_placeholder(node: &Node, app: &Value) -> bool {
     }
 }
 
-/// Returns the properties of the import before an update to the `desired` ones.
+/// Returns the properties with which a resource is imported before an update to the `desired` ones. `live` is what Cloud Control
+/// has read.
 pub(crate) fn before_update(
     schema: &TypeSchema,
     state: &ResourceState,
@@ -59,6 +60,8 @@ pub(crate) fn before_update(
 ) -> Result<LiveProperties, String> {
     let model = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings);
     let mut import = model.properties();
+
+    // Null stands for an app without asterisks, so that every mask counts as a placeholder.
     check_matches_aws(state, &import, &properties_with_placeholders(state, &Value::Null))?;
 
     let has_desired_value = |name: &str, properties_to_compare: &Value| {
@@ -70,6 +73,7 @@ pub(crate) fn before_update(
     // only if the template of the import differs from the desired one, so the import gets the live value.
     let drifted = state.changed_by_hand().map(|name| (name, false));
     for (name, was_attempted) in drifted.chain(state.attempted().map(|(name, _)| (name, true))) {
+        // The template changes this property anyway.
         if !has_desired_value(name, state.properties()) {
             continue;
         }
@@ -92,6 +96,8 @@ pub(crate) fn before_update(
                  that change by hand"
             ));
         }
+
+        // The import already has a live value that differs from the desired one.
         if !has_desired_value(name, &import.properties) {
             continue;
         }
@@ -100,7 +106,7 @@ pub(crate) fn before_update(
 
         // Use the live value, or leave the property out if AWS has none.
         if live.get(name).is_some() {
-            import.properties[name] = model.whole_value(name).ok_or_else(|| withheld(name))?;
+            import.properties[name] = model.whole_value(name).ok_or_else(|| why_withheld(name))?;
         } else if is_write_only || schema.required.iter().any(|required| required == name) {
             return Err(format!(
                 "AWS does not report the resource's {name}; deploy another value for {name} first"
@@ -112,7 +118,8 @@ pub(crate) fn before_update(
     Ok(import)
 }
 
-/// Returns the properties of the import before a delete that needs these `options`. The delete may fail, and leave the resource.
+/// Returns the properties with which a resource is imported before its delete. `options` names the properties that the delete
+/// needs. The values have to match AWS here too, because the delete may fail and leave the resource.
 pub(crate) fn before_delete(
     schema: &TypeSchema,
     state: &ResourceState,
@@ -147,12 +154,13 @@ fn check_matches_aws(
         return Err(format!("the resource's {name} contains a secret that a template cannot refer to"));
     }
     match import.withheld.first() {
-        Some(name) if !import_writes_nothing(state.type_name()) => Err(withheld(name)),
+        Some(name) if !import_writes_nothing(state.type_name()) => Err(why_withheld(name)),
         _ => Ok(()),
     }
 }
 
-fn withheld(name: &str) -> String {
+/// Returns the reason for a property whose live value must stay out of a template, because it may be a secret.
+fn why_withheld(name: &str) -> String {
     format!(
         "the resource's {name} was changed outside of the app, and the new value may be a secret; undo \
          that change by hand"

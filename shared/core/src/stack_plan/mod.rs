@@ -124,19 +124,22 @@ pub enum Phase {
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a field of the stored plan")]
 pub struct Step {
-    /// The id is unique in the plan. It is the address, with a number such as `Queue#1` for a pending delete.
+    /// The id is unique in the plan. It equals `address`, except for a pending delete, which has a number as in `Queue#1`. So
+    /// `id != address` tells that a step is about a pending delete.
     pub id: ResourceAddress,
     /// The stack or nested stack that the resource belongs to.
     pub stack: String,
+    /// The logical id of the resource, after the path of its nested stack if it is in one.
     #[serde(rename = "logicalId")]
     pub address: ResourceAddress,
     pub phase: Phase,
     pub operation: Operation,
     #[serde(rename = "type")]
     pub type_name: ResourceType,
-    /// The provider of the resource as a whole.
+    /// The way in which cdkd manages the resource, such as Cloud Control or the handler of a custom resource.
     pub provisioner: ProviderKind,
-    /// The provider that is predicted to get the calls of this step. It is `None` if the step makes no calls.
+    /// The provider that is predicted to get the calls of this one step. It may differ from `provisioner`, as when cdkd calls
+    /// the service directly. It is `None` if the step makes no calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub provider: Option<ProviderKind>,
     /// The physical id on record.
@@ -173,9 +176,8 @@ pub struct Step {
     /// Whether the step may delete a resource whose values other stacks may use (requirement E48).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_exposed: bool,
-    /// Whether the app would start over without its data, because an empty resource of the same kind succeeds a retained one in
-    /// the same stage. It is also set on a resource that switches from such a resource of another stack. Only the plan of the
-    /// whole run knows this.
+    /// Whether the step retains a resource with data, while the same stage gets an empty resource of that kind. It is also set
+    /// on a resource that switches to such an empty resource of another stack. Only the plan of the whole run knows this.
     #[serde(skip)]
     pub has_empty_successor: bool,
     /// If the step creates an empty resource although the logical id has earlier retained one with data, the physical id of that
@@ -249,6 +251,7 @@ pub struct Plan {
     pub untraced: Vec<UntracedValue>,
     /// The resources that the recorded exports seem to come from, if the record does not say.
     pub inferred: Provenances,
+    /// The responses of custom resources that a repair has recovered, and that the deploy has to record.
     pub restored_responses: restored_response::RestoredResponses,
     /// The resources that were moved here, by this run or by one that has not succeeded.
     pub moved_resources: Vec<ResourceAddress>,
@@ -260,6 +263,7 @@ pub struct Plan {
     pub reused: rollback::retained::RetainedResources,
     /// The resources that an earlier deploy failed to delete, and that this run does not try to delete.
     pub spared_leftovers: removal::leftovers::SparedLeftovers,
+    /// What this stack has to wait for, and to keep for the other stacks of the run.
     pub coordination: Coordination,
     pub warnings: Vec<String>,
 }
@@ -351,7 +355,7 @@ impl Plan {
 
     /// Returns a warning about the resources that change only because their assets moved to another storage
     /// (requirement A29).
-    fn repointed(&self) -> Option<String> {
+    fn warning_of_moved_assets(&self) -> Option<String> {
         let mut parts = Vec::new();
         for (operation, verb) in [(Operation::Update, "updated"), (Operation::Replace, "replaced")] {
             let steps = self.applies.iter().filter(|step| step.repoints && step.operation == operation);
@@ -415,7 +419,7 @@ impl Step {
         self.removes() && self.before.as_ref().is_some_and(is_first)
     }
 
-    /// Whether the resource from before the step is among the resource states of a record, or among its pending deletes
+    /// Whether the resource from before the step is still recorded: as a resource of `record`, or among the pending deletes
     /// `waiting`.
     pub(crate) fn is_on_record(&self, record: &Record, waiting: &[PendingDelete]) -> bool {
         self.pending().is_some_and(|pending| {

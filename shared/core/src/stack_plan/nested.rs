@@ -78,7 +78,7 @@ fn without_template_url(properties: &Value) -> Value {
 
 impl Planner<'_> {
     /// Plans the step of the `AWS::CloudFormation::Stack` resource itself, if it needs one.
-    pub fn nested(
+    pub fn plan_nested_stack(
         &self,
         address: &ResourceAddress,
         resource: &Resource,
@@ -89,6 +89,8 @@ impl Planner<'_> {
         self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.tree.properties(address, self.value_sources())?.preview();
         let outputs = self.tree.attributes(&address.nested_stack(), self.value_sources())?;
+
+        // This is `None` if any output is not known yet.
         let known_outputs: Option<Map<String, Value>> =
             outputs.into_iter().map(|(name, value)| Some((name, value.stored().ok()?))).collect();
         let may_change = has_steps_inside

@@ -5,6 +5,9 @@
 //!
 //! - The identifier is [generated](is_generated), so no earlier resource can have had it.
 //! - The resource has the tags that cdkd has sent with the create, which are called its marks.
+//!
+//! A resource is *tainted* if a failed create may have left it in AWS. The *client token* identifies the create of a resource,
+//! and is the value of its mark `cdkd:token`.
 
 use serde_json::{Map, Value};
 
@@ -206,6 +209,8 @@ pub(crate) fn is_provably_same(state: &ResourceState, live: &Value, stack_id: &s
         let id = state.id().rsplit([':', '/']).next().unwrap_or_default();
         return looks_random(id) && !repeats_property(&id.to_lowercase(), state.properties());
     }
+
+    // Otherwise only an id that AWS has generated is proof. A name that cdkd has generated is not.
     state.generated_name().is_none_or(|name| !state.id().contains(&name))
         && is_generated(&schema, state.id(), state.properties())
 }

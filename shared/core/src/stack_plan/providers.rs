@@ -23,6 +23,8 @@ impl Plan {
 fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
     let state = step.before.as_ref();
     let type_name = &step.type_name;
+
+    // `body` is what the call would send. `properties` only serves to split a resource into its parts.
     let (operation, body, properties) = match step.operation {
         _ if type_name == NESTED => return None,
         Operation::Create | Operation::Replace => {
@@ -55,6 +57,8 @@ fn provider_of(step: &Step, routing: &Routing) -> Option<ProviderKind> {
 
     let last_resource = state.and_then(|state| identifiers(state).pop());
     let identifier = last_resource.as_ref().map_or(PhysicalId::unknown(), |(_, identifier)| identifier);
+
+    // `lift` parses the references to secrets. `None` says that there are no recorded notes about them.
     let body = &placeholders::lift(&body, None);
     Some(choose(Subject::Call(routing, ProviderCall { operation, type_name, identifier, body, state })))
 }

@@ -4,6 +4,8 @@
 //! A release imports the resources into CloudFormation, but CloudFormation cannot import every type. So when cdkd takes a stack
 //! over (an adoption), it leaves resources of such types in their CloudFormation stack. A release has to find them there under
 //! the same logical ids.
+//!
+//! An [`Address`] is the CloudFormation stack and logical id under which such a resource was left. Other resources have none.
 
 use crate::address::{ResourceAddress, StackPath};
 use crate::provider::single_resource_stack::is_unadoptable;
@@ -46,6 +48,7 @@ fn can_be_released(step: &Step) -> bool {
         return true;
     }
 
+    // Some types allow a second resource beside the first, unless the template sets a property that has to be unique.
     let Some(unique_property) = facts(&step.type_name).migration.coexists_without else { return false };
     step.desired.get(unique_property).is_none()
 }
@@ -76,6 +79,7 @@ pub(crate) fn for_moves(tree: &StackTree<'_>, record: &Record) -> Vec<String> {
     record.arrived_resources().filter_map(|id| for_move(tree, record, id)).collect()
 }
 
+/// Returns the warning for one moved resource, if its place in the app differs from its place in CloudFormation.
 fn for_move(tree: &StackTree<'_>, record: &Record, id: &ResourceAddress) -> Option<String> {
     let in_cloudformation = Address::from_state(record.view(id)?)?;
 

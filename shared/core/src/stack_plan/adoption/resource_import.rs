@@ -25,6 +25,7 @@ use crate::value::MASK;
 use crate::{json, schema};
 
 impl Plan {
+    /// Returns the addresses of the resources that the plan imports.
     pub(crate) fn adopted_resources(&self) -> impl Iterator<Item = &ResourceAddress> {
         self.applies.iter().filter(|step| step.operation == Operation::Adopt).map(|step| &step.address)
     }
@@ -37,6 +38,8 @@ impl FixedName<'_> {
         let step = self.step;
         let can_be_read =
             schema::lookup(&step.type_name).is_some_and(|schema| schema.handlers.contains(&Handler::Read));
+
+        // `HEAD` begins a dynamic reference, and `MASK` stands for a hidden value.
         let has_secret = self.identifier.contains(HEAD) || self.identifier.contains(MASK);
 
         step.operation == Operation::Create && is_retained_when_it_leaves(step) && can_be_read && !has_secret
@@ -158,7 +161,8 @@ fn check_importable(step: &Step, account: &Account, region: &Region, physical_id
         return Err(Error::new(Code::CannotAdopt, message).hint(hint));
     }
 
-    // cdkd manages some types through a CloudFormation stack of their own, which an imported resource does not have.
+    // cdkd manages some types through a CloudFormation stack of their own, which an imported resource does not have. That does
+    // no harm if the resource is only a note, which means that nothing exists for it in AWS, as for a wait condition handle.
     let needs_own_stack =
         step.provisioner.has_own_stack() && !is_only_a_note(&step.type_name, physical_id, &step.desired);
     if needs_own_stack || lacks_identifier(step, account, region, physical_id) {

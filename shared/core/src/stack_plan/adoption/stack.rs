@@ -65,6 +65,9 @@ pub fn warn_of_unadopted_resources(plan: &mut Plan, adopted: &AdoptedStack) {
     let mut left_in_cloudformation = Vec::new();
     for step in &plan.applies {
         let Some(physical_id) = &step.identifier else { continue };
+
+        // CloudFormation keeps the types that it cannot import, the handles of wait conditions, and the custom resources that a
+        // release would otherwise have to create a second time.
         if is_unadoptable(&step.type_name, physical_id, &step.desired)
             || adopted.handles.contains(&step.address)
             || adopted.keeps_custom_resource(&step.address, &step.type_name, &step.desired)
@@ -111,6 +114,7 @@ pub fn check_adoption(
         }
     }
 
+    // Evaluate everything once, only to collect the errors. A container is a nested stack, whose resources have their own steps.
     let sources = ValueSources { resources: &PlannedResources::new(record, plan), imports };
     for step in plan.applies.iter().filter(|step| !step.provisioner.is_container()) {
         if let Err(error) = tree.properties(&step.address, sources) {
@@ -126,6 +130,7 @@ pub fn check_adoption(
     Error::all(errors)
 }
 
+/// Whether the template has a resource, but its condition leaves it out.
 fn has_false_condition(tree: &StackTree<'_>, address: &ResourceAddress) -> bool {
     let Some((_, resource)) = tree.resource(address) else { return false };
     !is_passed_over(resource) && !is_wanted_in(tree, address)

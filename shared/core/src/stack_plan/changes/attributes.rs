@@ -2,6 +2,9 @@
 //!
 //! The planner needs this to plan the resources that use the attribute. For example, an update keeps the ARN of a role, so users
 //! of the ARN need no step. The version of a launch template changes with each update, so its users have to be updated too.
+//!
+//! [`Update`] and [`Creation`] each describe one step. A [`ChangeLikelihood`] says when a value may change: with any update,
+//! only with a replacement, or unexpectedly.
 
 use serde_json::Value;
 
@@ -48,6 +51,7 @@ pub(crate) struct Update {
     changed: Vec<String>,
     /// How likely the desired properties are to change before the step, unless they are certain.
     likelihood: Option<ChangeLikelihood>,
+    /// Whether the update gives the resource another ARN.
     pub changes_arn: bool,
 }
 
@@ -99,16 +103,19 @@ impl Update {
             });
         }
 
+        // Any update may renew the response of a custom resource, or a version.
         let is_version = facts(type_name).attributes.versions.contains(&name);
         let is_changing_arn = self.changes_arn && text.starts_with("arn:");
         if schema::is_custom(type_name) || is_version || is_changing_arn {
             return Outlook::MayChange(self.renewal_likelihood());
         }
 
+        // A safeguard is always on, except in tests that show what it prevents.
         if is_identity(type_name, name) || !Safeguard::DoubtAttributes.is_on() {
             return Outlook::Stays;
         }
 
+        // The attribute repeats a property of the same name.
         if let Some(property) = before.get(name)
             && value.is_none_or(|value| strictly_equal(value, property))
         {
@@ -181,6 +188,7 @@ impl Creation {
         let property = &schema.name.as_ref()?.property;
 
         let name = match self.desired.get(property) {
+            // The template sets no name, so the resource gets its former generated name again.
             None => former_names.get(self.type_name.as_str())?,
             Some(given) => former_names.get(GIVEN_NAME).filter(|former| *former == given)?,
         };
@@ -204,7 +212,7 @@ impl Creation {
     }
 }
 
-/// Whether a desired value is a scalar that contains neither a secret nor something unknown.
+/// Whether a desired value is a scalar that contains neither a secret nor an unknown part, which is written in parentheses.
 fn is_plain(desired: &Value) -> bool {
     json::scalar(desired)
         .is_some_and(|text| !["(", "{{resolve:", MASK].iter().any(|mark| text.contains(mark)))

@@ -25,14 +25,19 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
     let mut before = with_converted_create_only_values(state);
     take_spelling(state.type_name(), &mut before, || desired.preview());
 
-    let has_notes = state.cdkd_metadata().texts.is_some();
-    let may_differ = desired.secrets().iter().any(|secret| has_notes || secret.minted.is_some());
-    if !may_differ && !state.may_deviate() {
+    // The record notes which parts of its texts are secrets. A minted secret is one that AWS or a custom resource has generated.
+    let has_secret_notes = state.cdkd_metadata().texts.is_some();
+    let may_have_other_secret =
+        desired.secrets().iter().any(|secret| has_secret_notes || secret.minted.is_some());
+    if !may_have_other_secret && !state.may_deviate() {
         return before;
     }
 
-    let with_other_secret =
-        if may_differ { properties_with_other_secret(&state.lifted(), desired) } else { Vec::new() };
+    let with_other_secret = if may_have_other_secret {
+        properties_with_other_secret(&state.lifted(), desired)
+    } else {
+        Vec::new()
+    };
     let mut before = before.into_owned();
     if let Some(properties) = before.as_object_mut() {
         properties.retain(|name, _| !with_other_secret.contains(name));
@@ -125,6 +130,7 @@ fn properties_with_other_secret(before: &Node, desired: &Node) -> Vec<String> {
     changed.map(|(key, _)| key.clone()).collect()
 }
 
+/// Does the comparison of [`properties_with_other_secret`] for one value, at any depth.
 fn has_other_secret(before: Option<&Node>, desired: &Node) -> bool {
     match (before, desired) {
         (Some(text), Node::Text(_)) if text.as_plain().is_some_and(|plain| plain.contains("{{resolve:")) => {
@@ -159,9 +165,9 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
     }
 
     let nothing = Map::new();
-    let wanted = desired.as_object().unwrap_or(&nothing);
+    let desired_properties = desired.as_object().unwrap_or(&nothing);
     let mut operations = Vec::new();
-    for (name, value) in wanted {
+    for (name, value) in desired_properties {
         if changed.contains(name) || is_sent_with_every_patch(schema, name, desired) {
             let value = updatable(schema, name, value);
             operations.push(json!({ "op": "add", "path": pointer(name), "value": value }));
@@ -169,7 +175,7 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
     }
 
     let defaults = fixed_defaults(&schema.type_name, desired);
-    for removed in changed.iter().filter(|name| !wanted.contains_key(*name)) {
+    for removed in changed.iter().filter(|name| !desired_properties.contains_key(*name)) {
         let fixed_default = defaults.get(removed).cloned().map(Reset::To);
         if let Some(Reset::To(default)) = fixed_default.or_else(|| reset(&schema.type_name, removed, desired))
         {
@@ -179,7 +185,7 @@ pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value>
         }
     }
 
-    send_whole_definition(&schema.type_name, wanted, &mut operations);
+    send_whole_definition(&schema.type_name, desired_properties, &mut operations);
     operations
 }
 
@@ -198,6 +204,7 @@ fn is_sent_with_every_patch(schema: &TypeSchema, name: &str, desired: &Value) ->
     !is_exempt && is_harmless_to_repeat(schema, name)
 }
 
+/// Whether a property can be sent again with the same value, without a replacement or another side effect.
 fn is_harmless_to_repeat(schema: &TypeSchema, name: &str) -> bool {
     !is_within_create_only(schema, &PropertyPath::new([name])) && !does_harm_again(schema, name)
 }
@@ -221,6 +228,7 @@ pub(super) fn removed_write_only<'s>(
     before: &Value,
     desired: &Value,
 ) -> Vec<&'s PropertyPath> {
+    // `first` returns the first value at a path, which may lead through lists.
     let set_before = schema.write_only.iter().filter(|path| path.first(before).is_some());
     set_before.filter(|path| keeps_earlier_value(schema, path, desired)).collect()
 }
@@ -259,10 +267,10 @@ fn keeps_earlier_value(schema: &TypeSchema, path: &PropertyPath, desired: &Value
 /// so AWS would see them as a change that needs a new resource.
 pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
     let mut property = json!({ name: value });
-    for fixed in
-        schema.create_only.iter().filter(|fixed| fixed.segments().len() > 1 && schema.is_write_only(fixed))
+    for create_only_path in
+        schema.create_only.iter().filter(|path| path.segments().len() > 1 && schema.is_write_only(path))
     {
-        fixed.remove(&mut property);
+        create_only_path.remove(&mut property);
     }
     property.get_mut(name).map_or_else(|| json!({}), Value::take)
 }
@@ -272,6 +280,7 @@ pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
 fn send_whole_definition(type_name: &ResourceType, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
     let Some((prefix, as_text)) = facts(type_name).request.definition else { return };
 
+    // `patched` returns the name of the property that an operation changes.
     let names: Vec<String> = operations.iter().filter_map(patched).collect();
     let changes_definition = names.iter().any(|name| name.starts_with(prefix));
     let changes_text = names.iter().any(|name| name == as_text);
@@ -310,8 +319,8 @@ pub fn complete_patch(schema: &TypeSchema, live: &Value, desired: &Value, patch:
     for operation in patch.iter_mut().filter(|operation| operation["op"] == "add") {
         let name = patched(operation).unwrap_or_default();
         let mut property = json!({ &name: operation["value"].take() });
-        for fixed in schema.create_only.iter().filter(|fixed| fixed.top() == name) {
-            copy_if_missing(fixed, live, &mut property);
+        for create_only_path in schema.create_only.iter().filter(|path| path.top() == name) {
+            copy_if_missing(create_only_path, live, &mut property);
         }
         operation["value"] = property[&name].take();
     }
@@ -359,10 +368,10 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
 
         let mut wanted = items_of(&operation["value"]).to_vec();
         let own = own_items(state, &name, &wanted);
-        let mut others = items_of(&live[&name]).to_vec();
-        others.retain(|item| !own.iter().any(|known| is_same_item(type_name, item, known)));
+        let mut items_of_others = items_of(&live[&name]).to_vec();
+        items_of_others.retain(|item| !own.iter().any(|known| is_same_item(type_name, item, known)));
 
-        if live[&name] == MASK || others.iter().any(|item| item.to_string().contains(MASK)) {
+        if live[&name] == MASK || items_of_others.iter().any(|item| item.to_string().contains(MASK)) {
             let message = format!(
                 "`{name}` was not updated. In AWS it has an entry that contains a secret and does not come \
                  from this resource's template. An update would lose that entry"
@@ -373,8 +382,8 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
             ));
         }
 
-        if !others.is_empty() {
-            wanted.extend(others);
+        if !items_of_others.is_empty() {
+            wanted.extend(items_of_others);
             *operation = json!({ "op": "add", "path": pointer(&name), "value": wanted });
         }
     }
@@ -404,6 +413,7 @@ fn items_of(list: &Value) -> &[Value] {
     list.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
+/// Compares items of a shared list. Inline policies are identified by their names, and security group rules by their meaning.
 fn is_same_item(type_name: &ResourceType, one: &Value, other: &Value) -> bool {
     match one.get("PolicyName") {
         Some(name) => other.get("PolicyName") == Some(name),

@@ -21,6 +21,8 @@ pub(crate) fn has_refused_echoes(type_name: &ResourceType) -> bool {
 /// Extends a patch, so that the `live` model loses the values that an update must not repeat.
 pub fn drop_refused_echoes(type_name: &ResourceType, live: &Value, desired: &Value, patch: &mut Vec<Value>) {
     let Some(drop_echoes) = facts(type_name).request.drop_refused_echoes else { return };
+
+    // `sent` is the model that the service would get, and `accepted` is that model without the refused values.
     let sent = direct_calls::patched(live, &json!(patch));
     let mut accepted = sent.clone();
     drop_echoes(&mut accepted, desired);
@@ -35,6 +37,8 @@ pub fn drop_refused_echoes(type_name: &ResourceType, live: &Value, desired: &Val
             Some(value) => json!({ "op": "add", "path": pointer(&name), "value": value }),
             None => json!({ "op": "remove", "path": pointer(&name) }),
         };
+
+        // The new operation replaces any other one for the same property.
         patch.retain(|earlier| patched(earlier).as_ref() != Some(&name));
         patch.push(operation);
     }

@@ -44,10 +44,12 @@ fn collect_undecided(before: &Value, desired: &Value, pointer: &str, pointers: &
 
 /// Whether two different texts may be equal once their masks and dynamic references are filled in.
 fn may_be_same(old: &str, new: &str) -> bool {
+    // A pattern is a text with a gap for each mask and each dynamic reference.
     let old_pattern = Pattern::new(old);
     let new_pattern = Pattern::new(new);
 
-    // If the user replaces one dynamic reference with another, that is a change, as it is for CloudFormation.
+    // If the user replaces one dynamic reference with another, that is a change, as it is for CloudFormation. A reference to the
+    // attribute store is not the user's: cdkd keeps secret attributes of custom resources there.
     let is_hidden_by_cdkd = |text: &str| text.contains(MASK) || attribute_store::named_in(text).is_some();
     if old_pattern.gaps() == new_pattern.gaps() && !is_hidden_by_cdkd(old) && !is_hidden_by_cdkd(new) {
         return false;

@@ -88,17 +88,19 @@ impl Pins<'_> {
                 return false;
             }
 
+            // A deployed snapshot names its subject by physical id. For a new one, only the dependencies tell.
             match self.record.view(other) {
                 Some(deployed) => names(deployed.properties(), subject.id()),
-                // A parameter may pass the subject on to a nested stack, and then no dependency names it.
-                None if other.stack() != subject_id.stack() => !self.needs_type(needs, subject),
+                // A parameter may pass the subject on to a nested stack, and then no dependency names it. So the snapshot is
+                // taken to be of `subject`, unless it depends on another resource of that type.
+                None if other.stack() != subject_id.stack() => !self.includes_type_of(needs, subject),
                 None => needs.iter().any(|need| need == subject_id),
             }
         })
     }
 
     /// Whether one of these resources has the type of `subject`.
-    fn needs_type(self, needs: &[ResourceAddress], subject: &ResourceState) -> bool {
+    fn includes_type_of(self, needs: &[ResourceAddress], subject: &ResourceState) -> bool {
         let mut resources = needs.iter().filter_map(|need| self.tree.resource(need));
         resources.any(|(_, resource)| resource.type_name == subject.type_name())
     }

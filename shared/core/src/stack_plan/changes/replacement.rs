@@ -67,11 +67,14 @@ impl PropertyChange<'_> {
             return RequiredChange::Replace { because: changed };
         }
 
+        // Besides the create-only properties of the schema, cdkd knows further causes of a replacement for some types.
         let mut because: Vec<String> =
             schema.changed_create_only(before, desired).iter().map(ToString::to_string).collect();
-        let certain = facts(&schema.type_name).update.replaced_because.and_then(|find| find(before, desired));
-        because.extend(certain.map(str::to_owned));
+        let reason_of_type =
+            facts(&schema.type_name).update.replaced_because.and_then(|find| find(before, desired));
+        because.extend(reason_of_type.map(str::to_owned));
 
+        // A type that has no update handler is replaced by any change.
         if !because.is_empty() {
             RequiredChange::Replace { because }
         } else if schema.provisionable() && !schema.mutable() {
@@ -118,7 +121,7 @@ impl PropertyChange<'_> {
     ///
     /// `is_forced` stands for `--recreate`. `outdated_by` is set for a resource such as a Lambda version, and names the changed
     /// resource that it captures.
-    pub(crate) fn plan(
+    pub(crate) fn decide(
         self,
         state: &ResourceState,
         is_forced: bool,
@@ -183,6 +186,7 @@ pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Valu
         return Vec::new();
     }
 
+    // If any identifier changes, the two resources can coexist.
     let mut identifiers =
         schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
     if identifiers.any(|path| path.differs(before, desired)) {
@@ -231,10 +235,11 @@ fn keeps_value(path: &PropertyPath, before: &Value, desired: &Value) -> bool {
     }
 }
 
-/// Returns what happens to the old resource of a replacement. `given` is the `UpdateReplacePolicy` in the
-/// template. Without it, the one on record applies, or else CloudFormation's default.
+/// Returns what happens to the old resource of a replacement. `given` is the `UpdateReplacePolicy` in the template. Without it,
+/// the recorded one applies, or else CloudFormation's default.
 ///
-/// The policy is that of another resource if the type has changed. CloudFormation refuses that, and so loses nothing.
+/// If the type changes, `given` was written for another kind of resource, so the old resource's `DeletionPolicy` applies.
+/// CloudFormation refuses such a change altogether.
 pub(crate) fn replacement_policy(
     given: Option<DeletionPolicy>,
     old: &ResourceState,
@@ -246,9 +251,9 @@ pub(crate) fn replacement_policy(
     deletion_policy(given.or(old.update_replace_policy()), old.type_name(), old.properties())
 }
 
-/// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot
-/// exist side by side. `given` is the `UpdateReplacePolicy` in the template. A resource that it keeps is never
-/// deleted, so AWS may refuse the new one.
+/// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot coexist. `given`
+/// is the `UpdateReplacePolicy` in the template. If that policy retains the old resource, it is never deleted, and AWS may
+/// refuse the new one.
 pub(crate) fn is_deleted_first(
     given: Option<DeletionPolicy>,
     old: &ResourceState,

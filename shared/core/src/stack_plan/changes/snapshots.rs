@@ -115,8 +115,8 @@ pub fn published_function<'r>(
     if capture.is_current(state, record) { capture.subject(record) } else { None }
 }
 
-/// Whether a version is meant to have the code that its function has on record. One that somebody else has published may be pinned
-/// to earlier code.
+/// Whether a Lambda version is meant to have the recorded code of its function. A version that cdkd has not published may be
+/// pinned to earlier code.
 pub fn follows_code(address: &ResourceAddress, state: &ResourceState) -> bool {
     knows_sources(state) || has_hashed_id(address, state.type_name())
 }
@@ -139,13 +139,16 @@ pub(crate) fn knows_sources(state: &ResourceState) -> bool {
         && state.cdkd_metadata().code_digest.as_str() != Some(UNKNOWN)
 }
 
+/// Whether a snapshot has captured a part, such as a method of an API, that the deploy was about to delete.
 pub(crate) fn has_leftovers(state: &ResourceState) -> bool {
     state.cdkd_metadata().source_digest.as_str() == Some(WITH_LEFTOVERS)
 }
 
 /// A snapshot with its dependencies from the template. It finds the sources of the snapshot, and computes their digests.
 pub(crate) struct Capture<'c> {
+    /// What cdkd knows about this type of snapshot, such as the types of its sources.
     facts: &'static Snapshot,
+    /// The properties of the snapshot itself.
     properties: Value,
     needs: &'c [ResourceAddress],
 }
@@ -165,6 +168,7 @@ impl<'c> Capture<'c> {
 
     /// Returns the resources of a record that are captured.
     pub fn sources<'r>(&self, record: &'r Record) -> Vec<(&'r ResourceAddress, &'r ResourceState)> {
+        // The dependencies of the snapshot. For some types, the dependencies of its parts count too.
         let needs = reachable(self.needs.iter(), |address: &&ResourceAddress| match record.view(address) {
             Some(state) if self.facts.has_indirect_parts && self.is_part(state) => {
                 state.depends_on().collect()
@@ -193,7 +197,8 @@ impl<'c> Capture<'c> {
     }
 
     /// Reduces the properties of a source to what the snapshot captures, with sorted keys.
-    fn captured(&self, mut properties: Value) -> Value {
+    fn captured_properties(&self, mut properties: Value) -> Value {
+        // An ignored path is `Name` or `Parent.Name`.
         for (parent, name) in self.facts.ignored.iter().map(|path| path.split_once('.').unwrap_or(("", path)))
         {
             let object = if parent.is_empty() { Some(&mut properties) } else { properties.get_mut(parent) };
@@ -208,7 +213,7 @@ impl<'c> Capture<'c> {
         let mut texts: Vec<String> = self
             .sources(record)
             .iter()
-            .map(|(_, state)| self.captured(state.properties().clone()).to_string())
+            .map(|(_, state)| self.captured_properties(state.properties().clone()).to_string())
             .collect();
         texts.sort();
         (!texts.is_empty()).then(|| Digest::compute(texts.concat().as_bytes()).to_string())
@@ -236,7 +241,7 @@ impl<'c> Capture<'c> {
         let (id, subject) = self.subject(record)?;
         let step = steps.iter().find(|step| step.id == id);
         let properties = step.map_or(subject.properties(), |step| &step.desired);
-        let code = self.captured(properties.clone())[property].to_string();
+        let code = self.captured_properties(properties.clone())[property].to_string();
         Some(Digest::compute(code.as_bytes()).to_string())
     }
 
@@ -255,6 +260,9 @@ impl<'c> Capture<'c> {
     /// there is nothing to add.
     pub fn completed(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
         let current = self.digest(record)?;
+
+        // Without a source digest, cdkd cannot know which code the snapshot has. If the sources are unchanged, the snapshot has
+        // their present code.
         let code = match state.cdkd_metadata().source_digest.get() {
             None => UNKNOWN.to_owned(),
             Some(captured) if *captured == current && state.cdkd_metadata().code_digest.is_absent() => {
@@ -262,10 +270,10 @@ impl<'c> Capture<'c> {
             }
             Some(_) => return None,
         };
-        let shown = self.captured_digest(state, record);
+        let captured_digest_to_keep = self.captured_digest(state, record);
         let mut state = state.clone();
         state.change_cdkd_metadata(|own| {
-            own.source_digest.set(shown);
+            own.source_digest.set(captured_digest_to_keep);
             own.code_digest.set(Some(code));
         });
         Some(state)
@@ -299,14 +307,15 @@ impl<'c> Capture<'c> {
         record.pending_resources().any(|(_, state)| self.is_part(state) && state.destination().is_none())
     }
 
-    /// Whether a source was imported, and does not have the properties on record yet.
+    /// Whether a source was just imported, and still differs in AWS from its recorded properties.
     fn has_fresh_import(&self, record: &Record) -> bool {
         self.sources(record)
             .iter()
             .any(|(_, state)| state.is_imported() && state.changed_by_hand().next().is_some())
     }
 
-    /// Notes in a resource state that its snapshot shows the sources as they are now.
+    /// Writes the digests of the present sources into the state of a snapshot that has just captured them. `is_wanted` says
+    /// whether the templates have a resource.
     pub fn note(
         &self,
         state: &mut ResourceState,
@@ -319,7 +328,7 @@ impl<'c> Capture<'c> {
         });
     }
 
-    /// Whether a snapshot that is made now would differ from that of a resource state.
+    /// Whether a snapshot that is created now would get another source digest than `state` has recorded.
     pub fn differs(
         &self,
         state: &ResourceState,
@@ -330,8 +339,8 @@ impl<'c> Capture<'c> {
         captured.is_some() && captured != self.digest_to_record(record, is_wanted).as_ref()
     }
 
-    /// Says whether the snapshot of a resource state shows its sources after some steps. `record` is the one from which
-    /// these were planned. Returns `None` if it has no source.
+    /// Says whether the snapshot `state` still matches its sources after `steps`, which were planned from `record`. Returns
+    /// `None` if the snapshot has no source.
     pub(crate) fn freshness(
         &self,
         state: &ResourceState,
@@ -390,8 +399,8 @@ impl<'c> Capture<'c> {
     fn changes_captured_properties(&self, step: &Step) -> bool {
         let Some(state) = &step.before else { return true };
 
-        let before = self.captured(state.properties().clone());
-        let after = self.captured(step.desired.clone());
+        let before = self.captured_properties(state.properties().clone());
+        let after = self.captured_properties(step.desired.clone());
         !ValueType::for_resource(&step.type_name).is_same(&before, &after)
     }
 }

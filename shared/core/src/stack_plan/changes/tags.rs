@@ -19,7 +19,7 @@ use crate::value::MASK;
 /// below the top level, stay as they are.
 pub fn with_stack_tags(schema: &TypeSchema, mut properties: Value, tags: &Map<String, Value>) -> Value {
     if !tags.is_empty() {
-        merge(schema, &mut properties, tags, TagLimit::Ignore);
+        add_missing_tags(schema, &mut properties, tags, TagLimit::Ignore);
     }
     properties
 }
@@ -40,7 +40,7 @@ pub fn mark(
     marks.insert("cdkd:logical-id".into(), json!(address.joined_by("/")));
     marks.insert(MARK.into(), json!(token));
     if can_be_marked(schema, &properties) {
-        merge(schema, &mut properties, &marks, TagLimit::AllOrNone);
+        add_missing_tags(schema, &mut properties, &marks, TagLimit::AllOrNone);
     }
     properties
 }
@@ -53,7 +53,7 @@ pub fn is_marked(schema: &TypeSchema, model: &Value, token: &str) -> bool {
 
 /// Returns the value of a tag in the model of a resource.
 pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m str> {
-    let tags = entries(schema.tagging.as_ref()?.property.first(model)?);
+    let tags = tag_entries(schema.tagging.as_ref()?.property.first(model)?);
     let (_, found) = tags.into_iter().find(|(known, _)| *known == key)?;
     found.get("Value").unwrap_or(found).as_str()
 }
@@ -67,9 +67,10 @@ pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value, on_r
         .tagging
         .as_ref()
         .is_some_and(|tagging| tagging.updatable && tagging.property.segments() == [name]);
-    let recorded_tags: Vec<_> = on_record.iter().flat_map(|properties| entries(&properties[name])).collect();
+    let recorded_tags: Vec<_> =
+        on_record.iter().flat_map(|properties| tag_entries(&properties[name])).collect();
 
-    let masked = entries(value).into_iter().map(|(key, tag)| {
+    let masked = tag_entries(value).into_iter().map(|(key, tag)| {
         if key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:") {
             return (key, tag.clone());
         }
@@ -87,8 +88,9 @@ pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value, on_r
     }
 }
 
-/// Returns the keys of tags, each with its item of a list or its value in an object.
-fn entries(tags: &Value) -> Vec<(&str, &Value)> {
+/// Lists tags in either of their forms. A list gives each key with its whole `{Key, Value}` item, and a map gives each key with
+/// its value.
+fn tag_entries(tags: &Value) -> Vec<(&str, &Value)> {
     let listed = tags.as_array().into_iter().flatten().filter_map(|tag| Some((tag["Key"].as_str()?, tag)));
     listed.chain(tags.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value))).collect()
 }
@@ -112,6 +114,8 @@ pub fn keep_tags_of_others(
     patch: &mut Vec<Value>,
 ) -> Result<()> {
     let Some(tags_path) = schema.tagging.as_ref().map(|tagging| &tagging.property) else { return Ok(()) };
+
+    // A patch sets whole top-level properties. `top` is the name of the one that has the tags.
     let top = tags_path.top();
     let Some(position) =
         patch.iter().position(|operation| patched(operation).is_some_and(|name| name == top))
@@ -119,17 +123,18 @@ pub fn keep_tags_of_others(
         return Ok(());
     };
 
+    // A tag is the resource's own if it is recorded, if a failed update has tried to set it, or if the patch sets it.
     let before = state.properties();
     let mut wanted = json!({ top: patch[position]["value"] });
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
     let own_tags: Vec<_> = [before, &attempted, &wanted]
         .into_iter()
         .filter_map(|model| tags_path.first(model))
-        .flat_map(entries)
+        .flat_map(tag_entries)
         .collect();
 
     let live_tags = tags_path.first(live).unwrap_or(&Value::Null);
-    let mut foreign_tags = entries(live_tags);
+    let mut foreign_tags = tag_entries(live_tags);
 
     // A revert of drift also removes the tags that were added by hand, but never those of cdkd or AWS.
     foreign_tags.retain(|(key, _)| {
@@ -163,7 +168,8 @@ pub fn keep_tags_of_others(
         tags = &mut tags[segment];
     }
 
-    let all = entries(tags).into_iter().chain(foreign_tags);
+    // Append the foreign tags, in the form that the live model uses.
+    let all = tag_entries(tags).into_iter().chain(foreign_tags);
     *tags = if live_tags.is_array() {
         all.map(|(_, tag)| tag.clone()).collect()
     } else {
@@ -182,7 +188,7 @@ enum TagLimit {
 }
 
 /// Adds the tags that the properties do not have yet.
-fn merge(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>, limit: TagLimit) {
+fn add_missing_tags(schema: &TypeSchema, properties: &mut Value, tags: &Map<String, Value>, limit: TagLimit) {
     let Some(tagging) = schema.tagging_with(properties) else { return };
     let [property] = tagging.property.segments() else { return };
     let Some(properties) = properties.as_object_mut() else { return };

@@ -4,6 +4,8 @@
 //! service. That is fast, but it fails if the service refuses values that it has returned itself, and it cannot remove a
 //! write-only property. cdkd then imports the resource into a [temporary stack](crate::provider::temporary_stack), and updates
 //! that stack.
+//!
+//! [`Route::choose`] is asked first. If Cloud Control then refuses a patch, `falls_back` decides on a second try.
 
 use serde_json::Value;
 
@@ -113,7 +115,8 @@ const OTHER_CAUSES: &[&str] = &[
     "timed out",
 ];
 
-/// Whether an update is tried again in a temporary stack after Cloud Control has returned this error.
+/// Whether an update is tried again in a temporary stack after Cloud Control has returned this error. `intent` describes the
+/// refused call, and its body is the patch.
 pub(crate) fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
     if !intent.has_fallback || !is_refusal_of_model(code, message) {
         return false;

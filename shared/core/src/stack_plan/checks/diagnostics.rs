@@ -127,12 +127,16 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
 /// Whether a step creates a resource, and fails if one of the same name exists.
 fn needs_free_name(step: &Step) -> bool {
     let creates = matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none();
+
+    // An attachment is only a setting of another resource, such as an inline policy.
     creates && step.provisioner.refuses_duplicates() && !facts(&step.type_name).identity.is_attachment
 }
 
 /// Returns the name that the template gives a resource, if that is new and can be looked up before the deploy.
 fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<FixedName<'p>> {
     let schema = schema::lookup(&step.type_name)?;
+
+    // The schema says which property is the name. Otherwise a sole identifier that ends with `Name` is taken for it.
     let (property, name) = match (&schema.name, &schema.primary_identifier[..]) {
         (Some(naming), _) => (naming.property.as_str(), json::scalar(&step.desired[&naming.property])?),
         (None, [only]) if only.top().ends_with("Name") => {
@@ -151,6 +155,8 @@ fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<Fi
         }
     }
 
+    // Some types are not identified by their name, but by a value such as an ARN that is built from it. That works only if the
+    // name does not lie within a parent resource.
     let facts = facts(&step.type_name);
     let has_parent = facts.identity.name_scope.iter().any(|scope| !step.desired[scope].is_null());
     let identifier = match facts.identifier.identifier_of_name {
@@ -158,6 +164,8 @@ fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<Fi
         Some(identifier_of_name) => identifier_of_name(account, region, &name),
         None => schema::identifier(&schema, &step.desired)?,
     };
+
+    // A name with a part that is known only during the deploy cannot be looked up now.
     if !Preview::parse(&identifier).is_known() {
         return None;
     }

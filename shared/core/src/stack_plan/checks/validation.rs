@@ -52,6 +52,7 @@ pub fn check_types(
     }
     Error::all(errors)?;
 
+    // The registry is only asked about types that are neither in cdkd's table of schemas nor custom.
     supported.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
     Ok(supported)
 }
@@ -123,8 +124,9 @@ pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     Error::all(errors)
 }
 
-/// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. `is_unadopted` says that an adoption
-/// has left the resource in its CloudFormation stack.
+/// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. Such a resource is deployed
+/// through CloudFormation, or by direct calls of its service API. `is_unadopted` says that an adoption has left the resource in
+/// its CloudFormation stack.
 pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_unadopted: bool) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
 
@@ -134,6 +136,7 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
     let needs_service_api = direct_calls::lacks_cloud_control(type_name);
     let stays_in_cloudformation = is_unadopted && needs_service_api;
 
+    // The resource is deployed through CloudFormation.
     if has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name) {
         for (property, value) in properties {
             check_for_cloudformation(type_name, property, value, has_attributes)?;
@@ -144,6 +147,7 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
         return Ok(());
     }
 
+    // The resource is deployed by direct calls, which support only the properties that cdkd knows, and no secrets.
     if let Some(property) = direct_calls::unknown_property(type_name, &desired.preview()) {
         let hint = "check the spelling, or deploy this stack with CloudFormation until a later version of cdkd knows it";
         return Err(cannot_set(type_name, &property, "cdkd does not know this property").hint(hint));
@@ -168,6 +172,7 @@ fn check_for_cloudformation(
     let is_never_resolved = has_attributes && ["Metadata", "UserData"].contains(&property);
 
     for secret in value.secrets() {
+        // `Secret::own` is a plain reference to a secret in the stack's own account and region.
         if is_never_resolved || *secret != Secret::own(&secret.token) {
             let why = "this resource is deployed through CloudFormation, which would store the \
              property's secret in plain text";
@@ -208,9 +213,11 @@ pub(crate) fn check_missing_stack(
     let type_name = state.type_name();
     let stack = state.stack();
 
-    // Instances would send their signals to a stack that does not exist.
+    // `known_name` is the stack name that instances use, as in `cfn-signal`. Under another name, their signals would get lost.
     let has_expected_name = known_name(type_name, desired).is_none_or(|expected| stack == Some(expected));
     let has_suitable_stack = stack.is_some() && has_expected_name;
+
+    // `is_needed` says whether the type or the attributes call for a single-resource stack.
     if has_suitable_stack || !is_needed(type_name, desired) {
         return Ok(());
     }
@@ -229,6 +236,8 @@ pub(crate) fn check_missing_stack(
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));
     }
 
+    // Only CloudFormation can provision this type, so without a stack cdkd cannot update the resource, and cannot always delete
+    // it.
     let (verb, hint) = match operation {
         Operation::Update => {
             ("change", "undo the change in the app, and change it with the tool that created it".to_owned())

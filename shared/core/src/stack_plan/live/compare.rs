@@ -82,18 +82,18 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, l
     let deployed = &substituted(deployed);
     let live = &*without_mark(&schema.type_name, live);
     let comparable = comparable(schema, deployed);
-    let with_template = Comparison { schema, deployed, is_exact: false };
+    let lenient_comparison = Comparison { schema, deployed, is_exact: false };
 
     let mut differences = Differences::default();
-    for (location, difference) in with_template.all(&comparable, live) {
+    for (location, difference) in lenient_comparison.differences(&comparable, live) {
         differences.add_difference_from_template(schema, &location, difference);
     }
     let Some(earlier) = earlier else { return differences };
 
     // The earlier check also shows changes of values that the template does not set.
-    let with_earlier_check = Comparison { schema, deployed, is_exact: true };
-    let earlier_drift = with_template.all(&comparable, earlier);
-    let mut changes = with_earlier_check.all(earlier, &observed(schema, deployed, live));
+    let exact_comparison = Comparison { schema, deployed, is_exact: true };
+    let earlier_drift = lenient_comparison.differences(&comparable, earlier);
+    let mut changes = exact_comparison.differences(earlier, &observed(schema, deployed, live));
     changes.retain(|(location, _)| !differences.overlap(location));
 
     let facts = facts(&schema.type_name);
@@ -139,7 +139,7 @@ impl Differences {
             return;
         }
 
-        // Others add whole items to a list. A change inside an item of the template is drift.
+        // Others add whole items to a list, whose path is `[property, "*"]`. A change inside an item of the template is drift.
         let is_added_item = is_added && location.path.len() == 2;
         let is_item_of_others = is_added_item && may_get_unknown_items(schema, property);
         if is_item_of_others || facts.drift.changed_by_aws.contains(&property) {
@@ -266,6 +266,7 @@ struct PropertyLocation {
 }
 
 impl PropertyLocation {
+    /// Returns the name of the top-level property.
     fn top(&self) -> &str {
         self.path.first().map_or("", String::as_str)
     }
@@ -312,13 +313,14 @@ fn is_policy(value: &Value) -> bool {
 }
 
 impl Comparison<'_> {
-    fn all(&self, before: &Value, now: &Value) -> LocatedDifferences {
+    fn differences(&self, before: &Value, now: &Value) -> LocatedDifferences {
         let mut found = Vec::new();
-        self.compare(&PropertyLocation::default(), before, now, &mut found);
+        self.compare_values(&PropertyLocation::default(), before, now, &mut found);
         found
     }
 
-    fn compare(
+    /// Compares two values of any kind, and adds their differences to `found`.
+    fn compare_values(
         &self,
         location: &PropertyLocation,
         before: &Value,
@@ -331,37 +333,40 @@ impl Comparison<'_> {
         }
 
         let name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
-        let is_free = is_user_defined(self.schema, &location.path);
+        let is_user_data = is_user_defined(self.schema, &location.path);
 
         // Outside of event patterns, scalars of different types may be equal.
         let may_be_pattern = location.path.is_empty() || PATTERNS.contains(&location.top());
         let has_same_type =
             before.is_string() == now.is_string() && !before.is_object() && !before.is_array();
-        if (!may_be_pattern || has_same_type) && is_same_scalar(name, before, now, is_free) {
+        if (!may_be_pattern || has_same_type) && is_same_scalar(name, before, now, is_user_data) {
             return;
         }
 
+        // Policies and JSON inside a text are documents: AWS returns them whole, so a missing or added member is a change.
         let mut location = location.clone();
         let is_text =
             (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).drift.adds_to_documents;
         location.in_document |= is_text || !location.path.is_empty() && is_policy(before);
 
         match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
-            (Value::Object(before), Value::Object(now)) => self.objects(&location, before, now, found),
-            (Value::Array(before), Value::Array(now)) => self.lists(&location, before, now, found),
+            (Value::Object(before), Value::Object(now)) => {
+                self.compare_objects(&location, before, now, found);
+            }
+            (Value::Array(before), Value::Array(now)) => self.compare_lists(&location, before, now, found),
             // In policies, a value may stand for a list with one item.
             (Value::Array(before), now) if let [one] = before.as_slice() => {
-                self.compare(&location.item(None), one, now, found);
+                self.compare_values(&location.item(None), one, now, found);
             }
             (before, Value::Array(now)) if let [one] = now.as_slice() => {
-                self.compare(&location.item(None), before, one, found);
+                self.compare_values(&location.item(None), before, one, found);
             }
             (before, now) if is_nothing(before) && is_nothing(now) => {}
-            (before, now) => self.add(&location, Some(before), Some(now), found),
+            (before, now) => self.report_if_relevant(&location, Some(before), Some(now), found),
         }
     }
 
-    fn objects(
+    fn compare_objects(
         &self,
         location: &PropertyLocation,
         before: &Map<String, Value>,
@@ -380,9 +385,9 @@ impl Comparison<'_> {
 
         for (name, value) in before {
             match self.member(now, name) {
-                Some(now) => self.compare(&location.member(name), value, now, found),
+                Some(now) => self.compare_values(&location.member(name), value, now, found),
                 None if is_complete || self.is_gone(location, name, value) => {
-                    self.add(&location.member(name), Some(value), None, found);
+                    self.report_if_relevant(&location.member(name), Some(value), None, found);
                 }
                 None => {}
             }
@@ -390,7 +395,7 @@ impl Comparison<'_> {
 
         for (name, value) in now.iter().filter(|(name, _)| is_complete && self.member(before, name).is_none())
         {
-            self.add(&location.member(name), None, Some(value), found);
+            self.report_if_relevant(&location.member(name), None, Some(value), found);
         }
     }
 
@@ -414,7 +419,7 @@ impl Comparison<'_> {
     }
 
     /// Compares lists without regard to their order.
-    fn lists(
+    fn compare_lists(
         &self,
         location: &PropertyLocation,
         before: &[Value],
@@ -423,7 +428,7 @@ impl Comparison<'_> {
     ) {
         let is_equal = |before: &Value, now: &Value| {
             let mut differences = Vec::new();
-            self.compare(&location.item(None), before, now, &mut differences);
+            self.compare_values(&location.item(None), before, now, &mut differences);
             differences.is_empty()
         };
 
@@ -450,19 +455,21 @@ impl Comparison<'_> {
             };
             let location = location.item(key.as_deref());
             match edited_position {
-                Some(position) => self.compare(&location, item, unmatched_live.remove(position), found),
-                None => self.add(&location, Some(item), None, found),
+                Some(position) => {
+                    self.compare_values(&location, item, unmatched_live.remove(position), found);
+                }
+                None => self.report_if_relevant(&location, Some(item), None, found),
             }
         }
 
         // The other live items were added.
         for item in unmatched_live {
-            self.add(&location.item(key_of(item).as_deref()), None, Some(item), found);
+            self.report_if_relevant(&location.item(key_of(item).as_deref()), None, Some(item), found);
         }
     }
 
     /// Reports a difference, unless it is a tag of AWS or cdkd, or both values are empty.
-    fn add(
+    fn report_if_relevant(
         &self,
         location: &PropertyLocation,
         before: Option<&Value>,
@@ -476,6 +483,7 @@ impl Comparison<'_> {
         self.report(location, before, now, found);
     }
 
+    /// Adds a difference to `found`. Texts in the live value that may be secrets are hidden.
     fn report(
         &self,
         location: &PropertyLocation,
@@ -517,6 +525,7 @@ fn is_system_tag_key(key: &str) -> bool {
     key.starts_with("aws:") || key.starts_with("cdkd:")
 }
 
+/// Returns the value by which a list item is recognized, from the first of the [`KEYS`] that it has.
 fn key_of(item: &Value) -> Option<String> {
     KEYS.iter().find_map(|key| item.get(key).and_then(scalar)).filter(|key| !key.is_empty())
 }

@@ -27,6 +27,7 @@ pub(crate) fn unconfirmed_properties(schema: &TypeSchema, wanted: &Value, found:
             continue;
         }
 
+        // These are properties such as the code of a function, which AWS does not return.
         let is_never_compared = facts(&schema.type_name).request.not_sent_again.contains(&name.as_str());
         let is_write_only =
             schema.write_only.iter().any(|path| path.top() == name && path.first(wanted).is_some());

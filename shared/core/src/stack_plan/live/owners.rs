@@ -3,6 +3,9 @@
 //! For example, an `AWS::IAM::RolePolicy` is a resource of its own, but AWS also returns it in the `Policies` of its role. An
 //! item that belongs to no resource of cdkd was added by hand. When the user reverts drift, such an item is *accepted*: it is
 //! written to the state record, so that the next update sees it as removed from the template and deletes it.
+//!
+//! A `ListedResources` describes one such list of a type: its name, the type of its items, and the property in which an item
+//! names its owner.
 
 use serde_json::Value;
 
@@ -127,6 +130,7 @@ pub(crate) fn leave_to_others(step: &mut Step, all: &[Resource]) {
         return;
     };
 
+    // An item that the new template declares itself must not count as the item of another resource.
     resource.deployed = step.desired.clone();
     let mut without_items_of_others = state.properties().clone();
     let mut properties = state.properties().clone();
@@ -139,7 +143,7 @@ pub(crate) fn leave_to_others(step: &mut Step, all: &[Resource]) {
     state.set_properties(properties);
 }
 
-/// Returns a resource state without the items that its step [leaves to others](leave_to_others).
+/// Copies the accepted lists from `step.before` into `state`, because [`leave_to_others`] may have removed items from them.
 pub(crate) fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState {
     let lists: Vec<&ListedResources> = accepted_lists(&state).collect();
     let Some(planned) =
@@ -157,6 +161,7 @@ pub(crate) fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState
     state
 }
 
+/// Returns the lists of a resource that are marked as changed by hand, and so may have accepted items.
 fn accepted_lists(state: &ResourceState) -> impl Iterator<Item = &'static ListedResources> {
     let lists = facts(state.type_name()).drift.listed_resources.iter();
     lists.filter(|listed| state.changed_by_hand().any(|name| name == listed.list))

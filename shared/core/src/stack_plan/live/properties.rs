@@ -30,6 +30,7 @@ pub(crate) enum ForeignTexts {
 
 /// The properties of a resource as AWS has them.
 pub(crate) struct LiveProperties {
+    /// The recorded properties, from which `properties` was derived.
     recorded: Value,
     pub properties: Value,
     /// Where they differ from the record.
@@ -91,6 +92,7 @@ pub(crate) fn has_hidden_text(value: &Value) -> bool {
 enum LiveValue {
     Present(Value),
     Absent,
+    /// The live value cannot be used, so the property keeps its recorded value.
     Withheld,
 }
 
@@ -126,26 +128,35 @@ impl<'a> LiveModel<'a> {
         let recorded = without_attributes(type_name, self.state.properties().clone());
         let found =
             compare(self.schema, &without_attributes(type_name, deployed(self.state)), None, &self.model);
+
+        // The template has to match AWS, so differences that are no drift count too.
         let all = [found.deployed, found.others].concat();
 
         let mut properties = recorded.as_object().cloned().unwrap_or_default();
         let mut differences = Vec::new();
         let mut withheld = Vec::new();
         for (name, value) in recorded.as_object().into_iter().flatten() {
-            let mut of_property: Vec<Difference> =
+            let mut property_differences: Vec<Difference> =
                 all.iter().filter(|found| is_within(found, name)).cloned().collect();
             let mut live = self.model.get(name).cloned();
+
+            // Items that were added to a shared list stay out of the template.
             if self.has_items_of_others(name) {
-                of_property.retain(|difference| difference.before.is_some());
+                property_differences.retain(|difference| difference.before.is_some());
                 if let Some(Value::Array(items)) = &mut live {
                     self.remove_items_of_others(name, value, items);
                 }
             }
-            if of_property.is_empty() {
+            if property_differences.is_empty() {
                 continue;
             }
 
-            match self.merge(std::slice::from_ref(name), Some(value), live.as_ref(), &of_property) {
+            match self.merge_live_values(
+                std::slice::from_ref(name),
+                Some(value),
+                live.as_ref(),
+                &property_differences,
+            ) {
                 LiveValue::Present(value) => drop(properties.insert(name.clone(), value)),
                 LiveValue::Absent => drop(properties.shift_remove(name)),
                 LiveValue::Withheld => {
@@ -153,10 +164,12 @@ impl<'a> LiveModel<'a> {
                     continue;
                 }
             }
-            differences.extend(of_property);
+            differences.extend(property_differences);
         }
 
         let mut live = LiveProperties { recorded, properties: properties.into(), differences, withheld };
+
+        // An import removes some properties from the resource unless the template has them.
         for name in removed_by_import(type_name) {
             self.add_removable(name, &mut live);
         }
@@ -183,6 +196,7 @@ impl<'a> LiveModel<'a> {
             return;
         };
 
+        // AWS's own tags cannot be set by a template.
         remove_tags(&mut value, "aws:");
         if is_nothing(&value) {
             return;
@@ -210,6 +224,7 @@ impl<'a> LiveModel<'a> {
         is_shared && !removed_by_import(type_name).contains(&name)
     }
 
+    /// Keeps only the live `items` that match a recorded item, by their key or by their content.
     fn remove_items_of_others(&self, name: &str, recorded: &Value, items: &mut Vec<Value>) {
         let is_same = |own: &Value, item: &Value| {
             let has_same_key =
@@ -221,7 +236,7 @@ impl<'a> LiveModel<'a> {
     }
 
     /// Returns a recorded value with the live values at the paths of the `differences`. A list is replaced as a whole.
-    fn merge(
+    fn merge_live_values(
         &self,
         path: &[String],
         recorded: Option<&Value>,
@@ -240,7 +255,7 @@ impl<'a> LiveModel<'a> {
                     if !differences.iter().any(|difference| is_within(difference, &below.join("."))) {
                         continue;
                     }
-                    match self.merge(&below, recorded.get(name), live.get(name), differences) {
+                    match self.merge_live_values(&below, recorded.get(name), live.get(name), differences) {
                         LiveValue::Present(value) => drop(merged.insert(name.clone(), value)),
                         LiveValue::Absent => drop(merged.shift_remove(name)),
                         LiveValue::Withheld => return LiveValue::Withheld,
@@ -267,9 +282,12 @@ impl<'a> LiveModel<'a> {
             return false;
         }
 
+        // The import would remove this property otherwise, so it is written whatever its texts are.
         if removed_by_import(self.state.type_name()).contains(&here.top()) {
             return true;
         }
+
+        // The recorded value has no secret here (see above), so `shown` need not be told of any.
         self.has_no_secret(path, live, &shown(self.schema, &mut path.to_vec(), live, &|_| false))
     }
 

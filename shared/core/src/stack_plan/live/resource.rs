@@ -101,7 +101,10 @@ pub fn readable_resources(
             accepted: state.changed_by_hand().map(str::to_owned).collect(),
         };
 
+    // Resource attributes such as `CreationPolicy` are recorded among the properties, but AWS does not return them.
     let mut properties = single_resource_stack::without_attributes(type_name, deployed(state));
+
+    // A policy on several roles is read as one resource for each role.
     if let Some(parts) = schema::expand(type_name, &properties) {
         let parts = parts.into_iter().filter_map(|part| {
             Some(resource(part.key, &part.type_name.into(), part.identifier?.into(), part.desired))

@@ -2,6 +2,8 @@
 //!
 //! This file looks at the plan as a whole, and `resource` compares each resource. The *holders* of a policy are the roles, users,
 //! groups or resources to which it is attached. A permission is also new if a policy stays as it is and gets another holder.
+//!
+//! [`Models`] has the properties of one resource before and after its step.
 
 mod permission;
 mod resource;
@@ -51,6 +53,8 @@ pub(crate) fn widened(
         if is_deleted_with_holder(step, &models, &of_deleted_holders) {
             continue;
         }
+
+        // A new policy that succeeds a deleted one is compared as if it were an update of that policy.
         if let Some(old) = predecessors.get(&step.id) {
             models.before = Models::for_step(old, at_worst).before;
         }
@@ -81,6 +85,7 @@ fn predecessors_of_new_policies<'p>(
     predecessors
 }
 
+/// Returns the ARNs of the managed policies that are attached to the identities which the plan deletes.
 fn managed_policies_of_deleted_holders(plan: &Plan) -> Vec<&Value> {
     let holders = removed_holders(plan, Operation::Delete).filter_map(|step| step.before.as_ref());
     holders.flat_map(|holder| list(&holder.properties()["ManagedPolicyArns"])).collect()

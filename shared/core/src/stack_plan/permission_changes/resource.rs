@@ -2,6 +2,9 @@
 //!
 //! [`Models::widenings`] is the entry point. It covers policy statements, managed policies, roles that a resource begins to use,
 //! public settings and security group rules. The *holders* of a policy are the identities or resources to which it is attached.
+//!
+//! [`Others`] says which holders the same plan deletes or replaces. `properties(a, b)` lists the property names of two models,
+//! and `in_property` returns the policy statements in one property.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -99,6 +102,7 @@ impl Widening<'_> {
         Self { change, what: what.clone(), part: None, holders: Vec::new() }
     }
 
+    /// Converts the widening to the form that the view of a plan has.
     pub fn permission(&self, address: &ResourceAddress) -> WidenedPermission {
         let mut permission = WidenedPermission {
             id: address.to_string(),
@@ -124,6 +128,8 @@ pub(super) struct Models<'v> {
 }
 
 impl<'v> Models<'v> {
+    /// `at_worst` has the properties of the resources whose inputs may still change, with these inputs as unknown values. They
+    /// take precedence over the desired properties of the step.
     pub fn for_step(step: &'v Step, at_worst: &'v BTreeMap<ResourceAddress, Value>) -> Self {
         let before = step.before.as_ref().map_or(&Value::Null, |state| state.properties());
         let after = match step.operation {
@@ -139,6 +145,7 @@ impl<'v> Models<'v> {
         self.type_name == old.type_name && !holders.is_empty() && holders == old.holders(old.before)
     }
 
+    /// Returns all permissions that the step widens. A delete can only widen one by removing a `Deny`.
     pub fn widenings(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
         let Others { denying, roles, .. } = others;
         let mut widenings = self.widened_statements(others);
@@ -295,6 +302,8 @@ impl<'v> Models<'v> {
     /// Compares the properties that give permissions without a policy document.
     fn widened_grants(&self) -> Vec<Widening<'v>> {
         let Some(granting) = granting_properties(self.type_name) else { return Vec::new() };
+
+        // An empty list means that all properties together describe the permission.
         if granting.is_empty() {
             return Vec::from_iter(self.widened_whole_resource());
         }
@@ -302,6 +311,7 @@ impl<'v> Models<'v> {
         let mut widenings = Vec::new();
         for name in granting {
             for item in self.added(name) {
+                // The access control `Private` grants nothing.
                 if item != "Private" {
                     widenings.push(Widening::new(PermissionChange::Grant, &json!({ *name: item })));
                 }
@@ -426,6 +436,8 @@ fn without_description(rule: &Value) -> Value {
 /// Whether a value is a policy whose statements are not known: it is no JSON, a secret, or known only during the deploy.
 fn is_unreadable_policy(property: &str, value: &Value) -> bool {
     let is_policy = ["Policy", "PolicyDocument", "PolicyText"].iter().any(|end| property.ends_with(end));
+
+    // An unknown value begins with `(`, a mask with `*`, and a dynamic reference with `{{`.
     let is_hidden = |text: &str| {
         text.starts_with(['(', '*'])
             || text.starts_with("{{")

@@ -27,6 +27,7 @@ pub(crate) fn spare_what_stays(deletes: &mut [Step]) {
     skip_handlers(deletes, &spared);
 }
 
+/// Whether `step` deletes a companion whose handler would remove the data of a target that none of the `deletes` deletes.
 fn would_empty_surviving_target(step: &Step, deletes: &[Step]) -> bool {
     let Some(state) = &step.before else { return false };
     let effect = on_delete(state);
@@ -72,6 +73,8 @@ pub(crate) fn spare_kept_targets(plan: &mut Plan, record: &Record) {
     skip_handlers(&mut plan.deletes, &spared);
 }
 
+/// Whether the handler of the companion in `delete` would delete a target that is recorded or imported, and that no step
+/// removes.
 fn would_delete_kept_target(delete: &Step, plan: &Plan, record: &Record) -> bool {
     let Some(target) = delete.before.as_ref().and_then(deleted_target) else { return false };
     let is_of_target =

@@ -26,6 +26,8 @@ impl DeleteWithTemplate {
         let facts = facts(&schema.type_name);
         let properties = state.properties();
 
+        // With a certain property, only the resource handler can delete some types. It takes a final snapshot unless a template
+        // says otherwise.
         let is_set = |name: &str| properties[name].as_str().is_some_and(|value| !value.is_empty());
         if !takes_snapshot && facts.delete.deleted_by_handler_with.is_some_and(is_set) {
             return Some(Self { options: vec![DELETION_POLICY.to_owned()] });
@@ -35,6 +37,8 @@ impl DeleteWithTemplate {
             return None;
         }
 
+        // The resource handler can read other properties from AWS, but not the write-only ones. An option that forces the delete
+        // matters only if it is on.
         let is_option = |path: &&PropertyPath| {
             let Some(value) = path.first(properties) else { return false };
             match delete_use(path.top()) {

@@ -55,7 +55,7 @@ pub fn destroy(key: &RecordKey, record: &Record, retained: &Retained<'_>) -> Res
 pub struct Retained<'r> {
     /// The logical ids of some of them. They may be in nested stacks.
     pub listed: &'r [LogicalId],
-    /// Whether all stay there.
+    /// Whether all resources stay in AWS.
     pub all: bool,
 }
 
@@ -67,10 +67,10 @@ pub(crate) fn deletes_except(
     retained: &Retained<'_>,
 ) -> Result<Vec<Step>> {
     // The key is the id of a step. It differs from the address for a pending delete, because an address can have several.
-    let mut gone: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)> = IndexMap::new();
+    let mut leaving: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)> = IndexMap::new();
     for (address, state) in record.resource_states() {
         if !wanted(address) {
-            gone.insert(address.clone(), (address.clone(), state.clone()));
+            leaving.insert(address.clone(), (address.clone(), state.clone()));
         }
     }
 
@@ -82,38 +82,43 @@ pub(crate) fn deletes_except(
         if record.resource_states().any(|(address, state)| pending.is_held_by(address, state)) {
             in_use_again.insert(id.clone());
         }
-        gone.insert(id, (pending.address().clone(), pending.state));
+        leaving.insert(id, (pending.address().clone(), pending.state));
     }
 
     // A nested stack that stays keeps all that is in it.
     let is_listed =
         |address: &ResourceAddress| retained.listed.iter().any(|kept| kept.as_str() == address.logical_id());
     let is_retained_stack = |stack: ResourceAddress| {
-        gone.get(&stack).is_some_and(|(_, state)| is_listed(&stack) || !is_deleted(state))
+        leaving.get(&stack).is_some_and(|(_, state)| is_listed(&stack) || !is_deleted(state))
     };
     let is_kept = |address: &ResourceAddress| {
         retained.all || is_listed(address) || address.ancestors().any(is_retained_stack)
     };
 
+    // For each resource, `needs` has those that are deleted after it, as in the dependency graph of a deploy. The order is
+    // reversed below.
+    //
     // The recorded dependencies may form a cycle. Then the old resources of replacements are left out of the order. If there is
     // still a cycle, the resources are deleted in the reverse order of the record.
-    let mut needs = nested::before_delete(record, &gone, ReplacedResources::Included);
+    let mut needs = nested::before_delete(record, &leaving, ReplacedResources::Included);
     if dependencies_first(&needs).is_err() {
-        needs = nested::before_delete(record, &gone, ReplacedResources::LeftOut);
+        needs = nested::before_delete(record, &leaving, ReplacedResources::LeftOut);
     }
-    put_custom_leftovers_last(&mut needs, &gone);
+    put_custom_leftovers_last(&mut needs, &leaving);
     let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
+
+    // All deletes are assumed to take equally long.
     let weights = weights(&needs, &order, |_| 1);
 
     let mut steps = Vec::new();
     for id in order.iter().rev() {
-        let Some((address, state)) = gone.get(id) else { continue };
+        let Some((address, state)) = leaving.get(id) else { continue };
         let kept = is_kept(address);
         let policy = if kept { DeletionPolicy::Retain } else { policy_of(state) };
 
         // A resource that has moved to another stack, or is in use again, only leaves the list of pending deletes.
-        let has_left = id != address && state.destination().is_some();
-        let operation = if in_use_again.contains(id) || has_left && !kept {
+        let has_moved_away = id != address && state.destination().is_some();
+        let operation = if in_use_again.contains(id) || has_moved_away && !kept {
             Operation::Note
         } else if kept || !is_deleted(state) {
             Operation::Retain
@@ -122,6 +127,8 @@ pub(crate) fn deletes_except(
         };
 
         let type_name = state.type_name();
+
+        // A delete has no desired properties.
         let properties = &Value::Null;
         schema_of(type_name)
             .and_then(|_| check_missing_stack(key, address, state, operation, properties))
@@ -153,15 +160,15 @@ pub(crate) fn deletes_except(
 /// fail forever.
 fn put_custom_leftovers_last(
     needs: &mut IndexMap<ResourceAddress, Vec<ResourceAddress>>,
-    gone: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
+    leaving: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
 ) {
-    let custom = gone.iter().filter(|(_, (_, state))| schema::is_custom(state.type_name()));
+    let custom = leaving.iter().filter(|(_, (_, state))| schema::is_custom(state.type_name()));
     let (leftovers, others): (Vec<_>, Vec<_>) = custom.partition(|(_, (_, state))| needs_consent(state));
 
     for (leftover, _) in leftovers {
-        let built_on = reachable([leftover.clone()], |id| needs.get(id).cloned().unwrap_or_default());
+        let dependencies = reachable([leftover.clone()], |id| needs.get(id).cloned().unwrap_or_default());
 
-        for (other, _) in others.iter().filter(|(other, _)| !built_on.contains(*other)) {
+        for (other, _) in others.iter().filter(|(other, _)| !dependencies.contains(*other)) {
             needs.entry((*other).clone()).or_default().push(leftover.clone());
         }
     }

@@ -6,6 +6,9 @@
 //! AWS.
 //!
 //! The dependencies of a postponed leftover stay too. A custom resource is the exception: it is given up when its handler leaves.
+//!
+//! The caller builds a [`SparedLeftovers`] with a constructor and the methods that add to it, and passes it to `Plan::spare`. A
+//! step whose `id` differs from its `address` is that of a *pending delete*, such as the old resource of a replacement.
 
 use std::collections::BTreeSet;
 
@@ -51,9 +54,9 @@ impl SparedLeftovers {
         for step in deletes.iter().filter(|step| !step.has_moved_away()) {
             let Some(state) = &step.before else { continue };
             if names.iter().any(|name| is_called(&step.address, state, name)) {
-                spared.given_up.insert(key_of(step));
+                spared.given_up.insert(key_of_step(step));
             } else if step.id != step.address || deploy.has_left_over(&step.id) || stuck.contains(&step.id) {
-                spared.postponed.insert(key_of(step));
+                spared.postponed.insert(key_of_step(step));
             }
         }
         spared
@@ -68,11 +71,12 @@ impl SparedLeftovers {
 
     /// Spares the leftovers that are older than what a rollback reverses, and the deletes that wait for them.
     pub fn for_rollback(deletes: &[Step], rollback_resources: &RollbackResources) -> Self {
-        let older = with_waiting(deletes, |_, state| rollback_resources.is_older_leftover(state));
+        let older = selected_and_waiting(deletes, |_, state| rollback_resources.is_older_leftover(state));
         let steps = deletes.iter().filter(|step| step.removes() && older.contains(&step.id));
-        Self { postponed: steps.map(key_of).collect(), ..Self::default() }
+        Self { postponed: steps.map(key_of_step).collect(), ..Self::default() }
     }
 
+    /// Whether a resource is postponed or given up.
     pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         [&self.postponed, &self.given_up].iter().any(|keys| keys.contains(&key(address, state)))
     }
@@ -100,23 +104,26 @@ impl SparedLeftovers {
             }
         }
 
-        let staying =
-            with_waiting(deletes, |step, state| !state.is_custom_leftover() && lacks_consent(step, state));
+        // The leftovers that are no custom resources are postponed together with the deletes that wait for them.
+        let staying = selected_and_waiting(deletes, |step, state| {
+            !state.is_custom_leftover() && lacks_consent(step, state)
+        });
         if staying.is_empty() {
             return;
         }
 
         // A companion also waits as long as the delete of its bucket does.
         let stays = |step: &Step| staying.contains(&step.id);
-        let spared =
-            with_waiting(deletes, |step, state| stays(step) || deletes_of_target(state, deletes).any(stays));
+        let spared = selected_and_waiting(deletes, |step, state| {
+            stays(step) || deletes_of_target(state, deletes).any(stays)
+        });
         self.postpone(deletes, &spared);
     }
 
     /// Spares the leftover of a custom resource, and gives it up if the stack no longer has its handler.
     fn add_custom_leftover(&mut self, plan: &Plan, leftover: &Step, has_handler: bool) {
         if !has_handler {
-            self.given_up.insert(key_of(leftover));
+            self.given_up.insert(key_of_step(leftover));
             return;
         }
 
@@ -125,44 +132,50 @@ impl SparedLeftovers {
         self.postpone(&plan.deletes, &ids);
     }
 
+    /// Postpones the `Delete` steps with these ids.
     fn postpone(&mut self, deletes: &[Step], ids: &BTreeSet<ResourceAddress>) {
         for step in deletes {
             if step.operation == Operation::Delete && ids.contains(&step.id) {
-                self.postponed.insert(key_of(step));
+                self.postponed.insert(key_of_step(step));
             }
         }
     }
 
-    /// Also spares the resources with one of the `fingerprints`, and those that wait for them.
+    /// Also spares the resources that leftovers of other stacks may use, and the deletes that wait for them. `fingerprints`
+    /// identifies these resources.
     pub fn add_held(&mut self, plan: &Plan, fingerprints: &BTreeSet<String>) {
         if fingerprints.is_empty() {
             return;
         }
         let is_held = |state: &ResourceState| fingerprints.contains(&fingerprint(state));
 
-        let spared =
-            with_waiting(&plan.deletes, |step, state| step.operation == Operation::Delete && is_held(state));
+        let spared = selected_and_waiting(&plan.deletes, |step, state| {
+            step.operation == Operation::Delete && is_held(state)
+        });
         self.postpone(&plan.deletes, &spared);
 
         let replaced =
             plan.applies.iter().filter(|step| step.may_replace || step.operation == Operation::Replace);
-        self.held.extend(replaced.filter(|step| step.before.as_ref().is_some_and(is_held)).map(key_of));
+        self.held.extend(replaced.filter(|step| step.before.as_ref().is_some_and(is_held)).map(key_of_step));
     }
 
     /// Whether the resource that a step replaces stays, because a leftover of another stack holds it.
     pub fn is_held(&self, step: &Step) -> bool {
-        self.held.contains(&key_of(step))
+        self.held.contains(&key_of_step(step))
     }
 
-    /// Takes the postponed deletes out of the steps of a clean-up, and lets the steps retain what is given up.
+    /// Removes the postponed deletes from the steps of a clean-up, and turns the deletes of given-up leftovers into `Retain`
+    /// steps.
     pub fn apply(&self, deletes: &mut Vec<Step>) {
         if *self == Self::default() {
             return;
         }
 
-        let held = with_waiting(deletes, |step, _| step.operation == Operation::Delete && self.is_held(step));
+        let held = selected_and_waiting(deletes, |step, _| {
+            step.operation == Operation::Delete && self.is_held(step)
+        });
         let is_postponed = |step: &mut Step| {
-            self.postponed.contains(&key_of(step))
+            self.postponed.contains(&key_of_step(step))
                 || step.operation == Operation::Delete && held.contains(&step.id)
         };
 
@@ -171,7 +184,7 @@ impl SparedLeftovers {
         for step in deletes {
             step.needs.retain(|need| !postponed.contains(need));
 
-            if self.given_up.contains(&key_of(step)) {
+            if self.given_up.contains(&key_of_step(step)) {
                 step.operation = Operation::Retain;
                 step.policy = Some(DeletionPolicy::Retain);
             }
@@ -182,7 +195,7 @@ impl SparedLeftovers {
 impl Plan {
     /// Takes the deletes of some leftovers out of the plan.
     pub(crate) fn spare(&mut self, spared: SparedLeftovers) {
-        let is_postponed = |step: &&Step| spared.postponed.contains(&key_of(step));
+        let is_postponed = |step: &&Step| spared.postponed.contains(&key_of_step(step));
 
         // An apply step may reuse a postponed resource. A `Note` step remains for it, so that a rollback knows that the run has
         // not created the resource.
@@ -200,7 +213,7 @@ impl Plan {
     fn may_revive(&self, delete: &Step) -> bool {
         let mut steps = self.applies.iter().filter(|step| step.id == delete.address);
 
-        delete.id != delete.address && delete.provisioner.can_import() && steps.any(may_get_other_resource)
+        delete.id != delete.address && delete.provisioner.can_import() && steps.any(may_need_new_resource)
     }
 
     /// Whether a step deletes a tainted resource (one that a failed create has left) whose name a create of the plan may need.
@@ -220,7 +233,7 @@ impl Plan {
             wanted.iter().any(|wanted| taken.contains(&wanted.identity))
                 || step.type_name == tainted.type_name() && self.has_unknown_name(&step.id)
         };
-        self.applies.iter().filter(|step| may_get_other_resource(step)).any(may_collide)
+        self.applies.iter().filter(|step| may_need_new_resource(step)).any(may_collide)
     }
 
     /// Whether the stack still has the handler of a custom resource after the plan, or another custom resource with the same
@@ -255,7 +268,7 @@ impl Plan {
             };
             let leftover = describe(state.type_name(), state.id(), &step.address);
 
-            if !spared.postponed.contains(&key_of(step)) {
+            if !spared.postponed.contains(&key_of_step(step)) {
                 warnings.push(format!(
                     "{leftover} could not be deleted earlier, and the stack no longer has its handler (the \
                      custom resource's provider). cdkd stops tracking it; delete anything that it \
@@ -297,7 +310,7 @@ fn deletes_of_target<'s>(companion: &ResourceState, deletes: &'s [Step]) -> impl
     deletes.iter().filter(move |step| step.before.as_ref().is_some_and(|target| works_on(companion, target)))
 }
 
-fn may_get_other_resource(step: &Step) -> bool {
+fn may_need_new_resource(step: &Step) -> bool {
     step.may_replace || matches!(step.operation, Operation::Create | Operation::Replace)
 }
 
@@ -324,10 +337,11 @@ pub(crate) fn removal_hint(key: &RecordKey, address: &ResourceAddress, state: &R
 
 /// Returns the key of a step's resource. The id of the step cannot be the key, because pending deletes are renumbered during a
 /// run.
-fn key_of(step: &Step) -> String {
+fn key_of_step(step: &Step) -> String {
     step.before.as_ref().map(|state| key(&step.address, state)).unwrap_or_default()
 }
 
+/// Returns a text that identifies a recorded resource throughout a run.
 fn key(address: &ResourceAddress, state: &ResourceState) -> String {
     // A handler may return a new physical id in an update. The old and the new resource then have the same identity.
     if is_custom(state.type_name()) {
@@ -343,11 +357,11 @@ pub fn is_called(address: &ResourceAddress, state: &ResourceState, name: &str) -
 
 /// Returns the ids of the deletes that have failed before, and of those that wait for them.
 pub fn stuck(deletes: &[Step]) -> BTreeSet<ResourceAddress> {
-    with_waiting(deletes, |_, state| state.failed_delete().is_some())
+    selected_and_waiting(deletes, |_, state| state.failed_delete().is_some())
 }
 
 /// Returns the ids of the deletes that `is_selected` accepts, and of all deletes that wait for them.
-fn with_waiting(
+fn selected_and_waiting(
     deletes: &[Step],
     is_selected: impl Fn(&Step, &ResourceState) -> bool,
 ) -> BTreeSet<ResourceAddress> {

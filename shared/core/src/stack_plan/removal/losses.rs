@@ -26,12 +26,15 @@ pub(crate) fn abandons_data(step: &Step) -> bool {
     let Some(state) = &step.before else { return false };
 
     let is_stateful = holds_data_of_app(state.type_name()) || step.has_data_volume;
+
+    // A step that restores an earlier resource gives the app that resource's data, and not an empty resource.
     let is_replaced = step.phase == Phase::Apply && step.removes() && step.restores.is_none();
     is_stateful && is_replaced && step.retains()
 }
 
 /// Whether a resource on record is an instance with a further disk that is deleted with it.
 pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
+    // The disks may be declared in a launch template, which is another resource of the stack.
     let stack = record
         .resource_states()
         .map(|(_, other)| (other.type_name().as_str(), other.id().as_str(), other.properties()));
@@ -138,12 +141,15 @@ pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
     }
 
     if !schema::is_custom(state.type_name()) {
+        // The resource has an arrival if a move has just brought it here. A pending delete, whose id differs from its address,
+        // does not count.
         return step.id == step.address && state.arrival().is_some() && destroys_data(step);
     }
     if companion(state.type_name()).is_some() && !destroys_data(step) {
         return false;
     }
 
+    // The custom resource may empty a moved resource if its properties name one that has arrived in this stack, or has left it.
     let arrived = record.arrived_resources().filter_map(|id| record.resource(id));
     let mut moved = arrived.chain(record.departures().into_iter().map(|(left, _)| left.state));
     moved.any(|moved| holds_data(moved.type_name()) && names(state.properties(), moved.id()))

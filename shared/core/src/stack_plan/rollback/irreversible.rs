@@ -23,6 +23,7 @@ pub(crate) fn lowered(type_name: &ResourceType, live: &Value, operation: &Value)
     let name = schema::patched(operation)
         .filter(|name| facts(type_name).update.only_grows.contains(&name.as_str()))?;
 
+    // Versions are compared number by number, and the first pair that differs decides.
     let first_difference =
         numbers(&operation["value"]).into_iter().zip(numbers(&live[&name])).find(|(new, old)| new != old);
     first_difference.is_some_and(|(new, old)| new < old).then_some(name)

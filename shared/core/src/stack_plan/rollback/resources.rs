@@ -3,6 +3,9 @@
 //! A plain deploy of the old template would create an empty table where the old one has been replaced or retained since. A
 //! rollback instead gives each logical id the same physical resource that it had then: the resource *returns*. And it deletes
 //! only what cdkd has created since. `docs/concepts/history.md` has the details.
+//!
+//! A resource is recognized by its identity (`identity_of`). A *pending delete* is a replaced or removed resource that is still
+//! recorded because it has not been deleted yet. The id of its step differs from the step's address.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +35,7 @@ pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 /// Returns a text that identifies a resource in its region, and that stays the same through updates and moves.
 pub(crate) fn identity_of(state: &ResourceState) -> String {
     match state.origin() {
+        // The mark is the value of the tag by which a create recognizes its resource.
         Some(Origin::Create { mark: Some(mark), .. }) => mark.clone(),
         _ => fingerprint(state),
     }
@@ -72,8 +76,10 @@ pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities>
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct RollbackResources {
+    /// The moment to which the stack goes back.
     #[serde(rename = "moment")]
     pub point: RollbackPoint,
+    /// The resources that the stack had at that moment.
     pub resources: ResourceIdentities,
     /// By id, the resources of the earlier deploy that have left the records and stayed in AWS.
     #[serde(skip_serializing_if = "is_default")]
@@ -143,24 +149,24 @@ impl<'e> Earlier<'e> {
 
 impl RollbackResources {
     /// Whether a resource is the one that a logical id had in the earlier deploy.
-    pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
+    pub fn had_at(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         self.resources.get(address).is_some_and(|identity| *identity == identity_of(state))
     }
 
     /// Whether the earlier deploy had this resource under any logical id.
-    fn has_anywhere(&self, state: &ResourceState) -> bool {
+    fn had_anywhere(&self, state: &ResourceState) -> bool {
         let identity = identity_of(state);
         self.resources.values().any(|earlier| *earlier == identity)
     }
 
     /// Returns the resource that a logical id had in the earlier deploy. Returns `None` if the logical id still has that
     /// resource, or if the resource is gone.
-    pub fn earlier<'e>(&'e self, address: &ResourceAddress, record: &'e Record) -> Option<Earlier<'e>> {
-        if record.view(address).is_some_and(|state| self.has(address, state)) {
+    pub fn find_earlier<'e>(&'e self, address: &ResourceAddress, record: &'e Record) -> Option<Earlier<'e>> {
+        if record.view(address).is_some_and(|state| self.had_at(address, state)) {
             return None;
         }
         let is_earlier_resource = |(_, state): &(&ResourceAddress, &ResourceState)| {
-            self.has(address, state) && Taint::from_state(state).is_none()
+            self.had_at(address, state) && Taint::from_state(state).is_none()
         };
         if let Some((pending_address, state)) = record.pending_resources().find(is_earlier_resource) {
             return Some(Earlier::Pending(pending_address, state));
@@ -173,6 +179,9 @@ impl RollbackResources {
     /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
     pub fn may_delete(&self, state: &ResourceState, is_pending: bool) -> bool {
         let type_name = state.type_name();
+
+        // Nothing is lost with the entry of a nested stack, with a Lambda version or the like, or with what a failed create has
+        // left.
         if type_name == NESTED
             || snapshot(type_name).is_some()
             || is_pending && Taint::from_state(state).is_some()
@@ -180,12 +189,13 @@ impl RollbackResources {
             return true;
         }
         // Today's value of an import or of an SSM parameter may need another resource than the earlier deploy had.
-        if self.has_anywhere(state) {
+        if self.had_anywhere(state) {
             return !holds_data(type_name);
         }
         match state.origin() {
             Some(Origin::Create { run, .. }) => !holds_data(type_name) || self.rolled_back_runs.contains(run),
             Some(Origin::Import { .. }) => false,
+            // An earlier version of cdkd or another tool has recorded the resource.
             None => self.created.contains(&identity_of(state)) || is_pending && !holds_data(type_name),
         }
     }
@@ -194,13 +204,13 @@ impl RollbackResources {
     pub(crate) fn is_older_leftover(&self, state: &ResourceState) -> bool {
         state.failed_delete().is_some()
             && matches!(state.origin(), Some(Origin::Create { .. }))
-            && !self.has_anywhere(state)
+            && !self.had_anywhere(state)
             && !self.may_delete(state, true)
     }
 
     /// Changes the steps so that they retain each resource that the rollback may not delete. Returns a warning for each resource
     /// that is certain to be retained.
-    pub fn spare(&self, steps: &mut [Step]) -> Vec<String> {
+    pub fn retain_undeletable(&self, steps: &mut [Step]) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in steps.iter_mut().filter(|step| step.removes() && !step.retains()) {
             let Some(state) = &step.before else { continue };
@@ -215,6 +225,8 @@ impl RollbackResources {
                 step.operation = Operation::Retain;
             }
         }
+
+        // A custom resource must not empty a bucket that now stays.
         if !warnings.is_empty() {
             companions::spare_what_stays(steps);
         }
@@ -232,7 +244,7 @@ impl RollbackResources {
 
             if let Some(state) = &step.before
                 && holds_data(state.type_name())
-                && !self.has_anywhere(state)
+                && !self.had_anywhere(state)
             {
                 warnings.push(format!(
                     "the {} `{}` of `{}` is removed from the stack, and stays in AWS with its data; delete \
@@ -247,7 +259,7 @@ impl RollbackResources {
     }
 
     fn why_it_stays(&self, address: &ResourceAddress, state: &ResourceState) -> String {
-        let why = if self.has_anywhere(state) {
+        let why = if self.had_anywhere(state) {
             "the earlier deploy that you roll back to had it"
         } else if state.is_imported() {
             "it was imported"
@@ -269,7 +281,7 @@ impl RollbackResources {
         for (address, state) in record.resource_states() {
             let is_successor = holds_data(state.type_name())
                 && self.resources.contains_key(address)
-                && !self.has(address, state);
+                && !self.had_at(address, state);
             if !is_successor {
                 continue;
             }

@@ -4,6 +4,14 @@
 //! retained resource. The same holds for an *attachment*, such as the policy of a topic.
 //!
 //! A resource with a generated name is created anew instead. If it holds data (it is a *store*), the plan reports a loss of data.
+//!
+//! The callers use this module in three stages. First, [`Plan::names_possibly_retained`], [`Plan::new_stores`] and
+//! [`Plan::stores_from_failed_deploys`] tell what to look for in the history of the stack. Then [`retained_under`] and
+//! [`predecessors`] pick the candidates among the [`Retained`] resources that the history lists. Those that still exist become a
+//! [`RetainedInAws`], and `Plan::reuse` and `Plan::leave_behind` write them into the plan.
+//!
+//! The module is part of `rollback` because a retained resource returns in the same way as in a rollback. [`Earlier`] says
+//! whether it can.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +31,7 @@ use crate::state::{Origin, Record, ResourceState};
 use crate::template::DeletionPolicy;
 use crate::text::quoted;
 
-/// The resources that a plan reuses, by their ids.
+/// The states of retained resources, by the addresses of the plan's resources that they concern.
 pub type RetainedResources = BTreeMap<ResourceAddress, ResourceState>;
 
 /// The resources that a stack has retained, that still exist, and that concern its plan.
@@ -33,7 +41,8 @@ pub struct RetainedInAws {
     pub to_reuse: RetainedResources,
     /// The retained resources with data, whose logical ids get new, empty resources.
     pub left_behind: RetainedResources,
-    /// The resources that a failed deploy has created and retained. They are still on record, and empty.
+    /// The stores that a failed deploy has created, and that their policy has kept through its rollback. Unlike the others, they
+    /// are still in the record. The app has never used them, so they are empty.
     pub unused: RetainedResources,
 }
 
@@ -57,7 +66,7 @@ enum Name {
     Attachments(BTreeSet<ResourceIdentity>),
 }
 
-/// A resource that a stack has retained.
+/// A resource that the history of a stack lists as retained. It may have been deleted since.
 pub struct Retained<'r> {
     /// The id that it had in the stack, if the history tells.
     pub id: Option<&'r ResourceAddress>,
@@ -67,8 +76,8 @@ pub struct Retained<'r> {
 impl Plan {
     /// Returns the fixed names of the plan's new resources that have a retaining policy. An earlier deploy may have retained a
     /// resource under such a name.
-    pub fn retained_names(&self, record: &Record) -> Vec<WantedName<'_>> {
-        let mut names = self.retained_attachments(record);
+    pub fn names_possibly_retained(&self, record: &Record) -> Vec<WantedName<'_>> {
+        let mut names = self.attachments_possibly_retained(record);
 
         for step in
             self.applies.iter().filter(|step| makes_new_resource(step) && is_retained_when_it_leaves(step))
@@ -91,13 +100,15 @@ impl Plan {
         let preview = preview.to_lowercase();
 
         self.applies.iter().any(|source| {
+            // In a preview, the id ends with a backtick for a `Ref`, and with a dot if the name of an attribute follows.
             ['`', '.'].iter().any(|end| preview.contains(&format!("`{}{end}", source.id.to_lowercase())))
                 && name_property(source).is_some_and(|name| source.desired[name].is_null())
         })
     }
 
-    /// Returns the steps that create a retained attachment. Several may describe the same one, and any of them may come first.
-    fn retained_attachments(&self, record: &Record) -> Vec<WantedName<'_>> {
+    /// Returns the steps that create an attachment which an earlier deploy may have retained. Several steps may describe the
+    /// same attachment, and any of them may run first, so all are returned.
+    fn attachments_possibly_retained(&self, record: &Record) -> Vec<WantedName<'_>> {
         let creates = || self.applies.iter().filter(|step| makes_new_resource(step));
 
         let mut retained = BTreeSet::new();
@@ -131,8 +142,9 @@ impl Plan {
         steps.map(|step| (&step.id, &step.type_name)).collect()
     }
 
-    /// Returns the stores that a failed deploy has created and retained, and that the plan puts to use.
-    pub fn unused_stores(&self, record: &Record) -> RetainedResources {
+    /// Returns the empty stores that a failed deploy has left in the record, and that the app would begin to use after this
+    /// plan.
+    pub fn stores_from_failed_deploys(&self, record: &Record) -> RetainedResources {
         let mut stores = RetainedResources::new();
 
         for address in left_by_failed_deploys(record) {
@@ -155,8 +167,8 @@ impl Plan {
         })
     }
 
-    /// Notes that a logical id gets an empty resource, although the retained one still exists. `unused` is the empty one, if a failed deploy
-    /// has created it already.
+    /// Notes that a logical id gets an empty resource although the `retained` one still exists, and warns of it. `unused` is the
+    /// empty resource, if a failed deploy has created it already. It may have no step, and then gets one that changes nothing.
     pub(crate) fn leave_behind(
         &mut self,
         address: &ResourceAddress,
@@ -164,7 +176,7 @@ impl Plan {
         unused: Option<&ResourceState>,
     ) {
         if let Some(unused) = unused.filter(|_| self.step(address).is_err()) {
-            self.applies.push(note_of(&self.key, address, unused));
+            self.applies.push(note_step(&self.key, address, unused));
             self.unchanged = self.unchanged.saturating_sub(1);
         }
         let Some(step) = self.applies.iter_mut().find(|step| step.id == address) else { return };
@@ -214,6 +226,7 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
 
     let mut left = BTreeSet::new();
     for (address, state) in record.resource_states() {
+        // A resource with an arrival was moved here from another logical id or stack.
         let is_created_here =
             matches!(state.origin(), Some(Origin::Create { .. })) && state.arrival().is_none();
         if published.contains_key(address) || !is_created_here {
@@ -229,7 +242,7 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
 }
 
 /// Returns a step that changes nothing, so that the plan can say something about a resource.
-fn note_of(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> Step {
+fn note_step(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> Step {
     let stack = address.stack().record_key(key).stack.to_string();
     Step {
         identifier: Some(state.id().to_owned()),
@@ -285,6 +298,7 @@ fn makes_new_resource(step: &Step) -> bool {
     matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none()
 }
 
+/// Whether the policy of a step keeps the resource in AWS when it leaves the stack.
 pub(crate) fn is_retained_when_it_leaves(step: &Step) -> bool {
     matches!(step.policy, Some(DeletionPolicy::Retain | DeletionPolicy::RetainExceptOnCreate))
 }
@@ -305,12 +319,14 @@ pub fn is_on_record(record: &Record, retained: &ResourceState) -> bool {
 
     // Policies of different roles may have the same name, which is their physical id.
     if schema::is_expanded(retained.type_name()) {
+        // A retained resource has no address any more, so an empty one stands in.
         let parts = identity::identities(ResourceAddress::detached(), retained);
         return recorded.any(|(id, state)| !identity::identities(id, state).is_disjoint(&parts));
     }
     recorded.any(|(_, state)| state.has_same_id(retained))
 }
 
+/// Returns the property that names a resource of this type, such as `BucketName`.
 fn name_property(step: &Step) -> Option<String> {
     Some(schema::lookup(&step.type_name)?.name.as_ref()?.property.clone())
 }
@@ -358,6 +374,8 @@ pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> Re
     reusable
 }
 
+/// Finds the first retained resource whose naming `properties` equal those of the step. Returns `None` if it is known to differ
+/// in a create-only property, because an update could then not make it fit.
 fn find_by_name<'r>(
     step: &Step,
     properties: &BTreeSet<String>,

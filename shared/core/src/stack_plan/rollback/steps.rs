@@ -45,6 +45,8 @@ impl RollbackStep {
 /// Returns the steps of the rollback for these resources. [`needs`] says which ones a step waits for.
 pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddress]) -> Vec<RollbackStep> {
     let outdated = outdated_responses(before, now);
+
+    // A resource that uses a secret from an outdated response may have the same recorded properties, but another value in AWS.
     let uses_outdated =
         |state: &ResourceState| !outdated.is_empty() && !state.used_responses().is_disjoint(&outdated);
 
@@ -98,11 +100,13 @@ pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
     if before.properties() != now.properties() || before.generated_secrets() != now.generated_secrets() {
         return true;
     }
+
+    // If several entries share a physical resource, the one that has written it last has the highest rank.
     if before.rank() != now.rank() || has_failed(before, now) {
         return true;
     }
 
-    // A resource that is made of parts may have got only some of them.
+    // A resource that is made of parts may have got only some of them. Both sides get the same empty address.
     let parts = |state| identities(ResourceAddress::detached(), state);
     if is_expanded(now.type_name()) && parts(before) != parts(now) {
         return true;
@@ -129,7 +133,7 @@ pub fn needs(
     now: &Record,
 ) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
     // Deletes wait for nothing here, because the clean-up orders them.
-    let restored: Vec<&ResourceAddress> = steps
+    let restored_addresses: Vec<&ResourceAddress> = steps
         .iter()
         .filter(|step| !matches!(step, RollbackStep::Delete { .. }))
         .map(RollbackStep::logical_id)
@@ -143,19 +147,22 @@ pub fn needs(
                 needs.extend(state.depends_on().cloned());
             }
         }
-        needs.extend(restored.iter().copied().filter(|other| other.is_inside(address)).cloned());
+        needs.extend(restored_addresses.iter().copied().filter(|other| other.is_inside(address)).cloned());
         needs
     };
-    let reached: IndexMap<&ResourceAddress, _> =
-        restored.iter().map(|&address| (address, reachable([address.clone()], direct_needs))).collect();
+    let transitive_needs: IndexMap<&ResourceAddress, _> = restored_addresses
+        .iter()
+        .map(|&address| (address, reachable([address.clone()], direct_needs)))
+        .collect();
 
     let mut needs = IndexMap::new();
     for address in steps.iter().map(RollbackStep::logical_id) {
         // A half-deployed record mixes the dependencies of two templates, and so may have a cycle. Steps in a cycle do not wait
         // for each other.
-        let comes_before =
-            |other: &&ResourceAddress| reached.get(other).is_some_and(|back| !back.contains(address));
-        let earlier = reached.get(address).into_iter().flatten().filter(comes_before);
+        let comes_before = |other: &&ResourceAddress| {
+            transitive_needs.get(other).is_some_and(|needs_of_other| !needs_of_other.contains(address))
+        };
+        let earlier = transitive_needs.get(address).into_iter().flatten().filter(comes_before);
         needs.insert(address.clone(), earlier.cloned().collect());
     }
     needs

@@ -16,7 +16,10 @@ fn reused(type_name: &str, retained: &Value, wanted: &Value) -> RetainedResource
 
     let mut state = resource_state(type_name, "earlier", retained.clone(), &json!({}));
     state.set_origin(Some(Origin::Create { run: "first".to_owned(), mark: None }));
-    retained_under(&plan.retained_names(&case.record), &[Retained { id: Some(&"Old".into()), state: &state }])
+    retained_under(
+        &plan.names_possibly_retained(&case.record),
+        &[Retained { id: Some(&"Old".into()), state: &state }],
+    )
 }
 
 #[test]

@@ -3,6 +3,9 @@
 //!
 //! Before an exposed resource is deleted, cdkd has to scan the other stacks for users. All other deletes skip that scan.
 //! Resources are identified by their [`fingerprint`], which stays the same when a resource moves to another stack.
+//!
+//! [`DeletedResources`] is the set with which that scan recognizes values that name a deleted resource. Its constructors are
+//! here, because they read the steps of a plan.
 
 use std::collections::BTreeSet;
 
@@ -28,6 +31,7 @@ impl Exposure {
     pub fn from_records<'r>(records: impl IntoIterator<Item = &'r Record>) -> Self {
         let mut exposure = Self::default();
         for record in records {
+            // The origins of a record say from which resources each of its exports comes.
             exposure.is_unknown |= origins::lacks_any(record);
             exposure.fingerprints.extend(record.exposed());
 
@@ -52,7 +56,7 @@ impl Exposure {
     /// Sets [`Step::is_exposed`].
     pub fn mark<'s>(&self, steps: impl IntoIterator<Item = &'s mut Step>) {
         for step in steps {
-            let may_delete = deletes(step) || step.may_replace && !step.retains();
+            let may_delete = certainly_deletes(step) || step.may_replace && !step.retains();
             step.is_exposed = may_delete && step.before.as_ref().is_some_and(|state| self.covers(state));
         }
     }
@@ -74,14 +78,14 @@ pub(crate) fn fingerprints(record: &Record) -> impl Iterator<Item = String> {
 
 /// Whether a step is certain to delete its existing resource. A retained resource is not deleted, so values that name it stay
 /// valid.
-fn deletes(step: &Step) -> bool {
+fn certainly_deletes(step: &Step) -> bool {
     step.operation == Operation::Delete || step.operation == Operation::Replace && !step.retains()
 }
 
 impl DeletedResources {
     /// Collects the resources that the steps of a plan for this record are certain to delete.
     pub fn from_deletes<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
-        Self::from_steps(steps.into_iter().filter(|step| deletes(step)), record)
+        Self::from_steps(steps.into_iter().filter(|step| certainly_deletes(step)), record)
     }
 
     /// Collects the exposed resources that the steps are certain to delete.
@@ -134,6 +138,9 @@ impl DeletedResources {
         let address = &step.address;
         let replaced =
             Self::new(before, [address.to_owned()].into(), &[(address, fingerprint(state), state)]);
+
+        // An export is at risk if its value names the replaced resource, by its recorded origin or by its expression in the
+        // template.
         let provenances = before.origins();
         let at_risk = before.importable().into_iter().filter(|(name, value)| {
             let provenance = origins::find(provenances, ExportName::borrowed(name), value);

@@ -3,6 +3,9 @@
 //! A value of a new resource is unknown, and a value of an unchanged resource comes from the state record. In between are values
 //! that *may* change, such as the attributes of an updated resource. By default the recorded value is returned, and the use is
 //! noted, so that the planner can add a `Check` step. [`PlannedResources::with_unknown_up_to`] evaluates the worst case instead.
+//!
+//! [`ChangeLikelihood`] is ordered from the most to the least likely change: `OnUpdate`, `OnReplacement`, `Unexpected`.
+//! `pending` returns an unknown value.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -50,7 +53,7 @@ pub(crate) struct PlannedResources<'a> {
 
 impl<'a> PlannedResources<'a> {
     /// Returns the resources as they are before any step is planned.
-    pub(crate) fn nothing(record: &'a Record) -> Self {
+    pub(crate) fn without_steps(record: &'a Record) -> Self {
         Self {
             record,
             former_names: record.deploy().map(|deploy| deploy.former_names).unwrap_or_default(),
@@ -64,15 +67,15 @@ impl<'a> PlannedResources<'a> {
 
     /// Returns the resources as they will be after the steps of a plan.
     pub fn new(record: &'a Record, plan: &Plan) -> Self {
-        let this = Self::nothing(record);
+        let this = Self::without_steps(record);
         for step in &plan.applies {
-            this.note(step, plan.change_likelihoods.get(&step.id).copied());
+            this.add_step(step, plan.change_likelihoods.get(&step.id).copied());
         }
         this
     }
 
     /// Notes what a step does. `likelihood` says how likely the step's least stable input is to change.
-    pub(crate) fn note(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
+    pub(crate) fn add_step(&self, step: &Step, likelihood: Option<ChangeLikelihood>) {
         self.creations
             .borrow_mut()
             .extend(Creation::from_step(step, likelihood).map(|creation| (step.address.clone(), creation)));
@@ -146,7 +149,7 @@ impl<'a> PlannedResources<'a> {
 
 impl PlannedChange {
     /// Returns how likely even the identity of the resource is to change.
-    fn likelihood(self) -> Option<ChangeLikelihood> {
+    fn likelihood_of_new_identity(self) -> Option<ChangeLikelihood> {
         (self == Self::MayBeReplaced).then_some(ChangeLikelihood::OnReplacement)
     }
 }
@@ -162,7 +165,7 @@ impl Resources for PlannedResources<'_> {
         }
 
         let type_name = state.type_name();
-        let in_place = match self.updates.borrow().get(address) {
+        let likelihood_in_place = match self.updates.borrow().get(address) {
             Some(update) if facts(type_name).attributes.versions.contains(&"Ref") => {
                 Some(update.renewal_likelihood())
             }
@@ -170,7 +173,9 @@ impl Resources for PlannedResources<'_> {
             Some(_) if schema::is_expanded(type_name) => Some(ChangeLikelihood::Unexpected),
             _ => None,
         };
-        if self.note_use_and_check_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
+        if self.note_use_and_check_unknown(
+            likelihood_in_place.into_iter().chain(planned_change.likelihood_of_new_identity()),
+        ) {
             return pending(address, None);
         }
         reference(state)
@@ -189,26 +194,30 @@ impl Resources for PlannedResources<'_> {
                 .unwrap_or_else(|| pending(address, Some(name))));
         }
 
-        let known = attribute(address, state, name);
-        if known.is_err() {
-            let may_come =
+        let expected_value = attribute(address, state, name);
+
+        // A missing attribute is unknown instead of an error if the update may add it, or if cdkd can still read it from AWS.
+        if expected_value.is_err() {
+            let may_be_added =
                 planned_change != PlannedChange::Stays && may_come_with_update(address, state, name);
-            if may_come || can_be_read(state, name) {
+            if may_be_added || can_be_read(state, name) {
                 self.note_use(ChangeLikelihood::OnUpdate);
                 return Ok(pending(address, Some(name)));
             }
         }
 
         let outlook = self.updates.borrow().get(address).map(|update| update.attribute(state, name));
-        let (known, in_place) = match outlook {
+        let (expected_value, likelihood_in_place) = match outlook {
             Some(Outlook::Becomes(value, likelihood)) => (Ok(value), Some(likelihood)),
-            Some(Outlook::MayChange(likelihood)) => (known, Some(likelihood)),
-            Some(Outlook::Stays) | None => (known, None),
+            Some(Outlook::MayChange(likelihood)) => (expected_value, Some(likelihood)),
+            Some(Outlook::Stays) | None => (expected_value, None),
         };
-        if self.note_use_and_check_unknown(in_place.into_iter().chain(planned_change.likelihood())) {
+        if self.note_use_and_check_unknown(
+            likelihood_in_place.into_iter().chain(planned_change.likelihood_of_new_identity()),
+        ) {
             return Ok(pending(address, Some(name)));
         }
-        known
+        expected_value
     }
 }
 

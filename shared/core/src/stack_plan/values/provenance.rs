@@ -64,9 +64,10 @@ impl Tracer<'_> {
             let Ok(stored) = entry.value.stored() else { continue };
 
             let mut provenance = Provenance { value: Some(digest(&stored)), ..Provenance::default() };
-            for (source, value) in self.sources_of(|known| self.tree.output_value(path, &entry.output, known))
+            for (source, value) in
+                self.sources_of(|value_sources| self.tree.output_value(path, &entry.output, value_sources))
             {
-                self.add(&source, &value, &mut provenance);
+                self.add_to_provenance(&source, &value, &mut provenance);
             }
             origins.insert(name.clone(), vec![provenance]);
         }
@@ -75,14 +76,14 @@ impl Tracer<'_> {
 
     /// Returns the resources and imports on which the result of an expression depends, with their values.
     fn sources_of(self, evaluate: impl Fn(ValueSources<'_>) -> Result<Node>) -> Vec<(ValueOrigin, Value)> {
-        let (mut sources, result) = self.watch(None, &evaluate);
+        let (mut sources, result) = self.evaluate_watching(None, &evaluate);
 
         // A nested stack evaluates all of its parameters, even those that the expression does not use. So a source is kept only
         // if hiding it changes the result.
         let has_nested_stacks = self.tree.stacks().nth(1).is_some();
         if has_nested_stacks {
             sources.retain(|(source, _)| {
-                let (_, result_without_source) = self.watch(Some(source), &evaluate);
+                let (_, result_without_source) = self.evaluate_watching(Some(source), &evaluate);
                 result_without_source != result
             });
         }
@@ -91,22 +92,28 @@ impl Tracer<'_> {
 
     /// Adds the source of `value` to a provenance. If an attribute repeats an input of its resource, the source of that input is
     /// added too.
-    fn add(self, source: &ValueOrigin, value: &Value, provenance: &mut Provenance) {
+    fn add_to_provenance(self, source: &ValueOrigin, value: &Value, provenance: &mut Provenance) {
         match source {
             ValueOrigin::Import(_) if !Safeguard::TraceImports.is_on() => {}
+
+            // An import passes on the resources that its producer has recorded for the export.
             ValueOrigin::Import(export) => {
-                let passed = self.imports.provenance(export).unwrap_or_else(|| Provenance::unknown(None));
-                provenance.is_partial |= passed.is_partial;
-                provenance.resources.extend(passed.resources);
+                let imported_provenance =
+                    self.imports.provenance(export).unwrap_or_else(|| Provenance::unknown(None));
+                provenance.is_partial |= imported_provenance.is_partial;
+                provenance.resources.extend(imported_provenance.resources);
             }
             ValueOrigin::Resource(id) => {
                 let Some(state) = self.record.view(id) else { return };
+
+                // The list has the stacks through which the value has come. It is empty for a resource of this stack.
                 provenance.resources.insert(fingerprint(state), Vec::new());
 
                 // The recursion ends, because resources do not depend on each other in a cycle.
-                let (used, _) = self.watch(None, |known| self.tree.properties(id, known));
+                let (used, _) =
+                    self.evaluate_watching(None, |value_sources| self.tree.properties(id, value_sources));
                 for (source, given) in used.iter().filter(|(_, given)| repeats_input(state, value, given)) {
-                    self.add(source, given, provenance);
+                    self.add_to_provenance(source, given, provenance);
                 }
             }
         }
@@ -114,7 +121,7 @@ impl Tracer<'_> {
 
     /// Runs `evaluate`, with the `hidden` source as unknown. Returns the sources that were used with their values, and the
     /// result.
-    fn watch(
+    fn evaluate_watching(
         self,
         hidden: Option<&ValueOrigin>,
         evaluate: impl FnOnce(ValueSources<'_>) -> Result<Node>,
@@ -150,7 +157,7 @@ struct Watcher<'w> {
 
 impl Watcher<'_> {
     /// Notes the use of a source, and returns the value that the expression gets for it.
-    fn pass(&self, source: ValueOrigin, value: Node) -> Node {
+    fn note_and_pass(&self, source: ValueOrigin, value: Node) -> Node {
         if self.hidden == Some(&source) {
             return pending(ResourceAddress::detached(), None);
         }
@@ -165,18 +172,21 @@ impl Watcher<'_> {
 
 impl Resources for Watcher<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
-        self.pass(ValueOrigin::Resource(address.to_owned()), Recorded(self.tracer.record).reference(address))
+        self.note_and_pass(
+            ValueOrigin::Resource(address.to_owned()),
+            Recorded(self.tracer.record).reference(address),
+        )
     }
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         let value = Recorded(self.tracer.record).attribute(address, name)?;
-        Ok(self.pass(ValueOrigin::Resource(address.to_owned()), value))
+        Ok(self.note_and_pass(ValueOrigin::Resource(address.to_owned()), value))
     }
 }
 
 impl Imports for Watcher<'_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
-        Ok(self.pass(ValueOrigin::Import(export.to_owned()), self.tracer.imports.import(export)?))
+        Ok(self.note_and_pass(ValueOrigin::Import(export.to_owned()), self.tracer.imports.import(export)?))
     }
 
     fn output(&self, read: &OutputRead) -> Result<Node> {

@@ -58,6 +58,8 @@ pub(crate) fn pending(address: &ResourceAddress, attribute: Option<&str>) -> Nod
 /// already, unless the command line tool has another form of it.
 pub(crate) fn reference(state: &ResourceState) -> Node {
     let type_name = state.type_name();
+
+    // For a resource that cdkd deploys in parts, such as a policy on several roles, the recorded id is the `Ref`.
     if schema::is_expanded(type_name) {
         return Node::text(state.id());
     }
@@ -119,12 +121,15 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     if let Some(returned) = returned
         && sent != Some(returned)
     {
+        // A masked value has to be fetched again later. For a custom resource it is identified by the token of the call that
+        // returned it, and otherwise by the resource's identifier.
         let answered = state.cdkd_metadata().answered.as_str().unwrap_or_default();
         let identifier =
             if is_custom { answered } else { state.cloud_control_id().unwrap_or(PhysicalId::unknown()) };
         return Ok(returned_value_to_node(returned, type_name, identifier, name));
     }
     if let Some(sent) = sent {
+        // `lift_part` parses the references to secrets, with the record's notes on which parts of a text are secret.
         return Ok(placeholders::lift_part(sent, state.cdkd_metadata().texts.as_ref()));
     }
 
@@ -136,6 +141,7 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     Err(missing_attribute(address, state, name))
 }
 
+/// Returns the error for an `Fn::GetAtt` of an attribute that is not recorded. A later hint replaces an earlier one.
 fn missing_attribute(address: &ResourceAddress, state: &ResourceState, name: &str) -> Error {
     let type_name = state.type_name();
     let is_custom = schema::is_custom(type_name);

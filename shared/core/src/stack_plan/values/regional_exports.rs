@@ -25,7 +25,9 @@ pub fn published(step: &Step) -> impl Iterator<Item = (&String, &Value)> {
 struct KeptExport<'p> {
     writer: &'p Step,
     name: &'p str,
+    /// The value that the other region has.
     value: &'p Value,
+    /// The value that the template has now.
     wanted: &'p Value,
 }
 
@@ -51,6 +53,8 @@ fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
 /// Returns `StackHasActiveImportsError`.
 pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result<()> {
     let mut exports = kept_exports(plan);
+
+    // Only an export whose value changes, or whose writer depends on this step, can come from the step's resource.
     exports.retain(|export| export.wanted != export.value || export.writer.needs.contains(&step.id));
     if exports.is_empty() || step.retains() {
         return Ok(());
@@ -70,8 +74,8 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
         .detail("logicalId", step.address.as_str()))
 }
 
-/// Returns an error for each such resource that the plan is certain to delete. Possible replacements are checked during the
-/// deploy.
+/// Returns the error of `check_removal` for each resource that the plan is certain to delete. Possible replacements are checked
+/// during the deploy.
 pub fn refusals(plan: &Plan, record: &Record) -> Vec<Error> {
     if kept_exports(plan).is_empty() {
         return Vec::new();

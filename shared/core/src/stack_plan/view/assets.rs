@@ -39,6 +39,8 @@ pub(crate) fn new_assets(plan: &StackView) -> usize {
     if plan.resources.iter().any(|resource| resource.repoints) {
         return plan.assets;
     }
+
+    // Not every hash is an asset, so the count is capped at the number of assets that the stack has.
     new_hashes(plan).len().saturating_sub(plan.reused_assets.unwrap_or(0)).min(plan.assets)
 }
 

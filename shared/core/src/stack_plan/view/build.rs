@@ -64,7 +64,7 @@ pub struct ViewContext {
     pub assets: usize,
     /// The construct paths by the ids of the resources.
     pub paths: BTreeMap<ResourceAddress, String>,
-    /// The names of the resources that the stacks of the run have on record.
+    /// The construct paths of the recorded resources of the run's stacks, by physical id and ARN.
     pub known: Rc<KnownResources>,
     /// By id, the properties of the resources that use values which may change during the deploy, with these values as unknown.
     pub at_worst: BTreeMap<ResourceAddress, Value>,
@@ -81,7 +81,7 @@ pub struct ViewContext {
     pub ambiguous: Vec<AmbiguousMove>,
     /// The stage of the stack, if the user has not selected any stack of that stage.
     pub unnamed_stage: Option<String>,
-    /// Whether the stack is in the run only because it imports from others of it.
+    /// Whether the stack is in the run only because it imports from another stack of the run.
     pub follows: bool,
     /// The stacks outside of the run that read an output which the plan affects.
     pub readers: Vec<Reader>,
@@ -255,6 +255,7 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
     }
 }
 
+/// Returns the differences between the recorded properties `before` and the desired ones of a step.
 fn changed_properties(step: &Step, before: &Value) -> Vec<Difference> {
     let mut changes = differences_as(ValueType::for_resource(&step.type_name), before, &step.desired);
     // If a secret now comes from another resource, its stored form is still the same. Only `why`

@@ -30,11 +30,13 @@ impl HandlerValues {
     /// Adds the custom resources of a stack. `paths` has the construct path of each resource.
     pub fn add(&mut self, record: &Record, paths: &BTreeMap<ResourceAddress, String>) {
         for (id, state) in record.resource_states().chain(record.pending_resources()) {
+            // A `CfnJson` only returns the JSON that the template has given it.
             if !schema::is_custom(state.type_name()) || state.type_name() == CFN_JSON {
                 continue;
             }
             let path = paths.get(id).map_or(id.as_str(), String::as_str);
 
+            // `edit_texts` only serves to visit each text of a copy, with its `Fn::GetAtt` name. `""` is the name of the root.
             edit_texts("", &mut Value::from(state.attributes()), &mut |name, text| {
                 self.add_value(record, state, &format!("{path}.{name}"), text);
             });
@@ -84,6 +86,7 @@ fn generated_parts(value: &str) -> Vec<&str> {
     parts.filter(|part| looks_generated(part)).chain([value]).collect()
 }
 
+/// Whether a text is long and does not look like an ordinary setting. It is judged without the name of a field.
 fn looks_generated(text: &str) -> bool {
     const SHORTEST: usize = 12;
 

@@ -1,8 +1,8 @@
 //! Replaces the ids and ARNs of the app's own resources with construct paths, so that a plan shows `${Data/Files.Arn}` instead of
 //! a generated ARN.
 //!
-//! This takes two steps. The engine lists the identifiers that occur in a view ([`Identifiers::list_in`]), and leaves the exact
-//! values in its JSON. The renderer reads that list ([`Identifiers::listed_in`]) and replaces them.
+//! This takes two steps. The engine lists the identifiers that occur in a view ([`Identifiers::write_list`]), and leaves the exact
+//! values in its JSON. The renderer reads that list ([`Identifiers::from_view`]) and replaces them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -51,6 +51,7 @@ pub(crate) struct Identifiers(BTreeMap<String, Option<String>>);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Braces {
     Always,
+    /// Everywhere except at the start of a text.
     NotAtStart,
 }
 
@@ -95,11 +96,11 @@ impl Identifiers {
 
     /// Lists in a view the identifiers that its values have. Call it after [`mask_secrets`](super::mask_secrets), so that the list
     /// has no text which the values hide.
-    pub(crate) fn list_in(&self, view: &mut StackView) {
+    pub(crate) fn write_list(&self, view: &mut StackView) {
         let mut constructs = BTreeMap::new();
         for value in view.values_mut() {
             for text in texts_in(value) {
-                for (range, construct) in self.find(text) {
+                for (range, construct) in self.find_in_text(text) {
                     constructs.insert(text.get(range).unwrap_or_default().to_owned(), construct.to_owned());
                 }
             }
@@ -129,7 +130,7 @@ impl Identifiers {
 
         let mut dangling = Vec::new();
         for text in properties.filter_map(|property| property.after.as_ref()).flat_map(texts_in) {
-            for (range, construct) in self.find(text) {
+            for (range, construct) in self.find_in_text(text) {
                 let belongs_to =
                     |path: &&str| construct == *path || construct.starts_with(&format!("{path}."));
                 if removed_paths.iter().any(belongs_to) {
@@ -140,8 +141,8 @@ impl Identifiers {
         dangling
     }
 
-    /// Reads the list that [`Self::list_in`] has written into a view.
-    pub(crate) fn listed_in(view: &StackView) -> Self {
+    /// Reads the list that [`Self::write_list`] has written into a view.
+    pub(crate) fn from_view(view: &StackView) -> Self {
         let listed = view.identifiers.iter();
         Self(listed.map(|named| (named.value.clone(), Some(named.construct.clone()))).collect())
     }
@@ -158,7 +159,9 @@ impl Identifiers {
 
     fn replaced(&self, text: &str, braces: Braces) -> String {
         let mut replaced = text.to_owned();
-        for (range, construct) in self.find(text).into_iter().rev() {
+
+        // Replace from the end, so that the earlier ranges stay valid.
+        for (range, construct) in self.find_in_text(text).into_iter().rev() {
             if braces == Braces::NotAtStart && range.start == 0 {
                 replaced.replace_range(range, construct);
             } else {
@@ -170,7 +173,7 @@ impl Identifiers {
 
     /// Returns the ranges of the identifiers in a text, with their constructs. Only whole words match, and the longest match
     /// wins.
-    fn find(&self, text: &str) -> Vec<(Range<usize>, &str)> {
+    fn find_in_text(&self, text: &str) -> Vec<(Range<usize>, &str)> {
         if self.0.is_empty() {
             return Vec::new();
         }
@@ -188,6 +191,7 @@ impl Identifiers {
         }
         ends.push(text.len());
 
+        // From each word that no match covers yet, try the longest run of words first.
         let mut matches: Vec<(Range<usize>, &str)> = Vec::new();
         for (word, start) in starts.into_iter().enumerate() {
             if matches.last().is_some_and(|(earlier, _)| start < earlier.end) {
@@ -284,7 +288,7 @@ mod tests {
         let lookalike = json!({ "properties": [{ "before": "data-files-x1y2", "after": "${Data/Files}" }] });
         for resources in [json!([replaced, keeps_old_name]), json!([lookalike])] {
             let mut view: StackView = from_json(&json!({ "resources": resources }));
-            identifiers().list_in(&mut view);
+            identifiers().write_list(&mut view);
             assert_eq!(view.identifiers, []);
         }
     }
@@ -293,7 +297,7 @@ mod tests {
     fn a_view_lists_only_what_its_values_show() {
         let mut view: StackView =
             from_json(&json!({ "outputs": [{ "name": "A", "before": "***", "after": "data-files-x1y2" }] }));
-        identifiers().list_in(&mut view);
+        identifiers().write_list(&mut view);
         assert_eq!(
             json!(view.identifiers),
             json!([{ "value": "data-files-x1y2", "construct": "Data/Files" }])

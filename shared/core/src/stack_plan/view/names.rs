@@ -34,6 +34,8 @@ impl KnownResources {
             if facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name()) {
                 continue;
             }
+
+            // If another resource has the same name with another path, `take_if` empties the entry.
             for name in state.arn().into_iter().chain([state.id().as_str()]) {
                 self.0
                     .entry(name.to_owned())
@@ -109,6 +111,8 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
         permission.path = paths.get(permission.id.as_str()).cloned();
         permission.who_paths = known.paths_of_holders(&permission.who);
         permission.on_paths = known.paths_of_holders(&permission.on);
+
+        // The new part of a permission is shown with construct paths. `what` keeps the exact values.
         let mut gained = permission.new_part().clone();
         each_text(vec![&mut gained], &|text| known.with_construct_path(text));
         if gained != permission.what {
@@ -143,6 +147,8 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
 /// Fills in the imported values that an earlier stack of the run has yet to publish, with the planned value of that output.
 /// `views` are in the order of the run.
 pub(crate) fn name_imports(views: &mut [StackView]) {
+    // The planned values of the outputs so far. The key is the reason that an unknown import of the output has, as `later_value`
+    // words it.
     let mut published = BTreeMap::<String, String>::new();
     for view in views {
         // An import may turn out to be a secret. Its earlier value then has to be masked.
@@ -164,6 +170,7 @@ pub(crate) fn name_imports(views: &mut [StackView]) {
     }
 }
 
+/// Replaces each unknown part in the values of a view for whose reason `words` returns a text.
 fn replace_unknown(view: &mut StackView, words: &dyn Fn(&Reason) -> Option<String>) {
     each_text(view.values_mut(), &|text| Some(Preview::parse(text).replace(words)));
 }

@@ -34,6 +34,7 @@ pub(crate) fn shortened(before: &str, after: &str) -> [String; 2] {
     let old = words(before);
     let new = words(after);
 
+    // Cut off the words that both texts begin and end with, so that only the middle needs a diff.
     let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
     let (head, old) = old.split_at(start);
     let (_, new) = new.split_at(start);

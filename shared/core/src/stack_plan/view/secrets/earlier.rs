@@ -33,6 +33,7 @@ impl fmt::Debug for Plaintexts {
 }
 
 impl Plaintexts {
+    /// Adds a text, unless it is too short, a boolean, or has a secret itself.
     fn add(&mut self, text: &str) {
         if text.chars().count() < SHORTEST_VALUE || ["true", "false"].contains(&text) || has_secret(text) {
             return;
@@ -81,7 +82,7 @@ impl Plaintexts {
 #[derive(Default)]
 pub(super) struct EarlierSecrets {
     /// The values to mask in the earlier state of that resource or stack only. They may have any length.
-    here: BTreeSet<String>,
+    local: BTreeSet<String>,
     /// The values that are distinctive enough to be masked in all plans.
     pub everywhere: Plaintexts,
 }
@@ -93,11 +94,11 @@ impl EarlierSecrets {
             return;
         }
         let mut comparison = Comparison { found: self, removed: Vec::new(), has_new_secret: false };
-        comparison.values(before, after);
+        comparison.compare_values(before, after);
         // A value that is removed in one property may be the secret that is new in another one.
         if comparison.has_new_secret {
             for value in comparison.removed {
-                self.here.extend(possible_secrets(&value));
+                self.local.extend(possible_secrets(&value));
             }
         }
     }
@@ -125,7 +126,7 @@ impl EarlierSecrets {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.here.is_empty()
+        self.local.is_empty()
     }
 
     /// Masks a value from before the plan.
@@ -134,7 +135,7 @@ impl EarlierSecrets {
             return;
         }
         each_scalar(before, &mut |scalar| {
-            if text_of(scalar).is_some_and(|text| self.here.contains(&text)) {
+            if text_of(scalar).is_some_and(|text| self.local.contains(&text)) {
                 *scalar = MASK.into();
             }
         });
@@ -143,7 +144,7 @@ impl EarlierSecrets {
     /// Adds a whole value.
     fn add(&mut self, text: String) {
         self.everywhere.add(&text);
-        self.here.insert(text);
+        self.local.insert(text);
     }
 }
 
@@ -157,33 +158,33 @@ struct Comparison<'f> {
 }
 
 impl Comparison<'_> {
-    fn values(&mut self, before: &Value, after: &Value) {
+    fn compare_values(&mut self, before: &Value, after: &Value) {
         match (before, after) {
             _ if strictly_equal(before, after) => {}
-            (Value::Object(before), Value::Object(after)) => self.objects(before, after),
-            (Value::Array(before), Value::Array(after)) => self.lists(before, after),
-            (Value::String(before), Value::String(after)) => self.texts(before, after),
-            _ if contains_secret(after) => self.other_forms(before, after),
+            (Value::Object(before), Value::Object(after)) => self.compare_objects(before, after),
+            (Value::Array(before), Value::Array(after)) => self.compare_lists(before, after),
+            (Value::String(before), Value::String(after)) => self.compare_texts(before, after),
+            _ if contains_secret(after) => self.compare_other_forms(before, after),
             _ => {}
         }
     }
 
-    fn objects(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
+    fn compare_objects(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
         let added = after.iter().filter(|(key, _)| !before.contains_key(*key)).map(|(_, value)| value);
         let new_secrets: Vec<&Value> = added.filter(|value| contains_secret(value)).collect();
         self.has_new_secret |= !new_secrets.is_empty();
 
         for (key, old) in before {
             match after.get(key) {
-                Some(new) => self.values(old, new),
+                Some(new) => self.compare_values(old, new),
                 None if new_secrets.is_empty() => self.removed.push(old.clone()),
-                None => self.renamed(old, &new_secrets),
+                None => self.compare_renamed(old, &new_secrets),
             }
         }
     }
 
     /// Pairs the items that are equal or have the same name. Each other item may have become any of the new ones with a secret.
-    fn lists(&mut self, before: &[Value], after: &[Value]) {
+    fn compare_lists(&mut self, before: &[Value], after: &[Value]) {
         let mut old: Vec<&Value> = before.iter().collect();
         let mut new: Vec<&Value> = after.iter().collect();
 
@@ -191,11 +192,12 @@ impl Comparison<'_> {
         for is_pair in [strictly_equal, have_same_name] {
             old.retain(|item| {
                 let Some(position) = new.iter().position(|other| is_pair(item, other)) else { return true };
-                self.values(item, new.remove(position));
+                self.compare_values(item, new.remove(position));
                 false
             });
         }
 
+        // Only unpaired items are left. If the list has shrunk and has no new secret, the old ones count as removed.
         if !new.iter().any(|item| contains_secret(item)) && old.len() > new.len() {
             self.removed.extend(old.iter().map(|item| (*item).clone()));
         }
@@ -203,12 +205,12 @@ impl Comparison<'_> {
         self.has_new_secret |= new.len() > old.len();
         for item in old {
             for candidate in &new {
-                self.values(item, candidate);
+                self.compare_values(item, candidate);
             }
         }
     }
 
-    fn texts(&mut self, before: &str, after: &str) {
+    fn compare_texts(&mut self, before: &str, after: &str) {
         let old = Pieces::split(before);
         let new = Pieces::split(after);
         // No plain text has become a secret if only the text around the same secrets changes, or if secrets only replace other
@@ -221,9 +223,10 @@ impl Comparison<'_> {
         if let Some(old) = as_document(before)
             && let Some(new) = as_document(after)
         {
-            return self.values(&old, &new);
+            return self.compare_values(&old, &new);
         }
 
+        // The text around the secrets is the same, so the secrets replace exactly what stood in their places.
         if let Some(gaps) = new.gaps_in(before) {
             for gap in gaps {
                 self.found.everywhere.add(gap);
@@ -239,24 +242,24 @@ impl Comparison<'_> {
     }
 
     /// Compares values of different forms, such as a number and a reference, or an object and its JSON as text.
-    fn other_forms(&mut self, before: &Value, after: &Value) {
+    fn compare_other_forms(&mut self, before: &Value, after: &Value) {
         for text in scalars(before).iter().filter(|text| !Pieces::split(text).is_only_secrets()) {
             self.found.add(text.clone());
         }
         if let Some(document) = before.as_str().and_then(as_document) {
-            self.values(&document, after);
+            self.compare_values(&document, after);
         }
     }
 
     /// Compares a field that is gone with the new fields that have secrets, because it may have been renamed.
-    fn renamed(&mut self, old: &Value, candidates: &[&Value]) {
+    fn compare_renamed(&mut self, old: &Value, candidates: &[&Value]) {
         let texts = possible_secrets(old);
         if texts.is_empty() {
             return;
         }
-        self.found.here.extend(texts);
+        self.found.local.extend(texts);
         for candidate in candidates {
-            self.values(old, candidate);
+            self.compare_values(old, candidate);
         }
     }
 }

@@ -28,7 +28,8 @@ pub(super) fn now_fetched<'v>(before: &'v Value, after: &Value) -> Vec<&'v Value
     plain.into_iter().map(|variable| variable.value).collect()
 }
 
-/// Returns the named items of all lists in the value of a property.
+/// Returns the items with a `Name` in all lists within a value. `property` is the name of the member that has this value, and is
+/// empty for the root and for a list item.
 fn variables<'v>(value: &'v Value, property: &str) -> Vec<Variable<'v>> {
     let mut found = Vec::new();
     for (name, field) in value.as_object().into_iter().flatten() {

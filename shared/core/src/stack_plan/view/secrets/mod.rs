@@ -3,6 +3,9 @@
 //! If a template had a password in plain text, the state record has it too. The plan that replaces it with a dynamic reference
 //! would show it as the old value, for example in the comment on a pull request. `earlier` finds such values, and this file masks
 //! them: first in the view of their own stack (`mask_view`), and then in all views of the run ([`mask_secrets`]).
+//!
+//! An `EarlierSecrets` has the values to mask in one resource or stack. The distinctive ones among them are [`Plaintexts`],
+//! which are masked in the whole run.
 
 mod earlier;
 mod fetched;
@@ -45,6 +48,8 @@ pub(crate) fn mask_restored_secrets(view: &mut StackView, plan: &Plan) {
     for step in &plan.applies {
         let Some(state) = &step.before else { continue };
         let mut secrets = EarlierSecrets::default();
+
+        // The arguments are swapped on purpose: here the desired value is the plain one, and the recorded value is the secret.
         secrets.compare(&step.desired, state.properties());
         view.plaintexts.extend(&secrets.everywhere);
     }
@@ -74,7 +79,8 @@ pub(crate) fn mask_values<'v>(steps: &[Step], values: impl Iterator<Item = &'v m
     }
 }
 
-/// Masks the steps of all stacks of a run, and returns what has to be masked elsewhere.
+/// Masks the earlier secrets in the steps of all stacks of a run. Returns the plaintexts that the caller has to mask elsewhere
+/// too.
 pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     let mut plaintexts = Plaintexts::default();
     let with_secrets = steps.iter().filter(|step| contains_secret(&step.desired));
@@ -96,7 +102,7 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
             }
         }
         if !secrets.is_empty() {
-            change_state(step, &|value| secrets.mask(value));
+            edit_state_before(step, &|value| secrets.mask(value));
         }
     }
     if plaintexts.is_empty() {
@@ -104,7 +110,7 @@ pub(crate) fn mask_steps(steps: &mut [&mut Step]) -> Plaintexts {
     }
 
     for step in steps {
-        change_state(step, &|value| plaintexts.mask(value));
+        edit_state_before(step, &|value| plaintexts.mask(value));
         plaintexts.mask(&mut step.desired);
         if let Some(identifier) = &mut step.identifier {
             let mut text = identifier.to_string();
@@ -130,12 +136,16 @@ pub(super) fn mask_view(view: &mut StackView, plan: &Plan) {
     mask_everywhere(view, &plaintexts);
 }
 
-/// Masks the earlier values of the properties and outputs whose imports have turned out to be secrets. `unnamed` is the same view
+/// Masks the earlier values of the properties and outputs whose imports have turned out to be secrets. `before_naming` is the same view
 /// before `name_imports` has filled in the imports.
-pub(super) fn mask_imported(view: &mut StackView, unnamed: &StackView) {
-    for (resource, unnamed) in view.resources.iter_mut().zip(&unnamed.resources) {
+pub(super) fn mask_imported(view: &mut StackView, before_naming: &StackView) {
+    for (resource, resource_before_naming) in view.resources.iter_mut().zip(&before_naming.resources) {
         let mut secrets = EarlierSecrets::default();
-        let named = resource.properties.iter().zip(&unnamed.properties).filter(|(now, then)| now != then);
+        let named = resource
+            .properties
+            .iter()
+            .zip(&resource_before_naming.properties)
+            .filter(|(now, then)| now != then);
         for (difference, _) in named {
             if let Difference { before: Some(before), after: Some(after), .. } = difference {
                 secrets.compare(before, after);
@@ -164,7 +174,7 @@ fn earlier_secrets_in_step(step: &Step) -> EarlierSecrets {
 }
 
 /// Changes the values in the resource state from before a step.
-fn change_state(step: &mut Step, change: &dyn Fn(&mut Value)) {
+fn edit_state_before(step: &mut Step, change: &dyn Fn(&mut Value)) {
     let Some(state) = &step.before else { return };
     let mut document = state.to_value();
     let fields = document.as_object_mut().into_iter().flatten();
@@ -208,7 +218,7 @@ fn mask_resource(view: &mut StackView, id: &str, secrets: &EarlierSecrets) {
 fn mask_settings(view: &mut StackView) {
     for prefix in SETTINGS_WITH_VALUES {
         let has_prefix = |setting: &Difference| setting.path.starts_with(prefix);
-        let mut sides = Sides::default();
+        let mut sides = BeforeAndAfter::default();
         for setting in view.settings.iter().filter(|setting| has_prefix(setting)) {
             // Each item of a list has a difference of its own. They are compared together, because they may have been reordered.
             let list = setting.path.rsplit_once('.').filter(|(_, index)| index.parse::<usize>().is_ok());
@@ -222,7 +232,7 @@ fn mask_settings(view: &mut StackView) {
 }
 
 fn mask_outputs(view: &mut StackView) {
-    let mut sides = Sides::default();
+    let mut sides = BeforeAndAfter::default();
     for output in view.published() {
         sides.add(&output.name, output.before.as_ref(), output.after.as_ref());
     }
@@ -249,12 +259,12 @@ fn mask_everywhere(view: &mut StackView, plaintexts: &Plaintexts) {
 
 /// Named values before and after a plan, which are compared together because a name may have changed.
 #[derive(Default)]
-struct Sides {
+struct BeforeAndAfter {
     before: Map<String, Value>,
     after: Map<String, Value>,
 }
 
-impl Sides {
+impl BeforeAndAfter {
     fn add(&mut self, name: &str, before: Option<&Value>, after: Option<&Value>) {
         for (side, value) in [(&mut self.before, before), (&mut self.after, after)] {
             if let Some(value) = value
