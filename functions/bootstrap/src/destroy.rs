@@ -65,7 +65,7 @@ pub(crate) async fn destroy(payload: &Payload, invocation: &Invocation, region: 
         if created_by_cdkd.repository {
             to_delete.push(format!("the repository {} with its images", storage.repository));
         }
-        to_delete.push(format!("the setting that makes deploys in {region} use that storage"));
+        to_delete.push(format!("the marker that switches asset storage on for {region}"));
     }
 
     let kept =

@@ -195,8 +195,8 @@ async fn mark_and_delete(
                 ),
             )
             .hint(
-                "no action is needed: the next garbage collection marks the remaining assets again, and \
-                 they are deleted a day later",
+                "no action is needed: the next garbage collection finds the remaining assets again, and \
+                 one that runs at least a day after that deletes them",
             )
         })??);
     }
@@ -243,11 +243,14 @@ async fn write_report(
     let message = if payload.dry_run {
         let due = several(due, "asset");
         format!(
-            "Nothing was changed. Without the dry run, this would delete {due} now. Marked for deletion after a day \
-             without use: {marked}."
+            "Nothing was changed. Without the dry run, this would delete {due} now. Unused assets that \
+             a later garbage collection deletes, once they have been unused for a day: {marked}."
         )
     } else if done {
-        format!("Deleted {deleted}. Marked for deletion after a day without use: {marked}.")
+        format!(
+            "Deleted {deleted}. Unused assets that a later garbage collection deletes, once they have been \
+         unused for a day: {marked}."
+        )
     } else {
         format!("Deleted {deleted}, with {due} left: invoke the function again with the same payload.")
     };

@@ -99,10 +99,11 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
 
         if accepts_drift && stack.busy {
             let message = format!(
-                "the drift of {key} could not be accepted, because the stack is locked by another run"
+                "the drift of {key} could not be accepted, because another cdkd command is working on \
+                 the stack and has locked it"
             );
             let error = Error::new(Code::StackLocked, message)
-                .hint("run this command again when the other run has finished");
+                .hint("run this command again when the other command has finished");
             stack.error = Some((&error).into());
         }
 

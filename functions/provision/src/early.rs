@@ -213,8 +213,8 @@ impl Rollback {
 
         if self.is_needed {
             let message = format!(
-                "{} was not rolled back after the deploy failed. A stack that depends on it could not delete the resources that it \
-                 had just created, and these may still use this stack",
+                "{} was not rolled back after the deploy failed, because its resources may still be in \
+                 use: a stack that depends on them could not delete its own new resources",
                 stack.key()
             );
             let reason = Error::new(Code::StackHasActiveImportsError, message)

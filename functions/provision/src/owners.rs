@@ -18,8 +18,13 @@ pub(crate) async fn claim(session: &Session, identity: &ResourceIdentity) -> Res
     let key = own_claim.key(identity);
     let take_if_free = async |existing: Option<&[u8]>| {
         if let Some(existing) = existing {
-            let existing: Claim = format::read(existing)
-                .map_err(|error| error.into_error(&format!("`{key}`"), "delete it from the runs bucket"))?;
+            let existing: Claim = format::read(existing).map_err(|error| {
+                error.into_error(
+                    &format!("`{key}`"),
+                    "delete that file from cdkd's S3 bucket for working files (the runs bucket), and deploy \
+                 again",
+                )
+            })?;
             let lock = aws.store.get(&settings.state_bucket, &existing.stack.lock(&settings.prefix)).await?;
             let lock = lock.map(|lock| Lock::parse(&lock.body, &existing.stack)).transpose()?;
             if existing.excludes(&own_claim, lock.as_ref().and_then(Lock::execution)) {

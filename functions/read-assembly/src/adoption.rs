@@ -174,8 +174,9 @@ impl Adoption {
         self.warnings.extend(policy_warnings(key, stack, &adopted));
         if adopted.keeps_id {
             self.warnings.push(format!(
-                "resources of {key} use `AWS::StackId`, so the adoption leaves a small stack with that id in CloudFormation (a \
-                 proxy stack). Do not delete it, or the resources cannot return to CloudFormation with that id"
+                "resources of {key} use `AWS::StackId`, so the adoption leaves a small stack with that \
+                 id in CloudFormation (a proxy stack). Do not delete that stack: it is needed to keep \
+                 the id if you ever return the resources to CloudFormation"
             ));
         }
         self.stacks.insert(key.clone(), adopted);
@@ -195,8 +196,9 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
 
     if stack.has_frozen_resources() {
         warnings.push(format!(
-            "the stack policy of {key} denies `Update:Modify` for some resources, which cdkd does not enforce: after the adoption, a \
-             deploy can change these resources in place"
+            "the stack policy of {key} denies `Update:Modify` for some resources, which cdkd does not \
+             enforce: after the adoption, a deploy can change these resources in place. Check the plan \
+             of each deploy for changes to them"
         ));
     }
     warnings
@@ -255,8 +257,8 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
             "{key} cannot be adopted: both cdkd and CloudFormation have a separate stack of that name"
         );
         return Err(Error::new(Code::CannotAdopt, message).hint(
-            "decide which of the two you need, and delete the other; check first \
-            that they share no resources",
+            "decide which of the two you need, and delete the other. Check first that they share no \
+             resources, because deleting a stack deletes its resources",
         ));
     }
 

@@ -182,7 +182,8 @@ fn notices_of_non_expiring(
     for (key, record) in records {
         if record.as_ref().is_some_and(is_permanent) {
             notices.push(format!(
-                "{key} does not expire: it already exists, and only the deploy that creates a stack can give it an expiry date"
+                "{key} does not expire: it already exists, and only the deploy that creates a stack can \
+                 give it an expiry date. Destroy the stack yourself when you no longer need it"
             ));
         } else if is_dependency(key) && record.as_ref().and_then(Record::expiry).is_none() {
             notices.push(format!(

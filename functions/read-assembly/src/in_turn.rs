@@ -56,12 +56,12 @@ impl EarlierSelection {
         match intended {
             Some(intended) if intended.point != *current_point => {
                 let message = format!(
-                    "nothing was rolled back, because the newer run `{}` deployed while this rollback \
-                    was waiting",
+                    "nothing was rolled back, because the newer deploy `{}` ran while this rollback was \
+                     waiting for its turn",
                     current_point.run
                 );
                 let hint = format!(
-                    "to undo the newer run too, repeat the rollback and add `--to {}`",
+                    "to undo the newer deploy too, repeat the rollback and add `--to {}`",
                     intended.point.name()
                 );
                 Err(Error::new(Code::PlanOutdated, message).hint(hint))

@@ -82,8 +82,9 @@ pub(crate) async fn expand(
     // Warn where the templates were made from something that this very deploy may change.
     for stack in selection.stacks.iter().filter(|stack| expanded.producers.contains(&stack.key())) {
         selection.warnings.push(format!(
-            "the `TemplateURL` of a nested stack uses an output of `{}`. cdkd reads nested templates first, so it used the value \
-             from before this deploy. If this deploy changes the output, deploy once more",
+            "the `TemplateURL` of a nested stack uses an output of `{}`. cdkd reads nested templates \
+             first, so it used the value from before this deploy. If this deploy changes the output, \
+             deploy once more; otherwise no action is needed",
             stack.name
         ));
     }
@@ -93,10 +94,11 @@ pub(crate) async fn expand(
             for name in stack.provided_macros().into_iter().filter(|name| expanded.user_macros.contains(name))
             {
                 selection.warnings.push(format!(
-                "macros run before any stack is deployed, so the macro `{name}` ran in the version from before this deploy. If \
-                 this deploy of `{}` changes the macro, deploy once more",
-                stack.name
-            ));
+                    "macros run before any stack is deployed, so the macro `{name}` ran in the version from \
+                 before this deploy. If this deploy of `{}` changes the macro, deploy once more; \
+                 otherwise no action is needed",
+                    stack.name
+                ));
             }
         }
     }

@@ -59,7 +59,8 @@ pub(crate) async fn stacks_of_cloudformation(
             )
         } else {
             format!(
-                "adopt the stack first: {adopt}. To leave it in CloudFormation, name the other stacks and add `--exclusively`"
+                "adopt the stack first: {adopt}. Or leave it in CloudFormation, and deploy only the \
+                 other stacks: name them, and add `--exclusively`"
             )
         };
 

@@ -47,8 +47,8 @@ fn check_found(to_forget: &[String], forgotten: &[String], stacks: &Descriptions
     let mut errors = Vec::new();
     for name in to_forget.iter().filter(|name| !forgotten.contains(name)) {
         let message = format!(
-            "cdkd cannot stop managing `{name}`: the named stacks have no resource with that logical id, and no undeleted old \
-             resource with that physical id"
+            "cdkd cannot stop managing `{name}`: the named stacks have no resource with that logical \
+             id, and no replaced or removed resource with that physical id is waiting to be deleted"
         );
         let mut error = Error::new(Code::InvalidInput, message);
         if let Some(stack) = stacks.keys().next() {

@@ -84,7 +84,7 @@ pub(crate) async fn read_stacks(
         live.map_or_else(|| attempts.notices(), |notice| vec![notice])
     } else {
         let when = if point.is_before { "before" } else { "after" };
-        vec![format!("the stacks are rolled back to how they were {when} the run `{}`", point.run)]
+        vec![format!("the stacks are rolled back to how they were {when} the deploy `{}`", point.run)]
     };
 
     let (logged_run, summary) = attempts.merged();
@@ -274,7 +274,8 @@ async fn role_of_stack(
         return Ok(StackRole::Unchanged);
     }
     if first_undone.before == Before::New && had_predecessor(invocation, scope, key, first_undone).await? {
-        let why = "an earlier stack had the same name, and cdkd cannot tell whether it still existed before that deploy";
+        let why = "that deploy created the stack, but an older stack had the same name, so cdkd cannot tell what \
+         to return to. The stack stays as it is; destroy it yourself if you do not need it";
         return Ok(StackRole::Excluded(scope.left_behind(key, why)));
     }
     Ok(StackRole::GoesBack(Box::new(StackToRestore { record, revision, rolled_back })))

@@ -58,8 +58,8 @@ pub(crate) async fn to_convert(
 /// Returns the notice that tells the user about the conversion of a stack.
 pub(crate) fn notice(stack: &StackRef) -> String {
     format!(
-        "{} is adopted from the npm package `cdkd` (a different tool from `cdkdctl`), which must not \
-         deploy it any more; its resources do not change",
+        "{} was deployed by the npm package `cdkd` (a different tool from `cdkdctl`). The adoption \
+         changes none of its resources. Afterwards, deploy the stack only with `cdkdctl`",
         stack.key()
     )
 }

@@ -37,8 +37,8 @@ pub(crate) async fn warnings(
         let recursive = if address.ends_with('/') { " --recursive" } else { "" };
         let expiry = if bucket.starts_with("cdkd-uploads-") { "It expires after 14 days. " } else { "" };
         warnings.insert(format!(
-            "{SECRET_IN_UPLOAD}, which is harmless once that is rotated. {expiry}An administrator can delete the upload now with \
-             `aws s3 rm {}{recursive}`",
+            "{SECRET_IN_UPLOAD}. Rotate the secret, which makes that copy harmless. {expiry}An \
+             administrator can delete the upload now with `aws s3 rm {}{recursive}`",
             quoted(address)
         ));
     }

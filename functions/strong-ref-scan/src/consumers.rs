@@ -48,8 +48,9 @@ pub(crate) async fn scan(
     let readers = if is_whole_stack { readers::for_producer(producer, &all_stacks) } else { Vec::new() };
     for reader in readers.iter().filter(|reader| reader.new_owner.is_some()) {
         warnings.push(format!(
-            "{} reads the output `{}` of {}, which refers to a resource that was moved to {producer}; destroying {producer} can \
-             break that reference",
+            "{} reads the output `{}` of {}, which refers to a resource that was moved to {producer}; \
+             destroying {producer} can break that reference, so check first that the resource is no \
+             longer needed",
             reader.key, reader.output, reader.source
         ));
     }

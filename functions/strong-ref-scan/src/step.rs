@@ -142,6 +142,8 @@ async fn with_hint_of_leftovers(invocation: &Invocation, error: Error, found: &D
     let earlier_hint = error.hint_text().unwrap_or_default().to_owned();
     let release = NextCommand::release_resource(&consumer, state.id());
     error.hint(format!(
-        "{consumer} could not delete `{address}`; if only that resource uses the value, leave it in AWS with {release}, and deploy again. Otherwise {earlier_hint}"
+        "{consumer} could not delete its old resource `{address}`, which may be what still uses the \
+         value. If so, run {release}, which leaves that resource in AWS and stops managing it, and \
+         deploy again. Otherwise {earlier_hint}"
     ))
 }

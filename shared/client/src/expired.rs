@@ -89,8 +89,9 @@ impl Client {
         let storage = self.state_storage().await?;
         let markers = self.list_write_times(&storage, &warning_marker(key, &storage.prefix, end)).await?;
         Ok(if markers.is_empty() {
-            "it is not destroyed yet, because cdkd must first send the expiry warning. If this persists, check that cdkd may \
-             publish to the stack's SNS topics".to_owned()
+            "it is not destroyed yet, because cdkd must first send the expiry warning. No action is \
+             needed now; if this persists, check that cdkd may publish to the stack's SNS topics"
+                .to_owned()
         } else {
             "it is not destroyed until cdkd's next scheduled check, so no action is needed".to_owned()
         })

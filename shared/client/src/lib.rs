@@ -102,7 +102,8 @@ impl Client {
                     "`{setting}` is on in your AWS configuration, but cdkd and its functions use only the standard endpoints of AWS"
                 );
                 return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
-                    "if you may use the standard endpoints, set `AWS_{}=false`",
+                    "if your organization allows the standard endpoints, run the command again with \
+                     `AWS_{}=false`",
                     setting.to_uppercase()
                 )));
             }

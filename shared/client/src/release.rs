@@ -325,8 +325,10 @@ impl Client {
                 "there is nothing to release: cdkd no longer manages {key}, and CloudFormation has only its proxy stack, \
                     which cdkd created to mirror exports and imports"
             );
-            return Err(refused(message)
-                .hint("delete that CloudFormation stack once no other stack uses its outputs"));
+            return Err(refused(message).hint(
+                "if you want to clean up, delete that CloudFormation stack once no other stack uses its \
+                 outputs",
+            ));
         }
         if template.as_ref().is_some_and(is_being_adopted) {
             return Box::pin(stack.roll_back_adoption()).await.map(|()| Vec::new());

@@ -251,7 +251,9 @@ impl Client {
             Ok(record) => names.extend(own_storage::in_record(&record, &self.account)),
             Err(_) => log(&format!(
                 "The state file `{object_key}` is not JSON, so cdkd cannot tell which asset bucket and \
-                repository its stack uses."
+                 repository its stack uses. The upgrade continues. If that stack publishes assets to a \
+                 custom bucket or repository, name it with `--parameter AssetStorage=…`; otherwise the \
+                 upgrade needs nothing more."
             )),
         })
         .await?;

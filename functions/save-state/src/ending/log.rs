@@ -72,8 +72,8 @@ pub(crate) async fn with_way_back(
     let found = read_attempts(invocation, run).await.unwrap_or_else(|unread| {
         tracing::warn!(
             error = unread.message(),
-            "the history of deploys could not be read, so the error does not mention \
-            earlier unfinished deploys"
+            "the history of deploys could not be read, so the error does not mention earlier unfinished \
+             deploys, if there are any; nothing has to be done about this warning"
         );
         FoundInLog::default()
     });

@@ -68,7 +68,10 @@ pub(super) async fn write_run_documents(
             if input.lock_wait_seconds == 0 {
                 refusals.push(Cause::from(&locked));
             } else {
-                warnings.push(format!("a destroy would wait for another run: {}", locked.message()));
+                warnings.push(format!(
+                    "a real destroy would first wait for another cdkd command to finish: {}",
+                    locked.message()
+                ));
             }
         }
     }
@@ -144,7 +147,8 @@ async fn find_stacks(
         // If none of the stacks is left, the names may be wrong, even if such stacks once existed.
         if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
             notices.push(format!(
-                "stack `{name}` is no longer in the state, so it is skipped: an earlier run removed it"
+                "stack `{name}` is no longer in the state, so it is skipped: an earlier command has \
+                 already removed it from cdkd"
             ));
         } else {
             errors.push(error);

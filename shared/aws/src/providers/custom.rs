@@ -116,8 +116,8 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
     let fault = match document["Status"].as_str() {
         Some("SUCCESS") => None,
         Some("FAILED") => Some(text("Reason").unwrap_or_else(|| {
-            "the custom resource responded with FAILED, without a \
-            `Reason`"
+            "the custom resource responded with FAILED, without a `Reason`; see the log of its handler \
+             for the cause"
                 .to_owned()
         })),
         _ => return Err("the custom resource's response has no `Status` of SUCCESS or FAILED".to_owned()),
@@ -471,7 +471,11 @@ mod tests {
             (json!({"Status": "FAILED", "Reason": "no", "PhysicalResourceId": "p"}), fault("no", Some("p"))),
             (
                 json!({"Status": "FAILED"}),
-                fault("the custom resource responded with FAILED, without a `Reason`", None),
+                fault(
+                    "the custom resource responded with FAILED, without a `Reason`; see the log of its \
+                 handler for the cause",
+                    None,
+                ),
             ),
             (json!({"Status": "SUCCESS"}), bad("the custom resource's response has no `PhysicalResourceId`")),
             (

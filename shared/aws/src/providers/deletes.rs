@@ -99,7 +99,8 @@ impl ServiceApis {
                 None => Status::Success,
             },
             State::Other(state) if settings::now().since(since) > DELETE_START_TIMEOUT => failed(format!(
-                "AWS accepted the delete request, but the resource was not deleted; its status is `{state}`"
+                "AWS accepted the delete request, but the resource was not deleted; its status is \
+                 `{state}`. Look at the resource in the AWS console to find out why"
             )),
             State::UnderWay | State::Other(_) => Status::InProgress,
         };

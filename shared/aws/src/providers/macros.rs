@@ -257,7 +257,8 @@ impl EmptyStack<'_> {
 
 fn refused(expansion: &Expansion, reason: &str) -> Error {
     let hint = if reason.contains("No transform named") {
-        "macros run before any stack of a run is deployed, so deploy the stack that provides the macro first"
+        "macros run before any stack is deployed, so first deploy the stack that provides the macro \
+         with a separate command"
     } else {
         "correct the template or the macro"
     };

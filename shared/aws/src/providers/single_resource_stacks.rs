@@ -170,16 +170,20 @@ impl SingleResourceStacks<'_> {
                         return fail(
                             400,
                             format!(
-                                "to update this type, cdkd has to import the resource into a CloudFormation stack, but the \
-                                 identifier of `{logical_id}` is not known; replace the resource with `--recreate`"
+                                "to update this type, cdkd has to import the resource into a \
+                                 CloudFormation stack, but the identifier of `{logical_id}` is not \
+                                 known. To replace the resource with a new one instead, add \
+                                 `--recreate`"
                             ),
                         );
                     };
                     // The import may apply the template to the resource, so the template must not have placeholders for secrets.
                     if let Some(property) = properties_with_placeholders(state, desired).first() {
                         let message = format!(
-                            "{property} of `{logical_id}` contains a secret that a CloudFormation template cannot refer to; replace \
-                             the resource with `--recreate`"
+                            "{property} of `{logical_id}` contains a secret that a CloudFormation \
+                             template cannot refer to, and cdkd can update this type only through \
+                             CloudFormation. To replace the resource with a new one instead, add \
+                             `--recreate`"
                         );
                         return fail(400, message);
                     }
@@ -220,7 +224,12 @@ impl SingleResourceStacks<'_> {
         }
 
         // The next invocation goes on from here.
-        fail(500, "CloudFormation has not imported the resource yet".to_owned())
+        fail(
+            500,
+            "cdkd updates this type by importing the resource into a CloudFormation stack, and that import \
+         has not finished yet"
+                .to_owned(),
+        )
     }
 
     /// Makes a wait condition fail, by sending a signal to the URL of its handle.
@@ -276,7 +285,8 @@ impl SingleResourceStacks<'_> {
             let template: Value =
                 serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
             if find_resource_with_macro(&template).is_some() {
-                let message = "a Lambda function that a transform created for the resource would be deleted with the stack";
+                let message = "to retain the resource, cdkd has to delete that stack, which would also delete a \
+                 Lambda function that a transform created for the resource";
                 return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
             }
 

@@ -299,8 +299,8 @@ impl UnadoptedResource<'_> {
         };
         match self.wait_until_idle().await? {
             Some(stack) if !is_own(&stack) => {
-                let message =
-                    "an adoption or release of the stack is unfinished; run that command again first";
+                let message = "the stack's move from CloudFormation to cdkd (adopt) or back (release) is \
+                     unfinished; run that command again to finish it, and then repeat this one";
                 self.refuse(400, "DeployedByCloudFormation", message)
             }
             Some(stack) if stack.has_failed_rollback() => self.continue_rollback().await,

@@ -78,8 +78,9 @@ impl ProxyStack<'_> {
             StackState::Gone => return Ok(None),
             StackState::Busy => {
                 let message = format!(
-                    "CloudFormation is still working on the proxy stack of {key}, which mirrors its \
-                    exports and imports"
+                    "CloudFormation is still working on the proxy stack of {key}, a small stack in \
+                     which cdkd mirrors the exports and imports. Try again when CloudFormation has \
+                     finished"
                 );
                 return Err(Error::new(Code::ServiceUnavailable, message));
             }
@@ -136,7 +137,8 @@ impl ProxyStack<'_> {
             proxy::refuse(key, &invocation.cloudformation.importers(key, present.touched_by(&next)).await?)?;
             if was_sent {
                 let message = format!(
-                    "CloudFormation could not change the proxy stack of {key}, which mirrors its exports and imports: {}",
+                    "CloudFormation could not change the proxy stack of {key}, a small stack in which \
+                     cdkd mirrors the exports and imports: {}",
                     self.failure_reason().await
                 );
                 if has_failed_to_create {
@@ -210,8 +212,9 @@ fn not_a_proxy(key: &RecordKey) -> Error {
          For that, cdkd needs a small CloudFormation stack of the same name (a proxy stack)"
     );
     Error::new(Code::DeployedByCloudFormation, message).hint(format!(
-        "if `cdk deploy` created that stack, or its adoption was interrupted, run {}. If {} was interrupted, run it again. If the \
-         two stacks are unrelated, rename yours",
+        "if the CloudFormation stack is the same stack of your app, move it to cdkd with {}. If you \
+         were returning it to CloudFormation, finish that with {}. If the two stacks are unrelated, \
+         rename yours",
         NextCommand::adopt([key]),
         NextCommand::release([key])
     ))

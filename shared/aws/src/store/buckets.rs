@@ -227,8 +227,9 @@ impl<'a> Bucket<'a> {
             Err(error) if error.code() == Code::AccessDenied => {
                 tracing::warn!(
                     error = error.message(),
-                    "cdkd may not set a lifecycle rule on the state bucket, so old versions never \
-                    expire; deploys are not affected"
+                    "cdkd may not set a lifecycle rule on the state bucket, so old versions of the \
+                     state never expire, and keep using storage; deploys are not affected, and no \
+                     action is needed"
                 );
                 Ok(())
             }
@@ -381,8 +382,9 @@ impl<'a> Bucket<'a> {
                     .to_owned()
             }
             Purpose::Assets => format!(
-                "choose another name with `--asset-bucket`, after {} if the region already has asset storage. If the bucket is yours \
-                 after all, allow cdkd `s3:ListBucket` on it",
+                "choose another name with `--asset-bucket`. If the region already has asset storage, \
+                 first delete that storage with {}. If the bucket is yours after all, allow cdkd \
+                 `s3:ListBucket` on it",
                 NextCommand::destroy_bootstrap(self.region.as_str())
             ),
         };

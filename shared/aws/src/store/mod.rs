@@ -412,7 +412,8 @@ impl Store {
             Code::StateConflict,
             format!("`{key}` in the bucket `{bucket}` could not be updated, because other deploys keep writing to it"),
         )
-        .hint("try again if your command failed; cdkd repairs this file itself with the next write"))
+        .hint("if your command failed, run it again. Otherwise no action is needed: cdkd repairs this file \
+         with the next write"))
     }
 
     /// Deletes an object if it still has this `ETag`. Returns `false` if it has another one. If the object is

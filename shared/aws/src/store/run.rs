@@ -256,9 +256,12 @@ impl RunDocuments<'_> {
         self.read_body_if_any(key).await?.ok_or_else(|| {
             Error::new(
                 Code::InvalidState,
-                format!("`{key}`, a working file of this run, is missing from cdkd's S3 bucket"),
+                format!("`{key}`, a working file of this command, is missing from cdkd's S3 bucket"),
             )
-            .hint("start a new run; the files of a run are deleted after 14 days")
+            .hint(
+                "run the command again from the start; the working files of a deploy or destroy are deleted \
+             after 14 days",
+            )
         })
     }
 

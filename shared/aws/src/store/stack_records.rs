@@ -239,9 +239,9 @@ impl StackRecordStore {
 fn conflict(key: &RecordKey) -> Error {
     Error::new(
         Code::StateConflict,
-        format!("something else changed the state of {key} while this run had the stack locked"),
+        format!("something else changed cdkd's state of {key} while this command was working on the stack"),
     )
-    .hint("make sure that no other tool is deploying the stack, and start the run again")
+    .hint("make sure that no other tool is deploying the stack, and run the command again")
     .detail("stack", key.stack.as_str())
     .detail("region", key.region.as_str())
 }

@@ -117,8 +117,9 @@ impl<'c> ReleasedStack<'c> {
         }
         let refusal = || {
             refused(format!(
-                "{root} cannot go back to CloudFormation yet. Its adoption was interrupted, and cannot be undone, because cdkd has \
-                 deployed the stack since"
+                "{root} cannot go back to CloudFormation yet. Its move from CloudFormation to cdkd \
+                 (`adopt`) was interrupted, and cannot be undone, because cdkd has deployed the stack \
+                 since"
             ))
             .hint(format!(
                 "finish the adoption with {}, and run this command again",
@@ -176,7 +177,8 @@ impl<'c> ReleasedStack<'c> {
         sent.map_err(|failure| Error::from_failure(failure, &format!("update the stack {self}")))?;
         if self.is_being_adopted().await? {
             let message = format!(
-                "the adoption is not undone, because CloudFormation could not restore the original template of {self}: {}",
+                "the release tried to undo an unfinished move to cdkd (`adopt`), but CloudFormation \
+                 could not restore the original template of {self}: {}",
                 self.last_failure_reasons().await
             );
             return Err(refused(message).hint("correct that cause, and run the same command again"));
@@ -226,8 +228,9 @@ impl<'c> ReleasedStack<'c> {
             }
         }
         let message = format!(
-            "the adoption of {self} was interrupted, and cannot be undone. Restoring the original template would make \
-             CloudFormation change these resources: {}",
+            "{self} cannot go back to CloudFormation yet: its move to cdkd (`adopt`) was interrupted, \
+             and cannot be undone. Restoring the original template would make CloudFormation change \
+             these resources: {}",
             changed.join(", ")
         );
         let adopt = NextCommand::adopt_named([self.name.as_str()], self.region.as_str());

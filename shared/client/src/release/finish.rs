@@ -81,7 +81,11 @@ impl ReleasedStack<'_> {
         let changes = self.preview_update(change_set, template, settings.clone()).await?;
         self.delete_change_set(change_set).await?;
         refuse_replacements(self, &changes).map_err(|error| {
-            error.hint("CloudFormation manages the stack now: set the current physical names in the app, and run `cdk deploy --no-rollback`")
+            error.hint(
+                "nothing was replaced, and CloudFormation manages the stack now. To avoid the replacement, \
+             set the current physical names of these resources in the app, and run `cdk deploy \
+             --no-rollback`",
+            )
         })?;
 
         // This is a direct update, because a change set cannot know the values of new resources, and accepts no stack policy. Every

@@ -65,8 +65,8 @@ impl Client {
             };
             obstacles.push(
                 refused(format!(
-                    "CloudFormation could not deploy {key}: its template reads `{name}`, which does not \
-                    exist in Parameter Store"
+                    "CloudFormation would not be able to deploy {key} after the release: its template \
+                     reads `{name}`, which does not exist in Parameter Store"
                 ))
                 .hint(hint),
             );

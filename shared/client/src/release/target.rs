@@ -52,11 +52,12 @@ impl Target<'_> {
             let proxy = Proxy::from_template(&self.template);
             if let Some(name) = proxy.exports().keys().find(|name| !own_exports.contains_key(**name)) {
                 let message = format!(
-                    "{stack} cannot go back to CloudFormation yet. cdkd has published the export `{name}` of a nested stack in \
-                     CloudFormation under the parent's name, and CloudFormation cannot move an export to the nested stack"
+                    "{stack} cannot go back to CloudFormation yet. The export `{name}` belongs to a \
+                     nested stack, but cdkd has published a copy of it in CloudFormation under the \
+                     parent stack's name. That copy has to be removed first"
                 );
-                let hint = "add `stack.addMetadata('cdkd:proxy-stack', { exports: false })` to the app, deploy it, and \
-                    release the stack again";
+                let hint = "to remove the copy, add `stack.addMetadata('cdkd:proxy-stack', { exports: false })` to \
+                 the app, deploy it, and release the stack again";
                 return Err(refused(message).hint(hint));
             }
             return Ok(());
@@ -71,9 +72,10 @@ impl Target<'_> {
         ));
         if is_being_adopted(&self.template) {
             let adopt = NextCommand::adopt([&plan.key]);
-            return Err(
-                error.hint(format!("its adoption is not finished; run {adopt}, and then this command"))
-            );
+            return Err(error.hint(format!(
+                "the move of that CloudFormation stack to cdkd is not finished; finish it with {adopt}, \
+                 and then run this command again"
+            )));
         }
         Err(error
             .hint("check that nothing uses that CloudFormation stack, delete it, and run this command again"))

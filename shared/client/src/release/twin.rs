@@ -36,8 +36,8 @@ impl Twin {
         let key = &self.key;
         match self.shared.first() {
             None => format!(
-                "CloudFormation has a second copy of {key} with resources of its own; `cdk deploy` creates such a copy of a \
-                 stack that cdkd manages"
+                "CloudFormation has a second copy of {key} with resources of its own, beside the stack \
+                 that cdkd manages. This can happen when somebody runs `cdk deploy` for the stack"
             ),
             Some(id) => {
                 format!("cdkd and CloudFormation each have a stack {key}, and both have the resource `{id}`")

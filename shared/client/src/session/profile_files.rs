@@ -128,7 +128,8 @@ impl ProfileFile {
                 is_in_section = section.is_some();
                 if section.as_deref().is_some_and(|section| lacks_prefix(kind, section)) {
                     file.warnings.push(format!(
-                        "{} is not a valid heading of a profile: in this file, write `[profile NAME]`",
+                        "{} is not a valid heading of a profile, so the settings below it are ignored: \
+                         in this file, write `[profile NAME]`",
                         location()
                     ));
                 }
@@ -145,8 +146,11 @@ impl ProfileFile {
 
             let Some((key, value)) = setting(content).filter(|_| is_in_section) else {
                 if file.error.is_none() {
-                    file.warnings
-                        .push(format!("{} is ignored, because it is not a setting of a profile", location()));
+                    file.warnings.push(format!(
+                        "{} is ignored, because it is not a setting of a profile; write it as `name = \
+                         value` below the heading of a profile, or remove it",
+                        location()
+                    ));
                 }
                 continue;
             };
@@ -180,8 +184,10 @@ impl ProfileFile {
         if key == "region" {
             self.regions.push(RegionSetting { region: value.to_owned(), location });
         } else if is_for_sign_in && is_quoted(value) {
-            self.quoted_settings
-                .push(format!("{location} has its value in quotes, which count as part of the value"));
+            self.quoted_settings.push(format!(
+                "{location} has its value in quotes, which count as part of the value; remove the \
+                 quotes"
+            ));
         }
     }
 
@@ -291,8 +297,12 @@ mod tests {
         let file = config("a = hunter2\n[default]\nhunter2\nregion = r\n[profile b\nregion = other");
 
         assert_eq!(file.normalized, "[default]\nregion = r\n");
-        let ignored =
-            |line| format!("config, line {line} is ignored, because it is not a setting of a profile");
+        let ignored = |line| {
+            format!(
+                "config, line {line} is ignored, because it is not a setting of a profile; write it as \
+             `name = value` below the heading of a profile, or remove it"
+            )
+        };
         assert_eq!(file.warnings, [ignored(1), ignored(3)]);
         assert_eq!(file.error.unwrap(), "config, line 5: a `]` is missing");
     }
@@ -302,8 +312,10 @@ mod tests {
         assert_eq!(
             config("[dev]\nregion = r\n[default]\nexport AWS_REGION=r\n[sso-session a]").warnings,
             [
-                "config, line 1 is not a valid heading of a profile: in this file, write `[profile NAME]`",
-                "config, line 4 is ignored, because it is not a setting of a profile",
+                "config, line 1 is not a valid heading of a profile, so the settings below it are \
+                 ignored: in this file, write `[profile NAME]`",
+                "config, line 4 is ignored, because it is not a setting of a profile; write it as `name \
+                 = value` below the heading of a profile, or remove it",
             ]
         );
     }
@@ -317,7 +329,8 @@ mod tests {
         assert_eq!(files.place_of_region("\"r\"").unwrap(), "config, line 2");
         assert_eq!(
             files.quoted_settings(),
-            ["config, line 3 has its value in quotes, which count as part of the value"]
+            ["config, line 3 has its value in quotes, which count as part of the value; remove the \
+             quotes"]
         );
     }
 }

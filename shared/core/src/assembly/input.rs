@@ -303,9 +303,15 @@ fn check_app(given: &StartDeploy) -> Result<()> {
         return Err(forms::DEPLOY.wrong_field("appName", "at most 128 letters, digits and `-_./@`"));
     }
     if given.prune && (given.app_name.is_none() || given.assembly.is_none()) {
-        return Err(Error::new(Code::InvalidInput, "`--prune` needs an app with a name, so that cdkd knows which deployed stacks belong to it")
-            .hint("add `\"appName\"` to `cdk.json`, or give `--app-name`; `--prune` then destroys only stacks that were \
-                deployed with that name, so a stack that has left the app already has to be destroyed by its name"));
+        return Err(Error::new(
+            Code::InvalidInput,
+            "`--prune` needs an app with a name, so that cdkd knows which deployed stacks belong to it",
+        )
+        .hint(
+            "add `\"appName\"` to `cdk.json`, or give `--app-name`; then deploy. `--prune` finds only \
+             stacks that were deployed with that app name, so destroy any stack that you have already \
+             removed from the app yourself",
+        ));
     }
 
     if let Some(expire_in) = &given.expire_in {

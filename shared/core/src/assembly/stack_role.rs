@@ -31,9 +31,9 @@ impl SelectedStack {
         }
 
         Some(format!(
-            "stack `{}` is deployed with the role of cdkd, not with its own execution role {named}, \
-             and may get more permissions. To use its own role, add that to the parameter \
-             `StackRoles` of cdkd's installation",
+            "stack `{}` is deployed with the role of cdkd, not with its own execution role {named}, so \
+             the deploy may have more permissions than you intended. To use the stack's own role, add \
+             its ARN to the parameter `StackRoles` of cdkd's installation",
             self.name
         ))
     }

@@ -161,7 +161,8 @@ pub fn choose_storage(
             ),
         )
         .hint(format!(
-            "leave the name out; to change it, first delete the region's asset storage with {}",
+            "leave the new name out to keep the existing storage; to use the new name, first delete the \
+             region's asset storage with {}",
             NextCommand::destroy_bootstrap(region.as_str())
         ))),
         (_, Some(in_marker)) => Ok(in_marker.to_owned()),

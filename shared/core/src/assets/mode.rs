@@ -46,8 +46,9 @@ pub fn opted_out(option: Option<bool>, cdk_json: Option<&[u8]>) -> Result<bool> 
 pub fn gc_notice(region: &Region) -> String {
     format!(
         "assets of {region} are in the storage of `cdk bootstrap`, where `cdk gc` may delete them, \
-         because it sees only CloudFormation stacks. Run {} to create cdkd's own storage, or add \
-         `--no-assets` to accept that",
+         because it sees only CloudFormation stacks. Run {} to create cdkd's own storage, which `cdk \
+         gc` does not touch. To accept the risk and turn off this notice, run that same command with \
+         `--no-assets`",
         NextCommand::bootstrap(Some(region.as_str()))
     )
 }
@@ -67,9 +68,9 @@ pub fn adoption_notice<'t>(key: &RecordKey, templates: impl Iterator<Item = &'t 
     }
 
     Some(format!(
-        "{key} has {} to the storage of `cdk bootstrap`, where `cdk gc` no longer sees that the \
-         assets are in use. A deploy moves them to cdkd's storage, so deploy it before anybody runs \
-         `cdk gc`",
+        "{key} has {} to the storage of `cdk bootstrap`, and after the adoption `cdk gc` may delete \
+         these assets as unused. Deploy the stack before anybody runs `cdk gc`: a deploy moves the \
+         assets to cdkd's storage",
         several(count, "reference")
     ))
 }

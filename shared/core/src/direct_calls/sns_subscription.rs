@@ -87,7 +87,8 @@ pub(super) fn region(subscription: &Value) -> Option<Region> {
 fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
     if let Some(region) = region(subscription).filter(|region| region != calls.task.region) {
         let message = format!(
-            "the topic is in {region}, and its subscriptions cannot be listed from the stack's region"
+            "cdkd cannot check whether this subscription already exists: the topic is in {region}, and \
+             its subscriptions cannot be listed from the stack's region"
         );
         return Err(refused("InvalidRequest", &message));
     }

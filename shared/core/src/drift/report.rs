@@ -308,7 +308,8 @@ impl CheckedStack {
             );
         }
         if self.accepted_earlier && !self.accepted {
-            let note = "the next deploy undoes changes that an earlier drift check found";
+            let note = "an earlier drift check found manual changes and saved them in cdkd's state, so the next \
+             deploy undoes them; to keep one, write it into the app first";
             paragraph(out, &format!("{}: {note}", self.key));
         }
 

@@ -360,7 +360,8 @@ impl<'d> Deploy<'d> {
                  did not show. cdkd stopped, and did not replace it",
                 step.address, step.type_name
             );
-            let hint = "undo the change in the app; to replace the resource, give it another logical id";
+            let hint = "to keep the resource, undo your change of it in the app; to replace it, give it another \
+             logical id";
             return Err(Error::new(Code::ProvisioningFailed, message)
                 .hint(hint)
                 .detail("logicalId", &step.address));

@@ -376,9 +376,10 @@ impl Engine<'_> {
                     // If no name collides, the delete can wait for the clean-up.
                     if wanted.is_some() {
                         return Err(error.hint(
-                            "this resource is a leftover of an earlier deploy, and has the name that \
-                             the new resource needs. Delete the leftover yourself, or choose another \
-                             name in the app; then deploy again",
+                            "a failed create in an earlier deploy left this resource in AWS. cdkd tried \
+                             to delete it, because the new resource needs the same name. Delete it \
+                             yourself, or give the new resource another name in the app; then deploy \
+                             again",
                         ));
                     }
                 }

@@ -90,9 +90,10 @@ impl Engine<'_> {
             self.log.warn(
                 id,
                 format!(
-                    "`{id}` keeps its {kept}, although the template no longer sets it. Only CloudFormation \
-                     can remove the setting. cdkd cannot import the resource into a temporary stack for \
-                     that, because {reason}"
+                    "`{id}` keeps its {kept}, although the template no longer sets it. Only \
+                     CloudFormation can remove the setting. cdkd cannot import the resource into a \
+                     temporary stack for that, because {reason}. If the setting may stay, no action is \
+                     needed"
                 ),
             );
         }

@@ -283,7 +283,8 @@ impl Engine<'_> {
             self.log.warn(
                 id,
                 format!(
-                    "`{id}` keeps the {name} {}, because AWS cannot lower it; set this value in the app",
+                    "`{id}` keeps the {name} {}, although the template has a lower value, because AWS \
+                     cannot lower it; set the current value in the app, so that the app matches AWS",
                     live[&name]
                 ),
             );

@@ -311,8 +311,9 @@ impl Handshake {
                     let found = found.without(|consumer| self.is_in_run(consumer));
                     for Consumer { export, key, .. } in &found.consumers {
                         result.warnings.push(format!(
-                            "the value of export `{export}` changes. {key} imports it, and keeps the old \
-                             value until you deploy that stack again"
+                            "the value of export `{export}` changes. {key} imports it, and keeps the \
+                             old value until you deploy that stack again; deploy it afterwards to give \
+                             it the new value"
                         ));
                     }
                 }

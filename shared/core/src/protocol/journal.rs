@@ -196,7 +196,9 @@ pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
     for (number, body) in bodies {
         let segment: Segment<'_> = format::read(body).map_err(|why| {
             why.into_error(
-                &format!("object {number} of the stack's deploy journal"),
+                &format!(
+                    "object {number} of the stack's deploy journal (cdkd's log of the changes in progress)"
+                ),
                 "restore an earlier version of the object, which is below `cdkd-journal/` in cdkd's \
                  versioned state bucket",
             )

@@ -184,7 +184,8 @@ impl Hold {
 
     fn lost(&self, reason: &str) -> Next<Self> {
         let message = format!(
-            "this run no longer holds the lock of {}, and stopped before its next change; {reason}",
+            "this command no longer holds the lock of {}, which keeps others from changing the stack at \
+             the same time, so it stopped before its next change; {reason}",
             self.key
         );
         let error = Error::new(Code::LockLostError, message)
@@ -394,7 +395,8 @@ impl Machine for ForceUnlock {
             }
             (ForceUnlocking::Deleting, Reply::Written(None)) => {
                 let message = format!(
-                    "the lock of {} was not removed, because another run has just renewed or taken it",
+                    "the lock of {} was not removed, because another command that works on the stack \
+                     has just renewed or taken it",
                     self.key
                 );
                 let hint = format!(

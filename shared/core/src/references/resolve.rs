@@ -370,8 +370,9 @@ impl Resolver {
 
         if let Some(key) = self.unpublished.get(name) {
             return error.hint(format!(
-                "a deploy of `{}` started to add, change or remove the export; wait for it to finish, or deploy that \
-                 stack again if it has stopped",
+                "a deploy of `{}` started to add, change or remove the export, and has not finished. If \
+                 it is still running, wait for it; otherwise deploy that stack again. Then run this \
+                 command again",
                 key.stack
             ));
         }
@@ -416,13 +417,16 @@ pub fn output_of(source: &RecordKey, name: &str, record: &Record) -> Result<Foun
 
     if record.is_being_destroyed() {
         return Err(unavailable(
-            "the stack is being destroyed; if the destroy has stopped, deploy that stack again",
+            "the stack is being destroyed. If you still need the output, deploy that stack again once \
+             the destroy has stopped; otherwise remove the `Fn::GetStackOutput` that reads it",
         ));
     }
     let withdrawing = record.withdrawing();
     if withdrawing.contains_key(name) {
         return Err(unavailable(
-            "a deploy or destroy has started to remove it; if that has stopped, deploy that stack again",
+            "a deploy or destroy of that stack has started to remove the output. If you still need the \
+             output, deploy that stack again with it; otherwise remove the `Fn::GetStackOutput` that \
+             reads it",
         ));
     }
 
@@ -785,8 +789,9 @@ mod tests {
             (
                 "Gone",
                 &has,
-                "P (us-east-1) has no output `Gone`: a deploy or destroy has started to remove it; if that has stopped, \
-             deploy that stack again",
+                "P (us-east-1) has no output `Gone`: a deploy or destroy of that stack has started to \
+                 remove the output. If you still need the output, deploy that stack again with it; \
+                 otherwise remove the `Fn::GetStackOutput` that reads it",
             ),
             ("X", &producer("P", &[]), "P (us-east-1) has no output `X`: it has none"),
         ];

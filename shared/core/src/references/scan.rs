@@ -148,9 +148,9 @@ pub(crate) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String>
     (!names.is_empty()).then(|| {
         let names = abridged(&names, 20, ", ");
         format!(
-            "{subject} is not known. They were last deployed by an old tool that did not save imports, \
-             before version 4 of the state format: {names}. Deploy them again so that cdkd knows their \
-             imports"
+            "cdkd does not know {subject}: {names}. They were last deployed by an old tool that did not \
+             save imports, before version 4 of the state format. Deploy them again so that cdkd knows \
+             their imports"
         )
     })
 }
@@ -571,7 +571,7 @@ mod tests {
         assert!(
             scan.warning(&key("P"))
                 .unwrap()
-                .contains("version 4 of the state format: V1 (us-east-1), V3 (us-east-1). Deploy them")
+                .contains("V1 (us-east-1), V3 (us-east-1). They were last deployed by an old tool")
         );
         assert_eq!(Scan::default().warning(&key("P")), None);
     }

@@ -369,7 +369,8 @@ fn is_literal(expression: &Value) -> bool {
 /// Returns the error for an unadopted resource that uses a secret of another resource, which leaves the stack.
 fn needs_secret(logical_id: &str, property: &str) -> Error {
     let message = format!(
-        "`{logical_id}` has to stay in its CloudFormation stack, but gets a secret for `{property}` from a resource that moves to cdkd"
+        "`{logical_id}` has to stay in its CloudFormation stack, but gets a secret for `{property}` \
+         from a resource that moves to cdkd. So the stack cannot be adopted yet"
     );
     Error::new(Code::CannotAdopt, message)
         .hint("pass the secret through Secrets Manager, with a dynamic reference, and deploy that with `cdk deploy` first")

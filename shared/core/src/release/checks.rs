@@ -52,8 +52,9 @@ pub fn check_releasable(
             if let Some(name) = record.retired_exports().keys().next() {
                 return refuse(
                     format!(
-                        "its export `{name}` is retired. The app no longer has this export, but cdkd keeps \
-                         it because stacks may still import it. CloudFormation would remove it"
+                        "its export `{name}` is retired: you removed it from the app, but cdkd still \
+                         provides it for stacks that may import it. CloudFormation would delete the \
+                         export"
                     ),
                     "remove the import from the stacks that still use it, and deploy them. Then deploy this \
                      stack, and release again",
@@ -63,7 +64,10 @@ pub fn check_releasable(
             let departed = record.departures().into_iter().map(|(left, _)| left.address().clone());
             if let Some(moving) = departed.chain(record.arrived_resources().cloned()).next() {
                 return refuse(
-                    format!("an earlier deploy stopped partway, and the move of `{moving}` is not finished"),
+                    format!(
+                        "an earlier deploy stopped partway, and has not finished moving `{moving}` to \
+                     another stack or logical id"
+                    ),
                     "deploy the app first, which finishes the move; then release again",
                 );
             }
@@ -90,7 +94,10 @@ pub fn check_releasable(
             // A macro may add any export, so the template alone does not show that an export was removed.
             if let Some(name) = record.deploy().unwrap_or_default().held_exports.first() {
                 return refuse(
-                    format!("its template no longer has the export `{name}`, which would be removed"),
+                    format!(
+                        "it still provides the export `{name}`, which its template no longer has. \
+                     CloudFormation would delete that export"
+                    ),
                     "deploy the app with cdkd until a deploy succeeds. Then release again",
                 );
             }
@@ -197,8 +204,9 @@ pub fn obstacles_of_servers(plan: &HandBack, accepted: &[String]) -> Vec<Error> 
         }
 
         let message = format!(
-            "the servers of `{}` would get different user data after the release, because the stack name in it \
-             changes. AWS may then replace or restart them",
+            "the servers of `{}` would get different user data when the stack goes back to \
+             CloudFormation, because the user data contains a stack name that changes. AWS may then \
+             replace or restart them",
             resource.name
         );
         let flag = format!("--recreate {}", quoted(&resource.name));

@@ -209,8 +209,9 @@ pub fn policy_after_release(template: &Value) -> Result<String> {
     protecting(&protected, &others).ok_or_else(|| {
         let count = protected.len();
         let message = format!(
-            "the stack's {count} protected resources need a stack policy in CloudFormation, and their logical ids do \
-             not fit into its limit of {LONGEST_POLICY} characters"
+            "the stack cannot go back to CloudFormation: a stack policy has to protect {count} of its \
+             resources there, and their logical ids do not fit into the policy's limit of \
+             {LONGEST_POLICY} characters"
         );
         Error::new(Code::CannotRelease, message).hint("move some of them to another stack first")
     })
@@ -463,7 +464,8 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
                 "CloudFormation can neither import `{logical_id}` of {key} nor create it again beside the existing one, because of its type {type_name}"
             ),
             &format!(
-                "leave it in AWS with {}, and remove it from the app",
+                "take this resource out of the stack with {}, which leaves it in AWS; remove it from \
+                 the app; then release the stack again",
                 NextCommand::release_resource(key, logical_id)
             ),
         );

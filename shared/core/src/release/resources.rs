@@ -195,12 +195,14 @@ impl Imports<'_> {
 
         if names_own_stack && schema.create_only.iter().any(|path| path.top() == "UserData") {
             let message = format!(
-                "`{logical_id}` of {} needs other user data in CloudFormation, because the stack name in it changes. \
-                 That would replace the resource, which a release cannot do",
+                "`{logical_id}` of {} cannot go back to CloudFormation: its user data contains a stack \
+                 name that would change. That would replace the resource, which is not possible while \
+                 the stack is handed back",
                 self.key
             );
-            let hint = "deploy the app with a launch template first; CDK writes one with the feature flag \
-                `@aws-cdk/aws-autoscaling:generateLaunchTemplateInsteadOfLaunchConfig`";
+            let hint = "deploy the app with a launch template instead of this resource, and release again; CDK \
+             writes one with the feature flag \
+             `@aws-cdk/aws-autoscaling:generateLaunchTemplateInsteadOfLaunchConfig`";
             self.obstacles.push(Error::new(Code::CannotRelease, message).hint(hint));
         }
     }

@@ -62,7 +62,10 @@ impl Loss {
                 format!("{restore}; if the stack is gone and cdkd should forget it, add `--accept`")
             }
             Self::OfAnotherStack | Self::Older => {
-                format!("{restore}; to keep the current record instead, add `--accept`")
+                format!(
+                    "{restore}; to go on with the record that is in the bucket now instead, add `--accept` \
+                 to that command"
+                )
             }
         }
     }
@@ -75,7 +78,9 @@ impl Loss {
             Self::Damaged => {
                 format!("to let cdkd forget the stack, delete the record from the bucket, and run {accept}")
             }
-            Self::OfAnotherStack | Self::Older => format!("to keep the current record, run {accept}"),
+            Self::OfAnotherStack | Self::Older => {
+                format!("to go on with the record that is in the bucket now, run {accept}")
+            }
         };
         format!(
             "the state bucket has no version of the record to restore, so only a backup can bring it back; {without_copy}"

@@ -109,9 +109,10 @@ impl RevisionSource {
                     let template = match kept.and_then(|body| parse_document(body).ok()) {
                         Some(template) => template.into(),
                         None if *has_stale_revision => {
-                            return Err(
-                                self.mismatch("another tool has changed the state of the stack since")
-                            );
+                            return Err(self.mismatch(
+                                "another tool has changed the state of the stack since the template was \
+                                 saved",
+                            ));
                         }
                         None => return Err(self.not_found(OF_ANOTHER_TOOL)),
                     };
@@ -131,7 +132,8 @@ impl RevisionSource {
     fn not_found(&self, why: &str) -> Error {
         let error = Error::new(Code::StackNotFound, format!("cdkd has no template of {}: {why}", self.key));
         error.hint(format!(
-            "deploy its app with cdkd first; if you meant another stack, {} lists all stacks with their regions",
+            "this command needs the template that cdkd saves in a deploy, so deploy the stack's app \
+             with cdkd first; if you meant another stack, {} lists all stacks with their regions",
             NextCommand::status()
         ))
     }
@@ -150,7 +152,9 @@ impl Location {
             return Self::Nowhere(OF_ANOTHER_TOOL);
         };
         match deploy.revision {
-            _ if deploy.is_dissolving => Self::Nowhere("the stack has left its app, and is being removed"),
+            _ if deploy.is_dissolving => {
+                Self::Nowhere("its app no longer has the stack, and cdkd is removing it")
+            }
             // A record whose checksum does not match was written by another tool or an earlier cdkd, so the
             // revision may no longer describe it.
             Some(digest)

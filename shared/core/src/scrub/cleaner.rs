@@ -69,9 +69,13 @@ impl Obstacle {
     /// Says what people can do, for the report.
     pub const fn remedy(self) -> &'static str {
         match self {
-            Self::Name => "the secret is part of a name; change that name in the template, and deploy",
+            Self::Name => {
+                "the secret is part of a name, so cdkd cannot remove it; change that name in the template, \
+             and deploy"
+            }
             Self::Identifier => {
-                "the secret is part of a physical id; replace the resource with one that has another name"
+                "the secret is part of a physical id, so cdkd cannot remove it; replace the resource \
+                 with one that has another name"
             }
             Self::CreateOnly => {
                 "use a dynamic reference to the secret for this property in the app, and deploy"
@@ -81,11 +85,12 @@ impl Obstacle {
                  `NoEcho`, and deploy"
             }
             Self::OnlyLooksRandom => {
-                "the value only looks like a secret, so it is not removed yet; if it is one, use a dynamic reference \
-                 to it in the app, and deploy"
+                "the value only looks like a secret, so it is not removed yet; if it is one, use a \
+                 dynamic reference to it in the app, and deploy; otherwise no action is needed"
             }
             Self::Chance | Self::InOutput => {
-                "if one is a secret after all, use a dynamic reference to it in the app, and rotate it"
+                "if one is a secret after all, use a dynamic reference to it in the app, and rotate it; \
+                 otherwise no action is needed"
             }
         }
     }

@@ -368,7 +368,7 @@ impl Plan {
         (!parts.is_empty()).then(|| {
             format!(
                 "some resources of {} change only because their assets moved to another bucket or \
-                 repository, with the same content; {}",
+                 repository. The content is the same, so no action is needed; {}",
                 self.key,
                 parts.join("; ")
             )

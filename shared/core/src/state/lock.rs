@@ -180,8 +180,11 @@ impl Lock {
                 NextCommand::unlock(key)
             ),
         };
-        let renewal =
-            if self.execution().is_some() { "; the run keeps renewing its lock, at present" } else { "" };
+        let renewal = if self.execution().is_some() {
+            "; the lock is renewed while that execution runs, and is now valid"
+        } else {
+            ""
+        };
         Error::new(
             Code::StackLocked,
             format!(
@@ -372,8 +375,9 @@ mod tests {
         assert_eq!(error.code(), Code::StackLocked);
         assert_eq!(
             error.message(),
-            "Web (us-east-1) is locked by `arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1` (deploy) since \
-             2026-11-30 20:25:52 UTC; the run keeps renewing its lock, at present until 2026-11-30 20:55:52 UTC"
+            "Web (us-east-1) is locked by `arn:aws:states:us-east-1:1:execution:cdkd-deploy:e1` \
+             (deploy) since 2026-11-30 20:25:52 UTC; the lock is renewed while that execution runs, and \
+             is now valid until 2026-11-30 20:55:52 UTC"
         );
         assert!(error.hint_text().unwrap().contains("stop it"));
         let tool = Lock::parse(br#"{"owner":"ann@host:12","expiresAt":5}"#, &key()).unwrap().refusal(&key());

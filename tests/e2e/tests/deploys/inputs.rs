@@ -62,7 +62,7 @@ fn f9_a_dry_run_names_every_refusal() {
         json!({"stacks": ["HeldP", "HeldC"], "dryRun": true, "retainAll": true, "lockWaitSeconds": 600});
     let answer = world.run("cdkd-destroy", &forget).output();
     assert_eq!([&answer["destroy"]["refusals"], &answer["destroy"]["deletes"]], [&json!([]); 2]);
-    assert!(answer["warnings"].to_string().contains("would wait for another run"), "{answer}");
+    assert!(answer["warnings"].to_string().contains("would first wait for another cdkd command"), "{answer}");
     world.run("cdkd-destroy", &json!({"stacks": ["HeldQ"], "dryRun": true})).refused("StackNotFound");
 
     let mut unlock = json!({"action": "unlock", "stack": "HeldP", "region": "us-east-1", "dryRun": true});

@@ -135,7 +135,7 @@ fn a_macro_of_the_user_has_to_be_allowed_and_a_saved_plan_keeps_its_result() {
     assert_eq!(expansions(&world, mark), 0);
     assert!(
         failure(&world.try_deploy(user("Unique", "a")), "InvalidTemplate")
-            .contains("provides the macro first")
+            .contains("first deploy the stack that provides the macro")
     );
     world.deploy(Stack::with("Provider", &provider("Unique", MACRO)));
     assert!(

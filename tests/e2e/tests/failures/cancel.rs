@@ -99,8 +99,11 @@ fn a_silent_handler_is_given_up_and_the_printed_rollback_rolls_back_the_rest() {
     let execution = hang(&world, "Silent", &handler);
 
     // An onlooker that is ended leaves the run alone.
-    let onlooker =
-        start_until(&world, &["logs"], &["SilentApi  is live", "waits for its handler to respond until"]);
+    let onlooker = start_until(
+        &world,
+        &["logs"],
+        &["SilentApi  is live", "waits for its handler to respond, at most until"],
+    );
     signal(onlooker, "-TERM");
 
     let said = run(api, &["cancel", "SilentData"]).shows("SilentData us-east-1: rolled back");

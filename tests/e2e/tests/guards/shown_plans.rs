@@ -141,12 +141,16 @@ fn readers_in_other_regions_are_named_and_refuse_nothing() {
     assert!(screen.contains("! ReadFar (eu-west-1) reads 1 output"), "{screen}");
 
     world.deploy(source("2"));
-    run(api, &["status"])
-        .shows("ReadFar (eu-west-1) reads the output `Size` of ReadSource (us-east-1), and has an old value");
+    run(api, &["status"]).shows(
+        "ReadFar (eu-west-1) reads the output `Size` of ReadSource (us-east-1), and still uses an old value",
+    );
     let said = run(api, &["destroy", "ReadSource", "--yes"]);
     assert!(said.progress.contains("warning: ReadFar (eu-west-1) reads"), "{}", said.progress);
     said.shows("destroyed");
-    run(api, &["status"]).shows("`Size` of ReadSource (us-east-1), which that stack does not have");
+    run(api, &["status"]).shows(
+        "`Size` of ReadSource (us-east-1), but that output does not exist. Deploy the stack that should \
+     have the output, or remove the reference to it",
+    );
     run(api, &["status", "--json"]).shows("outdatedReads");
     world.destroy("ReadFar");
 }

@@ -270,7 +270,12 @@ fn an_unfinished_adoption_is_rolled_back_by_a_release() {
         assert!(failure["hint"].as_str().unwrap().contains(&command), "{failure}");
         let said = run_hinted(api, hint_of(&failure), "cdkdctl release").shows("");
         for stack in [&sibling, name] {
-            assert!(said.contains(&format!("{stack} (us-east-1): the adoption is undone")), "{said}");
+            assert!(
+                said.contains(&format!(
+                    "{stack} (us-east-1): its move from CloudFormation to cdkd (`adopt`) was not finished"
+                )),
+                "{said}"
+            );
             assert_eq!(template_of(&world, stack), template);
             world.check_not_on_record(stack);
         }

@@ -36,7 +36,7 @@ fn a_stack_of_version_16_is_taken_over_unless_a_field_or_a_lock_prevents_it() {
     let planned =
         world.run("cdkd-deploy", &json!({ "adopt": true, "stacks": [name], "options": { "dryRun": true } }));
     assert!(
-        planned.output()["notices"].to_string().contains("its resources do not change"),
+        planned.output()["notices"].to_string().contains("changes none of its resources"),
         "{}",
         planned.outcome
     );

@@ -144,7 +144,8 @@ fn a_stack_is_not_released_while_another_one_has_its_remaining_resource() {
         Stack::with("AdoptHost", &json!({ "Check": check })),
     ]);
     let run = world.deploy_with(app, json!({ "moveResources": "auto" }));
-    assert!(run.says("to CloudFormation, you would have to move it back first"), "{}", run.outcome);
+    assert!(run.says("to CloudFormation, you would have to move it back first. Deploys are not affected, so no action is \
+     needed now"), "{}", run.outcome);
     let (succeeded, said) = release(&world, &[name, "--yes"]);
     assert!(!succeeded && said.contains("is no longer part of that stack"), "{said}");
     world.destroy("AdoptHost");

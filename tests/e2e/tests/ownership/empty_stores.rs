@@ -107,7 +107,7 @@ fn a_table_that_goes_to_another_stack_is_a_loss_in_whichever_run_its_user_follow
     add_order(&world, "ApartApi");
     world.deploy_with(apart("ApartRenamed"), guarded).refused("DataLossRefused");
     let merged = resources("Purchases", &table);
-    command(&world, "ApartApi", &merged, "plan").shows("in place of a resource in another stack");
+    command(&world, "ApartApi", &merged, "plan").shows("switches from a resource in another stack");
     command(&world, "ApartApi", &merged, "deploy --refuse-data-loss").refuses("--allow-data-loss ApartApi.P");
     assert!(app_sees_order(&world, "ApartApi"));
 

@@ -56,7 +56,7 @@ fn upkeep_that_cannot_work_and_a_rule_without_effect_are_problems() {
     run(api, &["scrub"]).refuses("");
 
     let findings = run(api, &["doctor"]).result;
-    for problem in ["the secret scan (scrub) of ", "nothing reads the queue `cdkd-index-events`"] {
+    for problem in ["the secret scan (scrub) of ", "nothing reads cdkd's queue `cdkd-index-events`"] {
         assert!(findings.contains(&format!("!!  {problem}")), "{findings}");
     }
 }
@@ -91,7 +91,10 @@ fn the_command_the_functions_and_a_run_name_one_version_and_commit() {
     assert!(release.starts_with(concat!(env!("CARGO_PKG_VERSION"), " (")), "{shown}");
 
     let findings = run(api, &["doctor"]).result;
-    assert!(findings.contains(&format!("the functions have version {release}, like cdkdctl")), "{findings}");
+    assert!(
+        findings.contains(&format!("Lambda functions have version {release}, like cdkdctl")),
+        "{findings}"
+    );
 
     let deployed =
         world.deploy(Stack::with("NamesItsVersion", &json!({ "Q": { "Type": "AWS::SQS::Queue" } })));

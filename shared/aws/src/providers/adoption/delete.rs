@@ -103,8 +103,9 @@ impl CloudFormation {
         if !proxy.is_empty() || !unadopted.is_empty() {
             if !updated.insert(stack_id.to_owned()) {
                 let message = format!(
-                    "cdkd has adopted the resources of {key}, but could not reduce its CloudFormation stack to a proxy stack, \
-                        which keeps only what has to stay in CloudFormation; its status is {status}"
+                    "cdkd has adopted the resources of {key}, but the adoption is unfinished: the \
+                     update that removes them from the old CloudFormation stack did not succeed. That \
+                     stack is {status}"
                 );
                 let hint = "correct the cause that the stack's events in CloudFormation show, and start the adoption again";
                 return Err(Error::new(Code::CannotAdopt, message).hint(hint));

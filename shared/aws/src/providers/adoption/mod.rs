@@ -250,7 +250,8 @@ fn hint_for_unusable_status(status: &str) -> Option<&'static str> {
             Some("wait until CloudFormation has finished, and start the adoption again")
         }
         "DELETE_FAILED" => Some(
-            "delete it again in CloudFormation, and retain the resources that CloudFormation cannot delete",
+            "somebody began to delete the stack, so finish that instead: delete it again in \
+             CloudFormation, and retain the resources that CloudFormation cannot delete",
         ),
         _ => Some("repeat the update with `cdk deploy`, and start the adoption again when it has succeeded"),
     }

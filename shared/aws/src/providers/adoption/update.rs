@@ -270,8 +270,9 @@ impl Update<'_> {
             changed.join(", ")
         );
         Error::new(Code::CannotAdopt, message).hint(
-            "run `cdk deploy` first, and then adopt the stack in the folder of its app. The usual causes are a changed value in \
-             Parameter Store, and non-ASCII characters in the template",
+            "run `cdk deploy` first, so that CloudFormation applies these changes. Then adopt the stack \
+             from the folder of its app. The usual causes are a changed value in Parameter Store, and \
+             non-ASCII characters in the template",
         )
     }
 

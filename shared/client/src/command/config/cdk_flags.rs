@@ -115,7 +115,10 @@ const NO_CHANGE_SETS: Advice = WithCommand(|| {
     )
 });
 const NOTHING_TO_ORPHAN: Advice = WithCommand(|| {
-    format!("a failed rollback does not block later deploys, so deploy again; {RELEASE_RESOURCE}")
+    format!(
+        "cdkd does not need this option: a failed rollback does not block later deploys, so deploy again; \
+     {RELEASE_RESOURCE}"
+    )
 });
 const RELEASE_RESOURCE: Advice = WithCommand(|| {
     format!(
@@ -200,7 +203,8 @@ const COMMANDS: &[(&str, Advice)] = &[
         "refactor",
         WithCommand(|| {
             format!(
-                "{} keeps resources that get another name or stack, and `--moves FILE` takes a mapping file",
+                "use {} instead. It keeps the resources that you have renamed or moved to another \
+                 stack; to list them yourself in a mapping file, use `--moves FILE`",
                 NextCommand::deploy().finding_moves()
             )
         }),

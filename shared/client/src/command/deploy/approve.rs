@@ -29,8 +29,8 @@ const MAX_FRUITLESS_PLANS: usize = 3;
 const MAX_PLANS: usize = 50;
 
 /// A reason to ask: the deploy has reached the front of the queue once, and has to queue again.
-const LOST_PLACE: &str =
-    "newer deploys of the same stacks are now ahead of it in the queue, and it will overwrite their changes";
+const LOST_PLACE: &str = "newer deploys of the same stacks are now ahead of it in the queue, and this deploy will run after \
+     them and overwrite their changes";
 
 /// A reason to ask: the user has confirmed a different plan earlier in this command.
 const OTHER_PLAN: &str = "the plan changed after you approved it";

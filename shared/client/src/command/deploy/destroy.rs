@@ -100,10 +100,11 @@ impl Destroy {
             && self.plan.is_none()
             && let Some(name) = Box::pin(deployed.possible_construct_path()).await
         {
-            terminal
-                .warn(&format!("`{name}` is taken as the name of a deployed stack, but may be the construct path of a different \
-                     stack of the app. To be safe, this destroy refuses to delete data. Run it without `--yes` to see the stack \
-                     and confirm it"));
+            terminal.warn(&format!(
+                "`{name}` is taken as the name of a deployed stack, but may be the construct path of a \
+                 different stack of the app. To be safe, this destroy continues only if it deletes no \
+                 data. If it is refused, run it without `--yes` to see the stack and confirm it"
+            ));
             self.refuses_data_loss = true;
         }
 
@@ -231,8 +232,8 @@ impl Destroy {
         if self.dry_run && client.plans_destroys().await == Ok(false) {
             let message = "the installed version of cdkd has no dry run for a destroy, so the printed command would really destroy the stacks";
             return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
-                "upgrade it with {}; or leave out `--print`, and cdkdctl lists the resources itself \
-                 without destroying any",
+                "upgrade cdkd with {}; or keep `--dry-run` and leave out `--print`: then cdkdctl lists \
+                 the resources itself without destroying any",
                 NextCommand::upgrade()
             )));
         }

@@ -50,8 +50,8 @@ use crate::screen::follow::follow;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
 
-const HOTSWAP: &str = "`--hotswap` is not needed: each deploy sends new code of a function straight to Lambda. Unlike CDK's \
- hotswap, it also deploys all other changes.";
+const HOTSWAP: &str = "`--hotswap` is not needed, and is ignored: each deploy sends new code of a function straight to \
+ Lambda. Unlike CDK's hotswap, it also deploys all other changes.";
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]

@@ -139,7 +139,11 @@ impl Rollback {
             Ok((_, assembly)) => assembly,
             Err(error) => {
                 let last = config.app()?.all_stacks().map_err(|_| error)?;
-                terminal.warn("the app failed to synthesize, so the stacks from its last synthesis are used");
+                terminal.warn(
+                    "the app failed to synthesize, so the rollback continues with the list of stacks from \
+                 the app's last synthesis; no action is needed unless you have added or renamed stacks \
+                 since",
+                );
                 last
             }
         };
@@ -166,7 +170,8 @@ impl Rollback {
 
         let message = format!("`{given}` is not a deploy of the app in this folder");
         Err(Error::with_code(Code::CannotRollBack, message).hint(
-            "run the command in the folder of the app that it deployed, or name the stacks to roll back",
+            "run the command in the folder of the app that this deploy belongs to, or name the stacks \
+             to roll back",
         ))
     }
 
@@ -286,8 +291,10 @@ impl Rollback {
 
             // If the error names no other stack, it is only a guess that the left-out stacks are the cause.
             if stacks_in_the_way(&error).next().is_none() {
-                return error
-                    .hint(format!("this rollback leaves out {added}, which changed too; {together}"));
+                return error.hint(format!(
+                    "a possible cause is that this rollback leaves out {added}, which changed too; \
+                     {together}"
+                ));
             }
             terminal.detail(&error.message);
             let message = format!(

@@ -46,7 +46,8 @@ pub fn can_be_confirmed(has_yes_flag: bool, terminal: &Terminal) -> bool {
 pub fn refusal(reason: &str, command: NextCommand, plan_id: Option<&str>) -> Error {
     let error = cdkd_core::Error::new(Code::RefusedByRule, reason).detail("rule", "savedPlan");
     let Some(id) = plan_id else {
-        return error.hint("this plan was not saved; run the command in a terminal, without `--yes`").into();
+        return error.hint("this plan was not saved; run the command in a terminal, without `--yes`, and confirm the plan \
+         when you are asked").into();
     };
 
     let hint = format!("read the plan above, and run {}", command.with_plan(id));

@@ -63,7 +63,8 @@ impl Deployed<'_> {
         }
         if !error.is(Code::AppNotFound) && !config.stacks.is_empty() {
             self.terminal.warn(&format!(
-                "the app failed to synthesize, so the names are treated as names of deployed stacks, and not as construct paths: {}",
+                "the app failed to synthesize. The command continues, and treats the names that you \
+                 gave as names of deployed stacks, and not as construct paths. The error was: {}",
                 error.message
             ));
         }
@@ -217,8 +218,9 @@ impl Deployed<'_> {
         for missing in selected.keys().filter(|key| !on_record.contains(key)) {
             for other in namesakes(selected, on_record).filter(|other| other.stack == missing.stack) {
                 self.terminal.warn(&format!(
-                    "the app has `{}` in {}, so the stack with the same name in {} is not selected; `--region` sets the region \
-                     of stacks that specify none",
+                    "the app has `{}` in {}, so the stack with the same name in {} is not selected. If \
+                     you mean that stack, and the app sets no region for it, pass its region with \
+                     `--region`",
                     missing.stack, missing.region, other.region
                 ));
             }

@@ -104,7 +104,8 @@ impl Deployed<'_> {
                     "the app failed to synthesize, and `{name}` is ambiguous: it is also the construct path of {key}"
                 );
                 return Err(Error::with_code(Code::AmbiguousStack, message).hint(
-                    "fix the app; to select the deployed stack with that name, run the command outside of the app's folder",
+                    "if you mean the construct path, fix the app; if you mean the deployed stack with \
+                     exactly that name, run the command outside of the app's folder",
                 ));
             }
         }

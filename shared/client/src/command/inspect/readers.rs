@@ -41,9 +41,15 @@ impl OutputRead {
     /// Says what is wrong with the value that the reader has, if anything is.
     pub const fn problem(&self) -> Option<&'static str> {
         if self.missing {
-            Some("which that stack does not have")
+            Some(
+                "but that output does not exist. Deploy the stack that should have the output, or remove \
+             the reference to it",
+            )
         } else if self.stale {
-            Some("and has an old value until it is deployed again")
+            Some(
+                "and still uses an old value of it. Deploy the reading stack again to give it the current \
+             value",
+            )
         } else {
             None
         }

@@ -121,12 +121,12 @@ impl Details {
         let lost = or_default_with_note(lost, "stacks whose state file was deleted or damaged", terminal);
         let graph = or_default_with_note(
             unless_lost(graph, &lost, terminal),
-            "removed exports that are still imported, and outdated `Fn::GetStackOutput` references,",
+            "warnings about removed exports and outdated `Fn::GetStackOutput` references",
             terminal,
         );
         let endings = or_default_with_note(
             unless_lost(endings, &lost, terminal),
-            "incomplete destroys, pending deletes and expiries",
+            "incomplete destroys, old resources that are still to be deleted, and expiry dates",
             terminal,
         );
 
@@ -283,7 +283,8 @@ impl Details {
         if let Some(ids) = self.pending_deletes(stack) {
             let ids: Vec<String> = ids.iter().cloned().collect();
             remarks.push(format!(
-                "{key} still has old resources to delete: {}; its next deploy tries again",
+                "{key} still has old resources that an earlier deploy did not delete: {}. They stay in \
+                 AWS for now; its next deploy tries again",
                 abridged(&ids, MAX_NAMED, ", ")
             ));
         }

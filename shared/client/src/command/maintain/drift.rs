@@ -215,7 +215,7 @@ impl Drift {
                 fail: false,
                 started_by: started_by.clone(),
             };
-            terminal.status("recording the changes in the state");
+            terminal.status("recording the drift in cdkd's state, so that the deploy can revert it");
             run_check(client, Machine::Drift, &json!(accept), config, terminal).await?;
 
             let confirmation = Confirmation {
@@ -226,7 +226,10 @@ impl Drift {
             };
             Box::pin(run_confirmed(client, &redeploy, confirmation, config, terminal)).await.inspect_err(
                 |_| {
-                    terminal.announce("the revert did not finish, but the drift is recorded in the state, so the next deploy reverts it");
+                    terminal.announce(
+                        "the revert did not finish. cdkd has recorded the drift, so the next deploy reverts \
+                     it; to revert it now, run this command again",
+                    );
                 },
             )?;
         }

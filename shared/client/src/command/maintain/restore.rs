@@ -77,7 +77,10 @@ impl Restore {
         }
         let (question, done) = if self.accept {
             (
-                format!("Accept the present state of {key} as it is, and restore nothing?"),
+                format!(
+                    "Confirm that the state file of {key} was changed or deleted on purpose, and restore \
+                 nothing?"
+                ),
                 format!("The present state of {key} is accepted."),
             )
         } else {
@@ -121,7 +124,10 @@ fn describe(
 ) -> Vec<String> {
     let mut heading = loss.problem.describe(&loss.key);
     if let Some(time) = written_at {
-        heading = format!("{heading}; it is replaced with the version of {}", format_time(*time));
+        heading = format!(
+            "{heading}; the restore brings back the state file that cdkd wrote at {}",
+            format_time(*time)
+        );
     }
 
     let restored_lines: Vec<String> = if restored.len() > MAX_LISTED_RESOURCES && !terminal.is_verbose() {

@@ -105,9 +105,16 @@ impl Release {
                 plans.extend(stack_plans);
                 planned_records.insert(key, records);
             } else if client.in_cloudformation(&key).await? == InCloudFormation::BeingAdopted {
-                terminal.print(&format!("{key}: the adoption is undone, and CloudFormation gets its template and its stack policy back"));
+                terminal.print(&format!(
+                    "{key}: its move from CloudFormation to cdkd (`adopt`) was not finished. The release \
+                 undoes that move, and restores the original template and stack policy in \
+                 CloudFormation"
+                ));
             } else if self.dry_run && obstacles.is_empty() {
-                terminal.print(&format!("CloudFormation already manages the resources of {key}. Run the command without `--dry-run` to finish the release."));
+                terminal.print(&format!(
+                    "CloudFormation already manages the resources of {key}. Run the command without \
+                 `--dry-run` to finish any remaining steps of the release."
+                ));
             }
         }
 
@@ -375,8 +382,10 @@ fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Resul
         format!("these stacks import from the stacks that you are releasing: {}", others.join(", "));
     if alone {
         terminal.announce(&format!(
-            "{message}. CloudFormation will not know of these imports, so it does not protect the exports. To protect them, \
-             deploy each importing stack with `stack.addMetadata('cdkd:proxy-stack', {{ imports: true }})`."
+            "{message}. They stay with cdkd. CloudFormation will not know of their imports, so it will \
+             not stop you from changing or deleting the exports that they use. To have it refuse that, \
+             deploy each importing stack with `stack.addMetadata('cdkd:proxy-stack', {{ imports: true \
+             }})`."
         ));
         return Ok(());
     }

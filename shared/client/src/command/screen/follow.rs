@@ -691,7 +691,7 @@ fn reason_for_waiting(step: &RunningStep, run: &str) -> Option<String> {
     }
     if let Some(deadline) = step.deadline {
         return Some(format!(
-            "waits for its handler to respond until {}; to stop waiting, run {}",
+            "waits for its handler to respond, at most until {}; to cancel instead of waiting, run {}",
             format_time(deadline),
             NextCommand::cancel(run)
         ));

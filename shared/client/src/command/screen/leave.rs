@@ -58,7 +58,8 @@ pub async fn on_signal(
         if was_dequeued {
             return Error::with_code(
                 Code::Cancelled,
-                "the run was removed from the queue, and changed nothing",
+                "the command was still waiting for its turn in AWS; it was removed from the queue, and \
+                 changed nothing",
             );
         }
         if let Err(error) = ask(client, execution, interrupts, terminal).await {
@@ -83,7 +84,8 @@ async fn leave_line(client: &Client, execution: &str, terminal: &Terminal) -> bo
 
     stop.await.unwrap_or_else(|error: Error| {
         terminal.announce(&format!(
-            "warning: the run may still be queued, and start later: {}; to remove it, run {}",
+            "warning: cdkdctl could not remove this operation from the queue in AWS, so it may still \
+             start later and change your stacks: {}; to remove it, run {}",
             error.message,
             NextCommand::cancel(execution)
         ));

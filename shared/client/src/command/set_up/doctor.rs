@@ -112,10 +112,14 @@ async fn examine(client: &Client, installation: &Installation, terminal: &Termin
         terminal,
     ));
     findings.extend(or_default_with_note(scrub, "failed scans for secrets", terminal));
-    findings.extend(
-        or_default_with_note(index, "problems of the queue `cdkd-index-events`", terminal)
-            .map(|why| Finding::problem(format!("nothing reads the queue `cdkd-index-events`: {why}"))),
-    );
+    findings.extend(or_default_with_note(index, "problems of the queue `cdkd-index-events`", terminal).map(
+        |why| {
+            Finding::problem(format!(
+                "nothing reads cdkd's queue `cdkd-index-events`, so its index of exports and imports may be \
+             out of date: {why}"
+            ))
+        },
+    ));
     findings
 }
 
@@ -201,8 +205,8 @@ fn expiry_finding(stack: &ExpiredStack) -> Finding {
         Finding::healthy(stack.to_string())
     } else {
         Finding::problem(format!(
-            "{stack}. To let cdkd destroy the stack, fix the cause. To keep the stack, deploy it with \
-             `--expire-in never`"
+            "{stack}. To let cdkd destroy the stack, remove that obstacle. To keep the stack, deploy it \
+             with `--expire-in never`"
         ))
     }
 }
@@ -226,10 +230,12 @@ fn check_stack(installation: Option<&Installation>) -> Finding {
 fn check_version(version: &str, commit: Option<&str>) -> Finding {
     let installed = format!("{version} ({})", commit.unwrap_or("unknown"));
     if installed == RELEASE {
-        return Finding::healthy(format!("the functions have version {installed}, like cdkdctl"));
+        return Finding::healthy(format!("cdkd's Lambda functions have version {installed}, like cdkdctl"));
     }
     Finding::healthy(format!(
-        "the functions have version {installed}, which differs from cdkdctl {RELEASE}; run {} with the newer of the two",
+        "cdkd's Lambda functions in this account have version {installed}, which differs from cdkdctl \
+         {RELEASE}. The versions work together; to make them equal, run {} with a cdkdctl of the newer \
+         version",
         NextCommand::upgrade()
     ))
 }

@@ -74,7 +74,8 @@ impl PackageLocation {
             Self::InRepository { url, revision, folder } => (url, revision, folder),
         };
         if !may_build(&format!(
-            "Fetch the revision {revision:.12} of cdkd, and build its Lambda functions? That takes a few minutes."
+            "Download the source code of cdkd (git commit {revision:.12}), and build its Lambda \
+             functions? That takes a few minutes."
         ))? {
             return Ok(None);
         }

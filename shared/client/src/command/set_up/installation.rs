@@ -102,8 +102,9 @@ impl Install {
         if !self.yes {
             if before.is_none() && !options.parameters.contains_key("ExecPolicies") {
                 terminal.note(
-                    "cdkd creates resources with a role of its own, `cdkd-exec`, which gets AdministratorAccess. `--parameter \
-                     ExecPolicies=ARN,…` sets narrower policies.",
+                    "cdkd creates resources with a role of its own, `cdkd-exec`, which gets \
+                     AdministratorAccess. To give it narrower policies instead, install with \
+                     `--parameter ExecPolicies=ARN,…`.",
                 );
             }
             if !self.trust.is_empty() {

@@ -235,8 +235,9 @@ impl StackSelector {
                 several => {
                     let labels: Vec<String> = several.iter().map(|index| self.label(*index)).collect();
                     notices.push(format!(
-                        "{consumer_label} imports `{export}`, which {} export; none of them is included, so name the \
-                         right one too if it is not deployed yet",
+                        "{consumer_label} imports `{export}`, which several stacks export: {}. cdkd \
+                         cannot tell which one is meant, and adds none to this deploy. If that stack is \
+                         already deployed, no action is needed; otherwise name it in the command too",
                         labels.join(" and ")
                     ));
                 }

@@ -143,8 +143,10 @@ impl SelectedStack {
              before cdkd can copy it from the old stack",
             self.name
         );
-        Err(Error::new(Code::MissingParameter, message)
-            .hint(format!("give it once more, with `--parameters {}:{name}=VALUE`", self.name)))
+        Err(Error::new(Code::MissingParameter, message).hint(format!(
+            "pass the parameter's current value in this deploy, with `--parameters {}:{name}=VALUE`",
+            self.name
+        )))
     }
 
     /// Returns the templates that can be expanded or downloaded now. That of a nested stack has to wait for its parent's.

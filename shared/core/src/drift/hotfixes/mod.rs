@@ -80,7 +80,7 @@ pub fn notice_of_failed_reads(count: usize, first: &str) -> String {
     let resources = several(count, "resource");
     format!(
         "the plan may miss manual changes, which the deploy would overwrite. cdkd could not read \
-         {resources}, such as {first}"
+         {resources}, such as {first}. Check such resources for manual changes before you deploy"
     )
 }
 

@@ -178,8 +178,10 @@ impl Engine<'_> {
         if let Some(owner) = self.other_stack_with(target, state).await? {
             let message =
                 format!("`{}` cannot be imported, because {owner} already manages it", target.address);
-            return Err(Error::new(Code::CannotAdopt, message)
-                .hint("add the statements to the policy of that stack instead"));
+            return Err(Error::new(Code::CannotAdopt, message).hint(
+                "do not import it; add the statements that you need to the policy in the stack that \
+                 manages it",
+            ));
         }
         self.leave_out_missing_parts(step, state).await?;
 

@@ -208,6 +208,9 @@ impl Engine<'_> {
             }
             (false, false) => left_alone.to_owned(),
         };
-        format!("its delete stays pending, so the resource is still in AWS; {what_follows}")
+        format!(
+            "its delete stays pending, which means that the resource is still in AWS and cdkd keeps track \
+         of it; {what_follows}"
+        )
     }
 }

@@ -71,8 +71,8 @@ impl Rollback<'_> {
         }
         if let Some(name) = overwritten_since_import(before, &current) {
             return Some(format!(
-                "keeps its new {name}, because cdkd does not know the value that it had when it was \
-                 imported"
+                "keeps the {name} that the deploy set, because cdkd does not know the value that the \
+                 resource had when it was imported"
             ));
         }
         if changed_generator(before, &current).is_some() {

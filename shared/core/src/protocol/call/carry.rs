@@ -612,7 +612,8 @@ impl Carry {
             && schema::is_custom(type_name)
         {
             let message = format!(
-                "{}; its handler may have left `{other}` in AWS, so check for that resource",
+                "{}; its handler reported the new physical id `{other}`, and may have left that \
+                 resource in AWS; delete it yourself if it exists and nothing needs it",
                 error.message()
             );
             error = error.with_message(message);

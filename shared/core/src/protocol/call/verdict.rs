@@ -301,8 +301,9 @@ pub(crate) fn failed_call(
             NextCommand::revert_drift([key])
         ),
         CANNOT_IMPORT => {
-            "cdkd makes this change in a temporary CloudFormation stack; fix what keeps that stack from \
-             importing the resource, or replace the resource with `--recreate`"
+            "cdkd makes this change by importing the resource into a temporary CloudFormation stack. \
+             Fix the cause that the message names, and deploy again. Or add `--recreate` with the \
+             resource's logical id, which replaces it with a new resource"
         }
         RESPONSE_EXPIRED => "deploy again, which sends the request to the handler once more",
         CANCELLED => "the request was cancelled; deploy again when you are ready",

@@ -32,7 +32,8 @@ pub(super) fn below_resource(resource: &ResourceView) -> Vec<String> {
     }
     for path in &resource.not_compared {
         warnings.push(format!(
-            "{path} has a secret and is not compared; this deploy overwrites any manual change of it in AWS"
+            "{path} has a secret and is not compared with its value in AWS; if somebody changed it \
+             there by hand, this deploy overwrites that change"
         ));
     }
     warnings
@@ -60,7 +61,8 @@ fn warning_with_path(overwrite: &Overwrite) -> String {
 /// Returns the warning without the path of the property.
 fn warning_without_path(overwrite: &Overwrite) -> String {
     let Some(live) = &overwrite.live else {
-        return "has lost a value in AWS; this deploy sets it again".to_owned();
+        return "has lost a value in AWS through a change outside of cdkd; this deploy sets it again"
+            .to_owned();
     };
     let verb = if overwrite.removes { "removes" } else { "overwrites" };
     format!("is {} in AWS; this deploy {verb} that", clipped(&written(live), LONGEST_VALUE))

@@ -313,7 +313,11 @@ fn add_group(out: &mut Lines, group: &[&ResourceView]) {
 pub(super) fn warnings(plan: &StackView) -> Vec<String> {
     let mut warnings = Vec::new();
     if plan.follows {
-        warnings.push("it is redeployed with its last template to update its imports".to_owned());
+        warnings.push(
+            "this stack is included only because it uses values of other stacks in this deploy; it is \
+         redeployed with its last template to update its imports"
+                .to_owned(),
+        );
     }
     warnings.extend(readers_in_words(plan));
     warnings.extend(dependents_in_words(plan));

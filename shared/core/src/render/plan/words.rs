@@ -26,7 +26,8 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     // The first arm that matches wins, so the special cases come first.
     Some(match (resource.may_replace, resource.policy) {
         _ if resource.gives_up_store => {
-            "starts empty, in place of a resource in another stack; `--moves auto` keeps the data"
+            "switches from a resource in another stack to a new, empty one; to keep the data, move the \
+             old resource with `--moves auto`"
         }
         _ if resource.loses_data && (resource.is(Operation::Create) || resource.is(Operation::Note)) => {
             "the app gets an empty one; the retained resource stays in AWS with its data"
@@ -34,7 +35,7 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
         (false, _)
             if resource.loses_data && resource.is(Operation::Update) && holds_data(&resource.type_name) =>
         {
-            "its whole value is replaced, without the fields that were filled in by hand"
+            "its whole value is replaced, so fields that were filled in by hand are lost"
         }
         (true, Some(Retain | RetainExceptOnCreate)) if resource.loses_data => {
             "may be replaced by an empty one, the old one would stay in AWS"
@@ -155,12 +156,18 @@ pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
         .chain(departures.iter().map(|(stack, count)| format!("> {count} resources move to {stack}")));
 
     let offered = plan.offered_moves.iter().map(|offer| {
-        format!("! {} is equal to {}: `--moves auto` keeps the resource", offer.from.name(), offer.to.name())
+        format!(
+            "! {} is equal to {}: if you only renamed or moved it, `--moves auto` keeps the resource \
+         instead of creating a new one",
+            offer.from.name(),
+            offer.to.name()
+        )
     });
 
     let ambiguous = plan.ambiguous_moves.iter().map(|equal| {
         format!(
-            "! which of {} becomes which of {} is ambiguous: specify it with `--moves FILE`",
+            "! which of {} becomes which of {} is ambiguous: if you renamed or moved them, list the \
+             pairs in a file for `--moves FILE`; otherwise new resources are created",
             names_of(&equal.from),
             names_of(&equal.to)
         )

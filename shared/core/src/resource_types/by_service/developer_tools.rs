@@ -41,8 +41,8 @@ fn warning_about_pipeline(id: &str, desired: &Value) -> Option<String> {
     deploys.then(|| {
         format!(
             "the pipeline `{id}` deploys with CloudFormation, and would create a second copy of any \
-             stack that cdkd manages; for those stacks, let it start the state machine `cdkd-deploy` \
-             instead"
+             stack that cdkd manages. If it deploys such stacks, let it start the state machine \
+             `cdkd-deploy` for them instead; otherwise no action is needed"
         )
     })
 }

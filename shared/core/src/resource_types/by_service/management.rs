@@ -39,8 +39,9 @@ pub(crate) const TYPES: &[TypeFacts] = &[
         plan: PlanFacts {
             is_passed_over: Some(adds_own_stack),
             passed_over_because: Some(
-                "AppRegistry applications can contain only CloudFormation stacks; the rest of the stack \
-                 is deployed as usual",
+                "AppRegistry applications can contain only CloudFormation stacks; this stack is \
+                 deployed by cdkd, so it does not appear in the application. The rest of the stack is \
+                 deployed as usual, and no action is needed",
             ),
             ..PlanFacts::ORDINARY
         },

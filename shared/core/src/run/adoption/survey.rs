@@ -210,7 +210,8 @@ pub fn how_to_roll_back<'n>(stacks: impl IntoIterator<Item = &'n str>, region: &
 /// Returns the warning about a resource that somebody has deleted.
 pub(crate) fn warning_of_missing(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> String {
     format!(
-        "`{id}` ({type_name}) does not exist any more: AWS has no `{physical_id}`. The next deploy creates it again"
+        "`{id}` ({type_name}) does not exist any more: AWS has no `{physical_id}`. The next deploy \
+         creates it again; no action is needed"
     )
 }
 

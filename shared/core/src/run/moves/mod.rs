@@ -585,7 +585,9 @@ impl Mover {
         // A resource cannot move on to a third stack while its previous move is unfinished.
         let former = state.former_stack().filter(|former| *former != target.key.stack)?;
         let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(state);
-        is_unfinished.then(|| format!("its earlier move from the stack `{former}` is not finished"))
+        is_unfinished.then(|| {
+            format!("an earlier deploy began to move it from the stack `{former}`, and did not finish")
+        })
     }
 
     /// Adds moves, and makes them in the copies of the records.

@@ -199,6 +199,6 @@ pub(super) fn not_in_run(
     missing: &ResourceLocation,
     region: &Region,
 ) -> crate::Error {
-    refused(from, to, &format!("this deploy has no stack `{}` in {region}", missing.stack))
+    refused(from, to, &format!("the stack `{}` in {region} is not part of this deploy", missing.stack))
         .hint(format!("deploy `{}` and `{}` together", from.stack, to.stack))
 }

@@ -182,15 +182,18 @@ fn p33_a_listed_move_is_made_or_shown_or_refused() {
         ),
         (
             json!({"Api.Earlier": "Api.Topic"}),
-            "these moves in the mapping file are skipped, because the old resource is not deployed",
+            "these moves in the mapping file are skipped, because the old resource is not deployed. If \
+             you expected them to happen, check their old stack names and logical ids",
         ),
         (
             json!({"Api.Old": "Api.Removed"}),
-            "these moves in the mapping file are skipped, because the old resource is not deployed",
+            "these moves in the mapping file are skipped, because the old resource is not deployed. If \
+             you expected them to happen, check their old stack names and logical ids",
         ),
         (
             json!({"Web.A": "Web.B"}),
-            "these moves in the mapping file are skipped, because their stacks are not part of this deploy",
+            "these moves in the mapping file are skipped, because their stacks are not part of this \
+             deploy. To make these moves now, add their stacks to the deploy",
         ),
     ] {
         let found = outcome(&mut stacks, json!({"resources": resources}));
@@ -206,7 +209,7 @@ fn p33_a_listed_move_is_made_or_shown_or_refused() {
             json!({"Api.Old1A2B3C4D": "Api.Stays"}),
             "another resource is already deployed with the new logical id",
         ),
-        (json!({"Api.Stays": "Api.New"}), "still has the old id"),
+        (json!({"Api.Stays": "Api.New"}), "still has the old logical id"),
         (json!({"Api.Stays": "Api.Also", "Api.Also": "Api.Stays"}), "to swap two"),
         (json!({"Api.New": "Api.Old1A2B3C4D"}), "write the old id first"),
         (json!({"Api.Stays": "Api.Nowhere"}), "write the old id first"),
@@ -237,7 +240,8 @@ fn p33_a_mapping_for_another_environment_is_reported_and_deletes_nothing() {
     assert!(with(&[("123456789012", "eu-west-1", "Api.Old")]).starts_with("refused"));
     assert_eq!(
         with(&[("210987654321", "us-east-1", "Api.Other")]),
-        "the mapping file has no move for account 123456789012 in us-east-1, so nothing in it applies to this deploy"
+        "the mapping file has no move for account 123456789012 in us-east-1, so nothing in it applies \
+         to this deploy. If you expected moves, correct `account` and `region` in the file"
     );
 }
 

@@ -34,14 +34,16 @@ impl Reason {
         match self {
             Self::Done => "these moves in the mapping file are done already, and are skipped",
             Self::NotDeployed => {
-                "these moves in the mapping file are skipped, because the old resource is not deployed"
+                "these moves in the mapping file are skipped, because the old resource is not deployed. \
+                 If you expected them to happen, check their old stack names and logical ids"
             }
             Self::OutdatedSnapshot => {
-                "these moves in the mapping file are skipped, because a Lambda version or API deployment is created \
-                 again instead"
+                "these moves in the mapping file are skipped, because a Lambda version or API \
+                 deployment is created again instead. No action is needed for them"
             }
             Self::OtherStacks => {
-                "these moves in the mapping file are skipped, because their stacks are not part of this deploy"
+                "these moves in the mapping file are skipped, because their stacks are not part of this \
+                 deploy. To make these moves now, add their stacks to the deploy"
             }
         }
     }
@@ -71,8 +73,8 @@ impl UnmadeEntries {
 
 fn both_in_use(Entry { from, to }: &Entry) -> Error {
     refused(from, to, "both resources are deployed, and the app still has both").hint(
-        "if the move is already done, remove it from the mapping file; to swap two resources, first move one to a \
-         third id in a deploy of its own",
+        "if the move is already done, remove it from the mapping file; to swap two resources, first \
+         move one to a temporary logical id in a deploy of its own",
     )
 }
 
@@ -165,7 +167,8 @@ impl Mover {
         {
             let regions: Vec<&str> = self.mappings.iter().map(|(_, region)| region.as_str()).collect();
             let note = format!(
-                "the mapping file has no move for account {account} in {}, so nothing in it applies to this deploy",
+                "the mapping file has no move for account {account} in {}, so nothing in it applies to \
+                 this deploy. If you expected moves, correct `account` and `region` in the file",
                 regions.join(" or ")
             );
             unmade.notes.entry(first_stack.key.clone()).or_default().push(note);
@@ -245,7 +248,7 @@ impl Mover {
                 Err(both_in_use(entry))
             }
             (true, Some(true)) if !is_at_destination && app_has_destination == Some(true) => refuse(
-                "the template still has the old id",
+                "the template still has the old logical id, as well as the new one",
                 "deploy the move first, without the old logical id in the app; you can use that id again in the next deploy",
             ),
             (_, Some(true)) if app_has_destination == Some(false) && (is_at_source || is_at_destination) => {

@@ -160,7 +160,10 @@ fn check_replaceable(name: &str, type_name: &ResourceType) -> Result<()> {
     // Both resources could be the same physical one. The delete of the old resource would then remove the new one
     // too.
     if facts(type_name).identity.is_attachment || !provider::choose(Subject::Type(type_name)).has_schema() {
-        let why = format!("a new {type_name} may be the same physical resource as the old one");
+        let why = format!(
+            "a new {type_name} may be the same physical resource as the old one, and deleting the old one \
+         would then delete the new one too"
+        );
         return Err(refusal(name, &why).hint("remove it from the app, deploy, and add it again"));
     }
     Ok(())

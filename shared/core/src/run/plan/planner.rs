@@ -92,7 +92,9 @@ impl<'c> RunPlanner<'c> {
             // warning, and the run goes on.
             Err(error) if is_follower && error.code() == Code::OutputNotFound => {
                 let warning = format!(
-                    "{key} is not redeployed with the new values, and keeps its old ones: {}",
+                    "{key} reads outputs of other stacks, but is not redeployed with their new values, \
+                     and keeps its old ones until you correct its `Fn::GetStackOutput` and deploy it: \
+                     {}",
                     error.message()
                 );
                 self.leave_alone(key, Some(warning));

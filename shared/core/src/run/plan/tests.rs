@@ -214,8 +214,9 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
     assert_eq!(
         warnings(Some(triggers)),
         [
-            "`Filter` is deleted before its replacement is created; if an alarm rolls the deploy back, the old resource can \
-             only be created again from scratch",
+            "`Filter` is deleted before its replacement is created; if an alarm rolls the deploy back, \
+             the old resource can only be created again from scratch. If you accept that, no action is \
+             needed",
             "if an alarm rolls the deploy back, `Clicks` keeps its new RetentionPeriodHours, which no update can remove",
         ]
     );
@@ -520,7 +521,7 @@ fn g13_a_reader_follows_unless_it_has_the_value_or_the_output_is_gone() {
         left_alone(without_output, "the-orders")[&key("Front")]
             .as_ref()
             .unwrap()
-            .contains("is not redeployed with the new values")
+            .contains("is not redeployed with their new values")
     );
 }
 

@@ -220,8 +220,9 @@ impl WaitingRun {
         let Position { execution, .. } = &first.position;
         if first.is_reading() {
             let message = format!(
-                "the execution `{execution}` was started earlier, and may need the same stacks: it is still \
-                     determining which stacks it needs"
+                "the execution `{execution}` (another cdkd command) was started earlier, and may need \
+                 the same stacks, so this command cannot start yet. That execution is still determining \
+                 which stacks it needs"
             );
             return Error::new(Code::StackLocked, message).detail("holder", execution.as_str());
         }

@@ -127,5 +127,10 @@ async fn newest_complete<'r, 'l, R: LogReader>(
     }
 
     let error = refusal(format!("no deploy of the commit `{commit}` has succeeded in all of its stacks"));
-    Err(error.hint(format!("`--to {commit}{BEFORE}` returns to what was deployed before that commit")).into())
+    Err(error
+        .hint(format!(
+            "pass another commit to `--to`; `--to {commit}{BEFORE}` returns to what was deployed before that \
+     commit"
+        ))
+        .into())
 }

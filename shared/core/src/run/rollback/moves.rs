@@ -59,7 +59,7 @@ impl MoveBack<'_> {
             return None;
         }
         Some(
-            "an earlier deploy removed the resource from that stack, and has not finished deleting it"
+            "an earlier deploy removed the resource from the template, and has not finished deleting it"
                 .to_owned(),
         )
     }

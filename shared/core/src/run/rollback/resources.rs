@@ -351,8 +351,8 @@ impl<'p> Replay<'p> {
                 && !self.stacks.get(name).is_some_and(is_attachment)
             {
                 let message = format!(
-                    "the rollback would have to move a resource back: `{}` has moved to `{to}`, and that stack is not part of the \
-                     rollback",
+                    "the rollback would have to move a resource back: `{}` has moved to `{to}`, and its \
+                     new stack is not part of the rollback",
                     location(name, id)
                 );
                 let hint = if let Some(run) = self.last_run_before(&to.stack, &rollback_resources.point, log)
@@ -432,13 +432,14 @@ impl<'p> Replay<'p> {
                 errors.push(refusal(message).hint(hint_of_earlier_move(run)));
             } else {
                 let message = format!(
-                    "the rollback would have to move a resource back: `{now}` was moved from `{}`, and that stack is not part of \
-                     the rollback",
+                    "the rollback would have to move a resource back: `{now}` was moved from `{}`, and \
+                     its former stack is not part of the rollback",
                     trace.original
                 );
                 errors.push(refusal(message).hint(
-                    "add that stack to the command, even if it has been renamed since; or deploy the earlier version \
-                     of the app with `--moves`",
+                    "add the former stack to the command, even if it has been renamed since; or, \
+                     instead of a rollback, deploy the earlier version of the app, and list the move \
+                     back in a mapping file (`--moves FILE`)",
                 ));
             }
         }
@@ -471,8 +472,9 @@ impl<'p> Replay<'p> {
                     trace.original
                 );
                 let hint = format!(
-                    "look up the physical id in AWS, and add `--adopt {name}:{id}=ID`; to keep the current resource, \
-                     give the id of that resource"
+                    "to return to the retained resource, look up its physical id in AWS, and add \
+                     `--adopt {name}:{id}=ID`; to keep the current resource instead, give its physical \
+                     id as ID"
                 );
                 errors.push(refusal(message).hint(hint));
             }

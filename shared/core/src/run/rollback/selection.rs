@@ -345,7 +345,11 @@ impl<'a> RollbackScope<'a> {
 
     /// Returns the warning about a stack that is not rolled back.
     pub fn left_behind(&self, key: &RecordKey, why: &str) -> String {
-        format!("{key} is not rolled back with the other stacks of the deploy `{}`: {why}", self.run.name)
+        format!(
+            "{key} is not rolled back with the other stacks of the deploy `{}`: {why}. The stack stays as \
+         it is now; if that is what you want, no action is needed",
+            self.run.name
+        )
     }
 
     /// Returns the stacks that have to join the rollback, because they share an unfinished move with one of its
@@ -415,7 +419,8 @@ pub fn cannot_go_back(key: &RecordKey, first: &EntryKey, why: &str) -> Error {
 
 /// Returns the error for a revision that was deleted. `kept` is the newest earlier entry whose revision still exists.
 pub fn revision_is_gone(key: &RecordKey, first: &EntryKey, kept: Option<&EntryKey>) -> Error {
-    let why = "its templates from that time are no longer kept; a scrub deletes those that have a secret in plain text";
+    let why = "its templates from that time are no longer kept; one possible reason is that cdkd's `scrub` \
+     command deletes saved templates that have a secret in plain text";
     let error = cannot_go_back(key, first, why);
     let Some(kept) = kept else { return error };
 

@@ -49,16 +49,18 @@ impl Log {
 
         let mut matching = self.runs.iter().filter(is_match);
         let why = match matching.next() {
-            None => format!("the history has no run `{name}` to roll back to"),
+            None => format!("the history has no deploy named `{name}` to roll back to"),
             Some(newest) if matching.all(|run| run.name == newest.name) => {
                 return Ok((newest, newest.point(is_before)));
             }
-            Some(_) => format!("the names of several runs begin with `{name}`"),
+            Some(_) => format!(
+                "it is unclear which deploy to roll back to: the names of several runs begin with `{name}`"
+            ),
         };
 
         Err(refusal(why).hint(format!(
-            "{} lists the deploys whose names you can pass to `--to`. A run that only redeployed importing stacks with new values \
-             cannot be named",
+            "{} lists the deploys; pass the full name of one to `--to`. A deploy that only passed new \
+             export values on to importing stacks cannot be chosen",
             NextCommand::history([])
         )))
     }

@@ -604,5 +604,5 @@ fn a_run_that_has_only_updated_a_consumer_is_refused_with_that_reason() {
     let error = account.log().find("run-of-2-o-clock~1").unwrap_err();
 
     assert_eq!(error.code(), Code::CannotRollBack);
-    assert!(format!("{error:?}").contains("only redeployed importing stacks"), "{error:?}");
+    assert!(format!("{error:?}").contains("only passed new export values on"), "{error:?}");
 }

@@ -117,7 +117,9 @@ impl<'p> Pruning<'p> {
                 && prefixes.iter().any(|prefix| key.stack.as_str().starts_with(prefix))
             {
                 notices.push(format!(
-                    "{key} is not pruned, because it was deployed without an app name; if it has left this app, run {}",
+                    "`--prune` does not destroy {key}: it was deployed without an app name, so cdkd \
+                     cannot tell whether it belongs to this app. If you removed it from this app and no \
+                     longer need it, run {}",
                     NextCommand::destroy([*key])
                 ));
             }
@@ -158,7 +160,10 @@ impl<'p> Pruning<'p> {
                 NextCommand::destroy([key])
             )
         } else if let Some(new) = new_name {
-            format!("if it was renamed to `{new}`, add `--moves auto` to this deploy to keep its resources")
+            format!(
+                "the stack stays deployed. If it was renamed to `{new}`, add `--moves auto` to this deploy, \
+             so that the new stack takes over its resources instead of creating new ones"
+            )
         } else {
             "the stack stays deployed; `--prune` destroys it".to_owned()
         };

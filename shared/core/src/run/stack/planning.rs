@@ -106,8 +106,9 @@ impl UnplannedStack {
     fn warn_of_uncertainties(&self, tree: &StackTree<'_>, plan: &mut Plan) -> Result<()> {
         for name in tree.unwritten_in_conditions()? {
             plan.warnings.push(format!(
-                "a condition uses the SSM parameter `{name}`, whose value is known only during the deploy; this plan \
-                 assumes that each `Fn::Equals` with it is false"
+                "a condition uses the SSM parameter `{name}`, whose value is known only during the \
+                 deploy; this plan assumes that each `Fn::Equals` with it is false. If one turns out to \
+                 be true, the deploy may need other changes than this plan shows"
             ));
         }
         for id in &self.open_calls {
@@ -214,7 +215,8 @@ impl UnplannedStack {
 
         let stack = &self.key().stack;
         error.hint(format!(
-            "no deploy of `{stack}` has finished yet; run {} and deploy again, or change the fixed name",
+            "give the resource another name in the app. Or, since no deploy of `{stack}` has finished \
+             yet, start over: run {} and deploy again",
             NextCommand::destroy([self.key()])
         ))
     }

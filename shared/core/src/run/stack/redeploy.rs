@@ -99,8 +99,8 @@ impl UnplannedStack {
         let Some((step, change)) = found else { return Ok(()) };
 
         let message = format!(
-            "cdkd cannot stop managing the resource of {} whose delete failed. Releasing a resource redeploys its stack, and that \
-             would also change {change} of `{}`",
+            "cdkd cannot stop managing the resource of {} whose delete failed. To do so, it has to \
+             redeploy the stack, and that would also change {change} of `{}`",
             self.key(),
             step.id
         );
@@ -186,13 +186,16 @@ impl UnplannedStack {
             Code::RevisionMismatch
         };
         let trigger = if config.reason == StackReason::Follower {
-            "It uses values that this deploy changes. To pass them on, cdkd has to deploy"
+            "It uses outputs that this deploy changes. To give it the new values, cdkd has to deploy"
         } else {
             "This command has to deploy"
         };
 
         let why = if deploy.resources.contains_key(&step.id) {
-            format!("a condition of that template has changed, so `{}` would be removed", step.id)
+            format!(
+                "a condition of that template now has a different result, so `{}` would be removed",
+                step.id
+            )
         } else {
             format!(
                 "`{}` would be removed, because a later, unfinished deploy has added it, and that template \

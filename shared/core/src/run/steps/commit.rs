@@ -81,7 +81,7 @@ fn warning_of_expiry(key: &RecordKey, evaluation: &Evaluation) -> Option<String>
     Some(format!("{key} expires at {date}, {AFTER_EXPIRY}"))
 }
 
-const AFTER_EXPIRY: &str = "and is then destroyed; `--expire-in never` ends that";
+const AFTER_EXPIRY: &str = "and is then destroyed; to keep the stack, deploy it with `--expire-in never`";
 
 /// Whether a warning only says when a stack expires.
 pub fn is_warning_of_expiry(warning: &str) -> bool {

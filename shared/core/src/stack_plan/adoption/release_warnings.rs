@@ -91,7 +91,8 @@ fn for_move(tree: &StackTree<'_>, record: &Record, id: &ResourceAddress) -> Opti
 
     Some(format!(
         "`{id}` has moved in the app, but stays in the CloudFormation stack `{}` as `{}`; to return the \
-         stack to CloudFormation, you would have to move it back first",
+         stack to CloudFormation, you would have to move it back first. Deploys are not affected, so \
+         no action is needed now",
         in_cloudformation.stack, in_cloudformation.logical_id
     ))
 }

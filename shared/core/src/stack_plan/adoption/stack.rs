@@ -80,8 +80,9 @@ pub fn warn_of_unadopted_resources(plan: &mut Plan, adopted: &AdoptedStack) {
     }
 
     let warning = format!(
-        "CloudFormation keeps {} of {}, because it could not import such resources if you ever returned \
-         the stack. No action is needed: cdkd changes and deletes them through CloudFormation",
+        "CloudFormation keeps {} of {}, because it could not import such resources again if you ever \
+         returned the stack to CloudFormation. No action is needed: cdkd changes and deletes them \
+         through CloudFormation",
         left_in_cloudformation.join(", "),
         plan.key
     );

@@ -30,13 +30,15 @@ impl Pin {
         let reason = match self {
             Self::SeveralSnapshots => "the template has several versions or deployments of that resource",
             Self::OtherCode => "that would publish other code too (the function's code has changed since)",
-            Self::UnknownCode => "it does not know whether that would also change the code",
+            Self::UnknownCode => {
+                "that might publish other code too (cdkd does not know which code the version has)"
+            }
         };
         format!(
             "`{source}` changes, but `{snapshot}` keeps an earlier configuration of it. cdkd does not \
-             publish `{snapshot}` again, because {reason}. If you want that, no action is needed, but other \
-             stacks cannot delete resources that the earlier configuration uses. To publish the current \
-             state, deploy with `--recreate {snapshot}`"
+             publish `{snapshot}` again, because {reason}. If `{snapshot}` should stay as it is, no \
+             action is needed, but other stacks cannot delete the resources that it still uses. To \
+             publish the current state, deploy with `--recreate {snapshot}`"
         )
     }
 }

@@ -151,8 +151,8 @@ pub fn keep_tags_of_others(
         let message = "the tags cannot be changed. A tag that was added outside of the app may contain a secret, and \
              an update would lose that tag";
         return Err(Error::new(Code::ProvisioningFailed, message).hint(
-            "remove any tag that contains a secret from the resource in AWS. If there is none, deploy the \
-             resource's other changes first, and the tags afterwards",
+            "remove any tag that contains a secret from the resource in AWS. If no tag contains a \
+             secret, deploy the resource's other changes first, and the tags in a second deploy",
         ));
     }
     if foreign_tags.is_empty() {

@@ -21,7 +21,9 @@ pub(crate) fn warnings(applies: &[Step], record: &Record, is_rollback: bool) -> 
 
         if is_rollback && had_default_rule {
             warnings.push(format!(
-                "the security group `{id}` gets its default rule back, which allows all outbound traffic"
+                "the security group `{id}` gets its default rule back, which allows all outbound \
+                 traffic, as it did before the change that is rolled back. If you do not want that, \
+                 deploy the app with outbound rules again"
             ));
         } else if !has_separate_rule(step, applies, record) {
             warnings.push(format!(

@@ -86,9 +86,9 @@ impl Finding {
                 message: format!("the schema of {type_name} has no property `{path}`"),
                 hint: match meant {
                     Some(name) => format!("did you mean `{name}`?"),
-                    None => {
-                        "check the spelling; if AWS has added the property recently, ignore this".to_owned()
-                    }
+                    None => "check the spelling; if the name is right and AWS has added the property only \
+                         recently, no action is needed"
+                        .to_owned(),
                 },
                 is_certain: is_typo,
             },

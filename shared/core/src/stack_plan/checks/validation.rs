@@ -228,9 +228,9 @@ pub(crate) fn check_missing_stack(
             return Ok(());
         }
         let message = format!(
-            "cdkd cannot add signals or `cfn-init` configuration to this existing {type_name}. cdkd manages \
-             the resource through a CloudFormation stack, and its instances would call a stack with a \
-             different name"
+            "cdkd cannot add signals or `cfn-init` configuration to this existing {type_name}. cdkd \
+             manages the resource through a CloudFormation stack whose name differs from the one that \
+             `cfn-signal` and `cfn-init` would use on the instances"
         );
         let hint = "replace the resource: give it another logical id, and another name if it has one";
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));
@@ -239,9 +239,10 @@ pub(crate) fn check_missing_stack(
     // Only CloudFormation can provision this type, so without a stack cdkd cannot update the resource, and cannot always delete
     // it.
     let (verb, hint) = match operation {
-        Operation::Update => {
-            ("change", "undo the change in the app, and change it with the tool that created it".to_owned())
-        }
+        Operation::Update => (
+            "change",
+            "undo the change in the app, and change the resource with the tool that created it".to_owned(),
+        ),
         Operation::Delete if deletes::identifiers(type_name, state.id(), state.properties()).is_none() => {
             let release = NextCommand::release_resource(key, &address.logical_id());
             ("delete", format!("remove it from the stack with {release}, and then delete it in AWS yourself"))

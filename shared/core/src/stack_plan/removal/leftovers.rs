@@ -277,8 +277,8 @@ impl Plan {
             } else if needs_consent(state) {
                 let hint = removal_hint(&self.key, &step.address, state);
                 warnings.push(format!(
-                    "{leftover} could not be deleted earlier, and is still in AWS. Another try could lose data, \
-                     so its delete stays pending: {hint}"
+                    "{leftover} could not be deleted earlier, and is still in AWS. Another try could \
+                     lose data, so its delete stays pending until you decide: {hint}"
                 ));
             } else {
                 warnings.push(format!(
@@ -292,7 +292,8 @@ impl Plan {
         for step in self.applies.iter().filter(|step| spared.is_held(step)) {
             warnings.push(format!(
                 "if `{}` is replaced, the old resource is kept for now, and a later deploy deletes it. \
-                 Another stack failed to delete a resource that may still use it",
+                 The reason is that another stack failed to delete a resource that may still use it. No \
+                 action is needed",
                 step.address
             ));
         }

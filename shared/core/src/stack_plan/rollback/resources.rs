@@ -260,11 +260,12 @@ impl RollbackResources {
 
     fn why_it_stays(&self, address: &ResourceAddress, state: &ResourceState) -> String {
         let why = if self.had_anywhere(state) {
-            "the earlier deploy that you roll back to had it"
+            "it already existed in the deploy that you roll back to"
         } else if state.is_imported() {
             "it was imported"
         } else {
-            "cdkd cannot confirm that a deploy which is being rolled back created it"
+            "a rollback deletes only what the undone deploys created, and cdkd cannot confirm that for \
+             this resource"
         };
         format!(
             "the {} `{}` of `{address}` stays in AWS, because {why}; delete it yourself if you do not \
@@ -290,8 +291,9 @@ impl RollbackResources {
                 applies.iter().any(|step| step.id == address && step.operation == Operation::Replace);
             if !is_replaced {
                 warnings.push(format!(
-                    "`{address}` was replaced after the deploy that you roll back to, and the resource of that \
-                     time is gone. The rollback keeps the current resource `{}` and its data",
+                    "`{address}` was replaced after the deploy that you roll back to, and the resource \
+                     of that time is gone. The rollback keeps the current resource `{}` and its data. \
+                     No action is needed, unless you want the earlier data: restore that from a backup",
                     state.id()
                 ));
             }
@@ -314,8 +316,8 @@ pub(crate) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
 /// Returns the error for a resource with data that the earlier deploy had, and that does not fit what its template says today.
 pub(crate) fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
     let message = format!(
-        "the rollback cannot bring back `{}`, which the earlier deploy had. A value has changed since that \
-         deploy, and the current value of {} would replace this {}",
+        "the rollback cannot bring back `{}`, which the earlier deploy had. A value has changed since \
+         that deploy, and with the current value of {}, this {} would have to be replaced",
         state.id(),
         because.join(", "),
         state.type_name()

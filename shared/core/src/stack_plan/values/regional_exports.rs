@@ -70,7 +70,10 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
         plan.key, step.address, export.name
     );
     Err(Error::new(Code::StackHasActiveImportsError, message)
-        .hint("also give the construct another id, so that CDK creates a new export for the new resource")
+        .hint(
+            "to replace the resource, also give its construct another id, so that CDK creates a new export \
+         for the new resource",
+        )
         .detail("logicalId", step.address.as_str()))
 }
 

@@ -52,7 +52,10 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
 
     match effect {
         _ if reads.iter().all(|read| read.is_in_cloudformation) => {
-            format!("{stack} may read {values}, {loss}. Check that before you deploy")
+            format!(
+                "{stack} may read {values}, {loss}. Before you deploy, check that no CloudFormation stack \
+             still needs that value"
+            )
         }
         ReaderEffect::Outdated => {
             format!(
@@ -65,8 +68,8 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
         ),
         ReaderEffect::Loses if reads.iter().all(|read| intermediate_output(read).is_some()) => {
             format!(
-                "{stack} has read {values}, whose resource may be deleted: deploy both stacks in one \
-                 command"
+                "{stack} still uses {values}, whose resource may be deleted: deploy that stack in the \
+                 same command as this one"
             )
         }
         ReaderEffect::Loses => {

@@ -42,8 +42,9 @@ fn evaluate(argument: &Value, scope: &Scope<'_>, at: &Path<'_>) -> Result<Node> 
         let error =
             FUNCTION.error("cannot split an attribute of a custom resource that cdkd treats as a secret", at);
         return Err(error.detail("delimiter", delimiter).hint(
-            "if the attribute is no secret, change a property of the custom resource in the same deploy, \
-             so that its handler returns it again; otherwise let the handler return the parts",
+            "if the attribute is no secret, change any property of the custom resource and deploy \
+             again, so that cdkd gets the value from the handler again. If it is a secret, let the \
+             handler return each part as a separate attribute",
         ));
     }
     Ok(Node::List(text.split(delimiter).into_iter().map(Node::Text).collect()))

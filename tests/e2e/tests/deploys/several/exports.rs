@@ -170,7 +170,7 @@ fn p16_a_delete_that_aws_refuses_waits_for_a_run_that_names_it() {
     assert!(world.queue_lives(&url));
     world.check_put_down("StuckP");
     let status = || crate::command_line::command::run(world.aws.api(), &["status"]);
-    status().shows("StuckP (us-east-1) still has old resources to delete: Q");
+    status().shows("StuckP (us-east-1) still has old resources that an earlier deploy did not delete: Q");
     world.deploy(new());
     assert!(world.queue_lives(&url));
 

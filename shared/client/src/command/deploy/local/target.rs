@@ -153,7 +153,8 @@ impl<'t> Target<'t> {
         if self.state().is_none() {
             let name = &self.resource.name;
             self.terminal.announce(&format!(
-                "`{name}` is not deployed yet, so it has no deployed values; deploy its stack to get them"
+                "`{name}` is not deployed yet, so it runs locally without its deployed values; deploy \
+                 its stack to get them"
             ));
         }
         let edited = self.values().edited_variables(&deployed_templates);
@@ -289,7 +290,8 @@ impl<'t> Target<'t> {
                 "their values are only known in AWS (add `--from-state` to read them)"
             };
             self.terminal.announce(&format!(
-                "these environment variables get no value from the stack, because {why}: {}",
+                "the code runs anyway, but these environment variables get no value from the stack, \
+                 because {why}: {}",
                 unresolved.join(", ")
             ));
         }

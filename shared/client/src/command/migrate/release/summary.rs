@@ -74,9 +74,10 @@ impl<'p> Summary<'p> {
         let (kept, reset): (Vec<_>, Vec<_>) =
             effects.live_settings.iter().partition(|setting| setting.is_kept);
         for (heading, settings) in [
-            ("It resets these live settings to the values in the app", reset),
+            ("These settings differ in AWS, and CloudFormation resets them to the values in the app", reset),
             (
-                "It keeps these live settings, but the next `cdk deploy` resets them unless you add them to the app",
+                "These settings differ in AWS. CloudFormation keeps them for now, but the next `cdk \
+                 deploy` resets them unless you add them to the app",
                 kept,
             ),
         ] {
@@ -91,7 +92,9 @@ impl<'p> Summary<'p> {
         );
         if plan.imported.iter().any(|resource| import_may_write(&resource.type_name.as_str().into())) {
             lines.push(
-                "  It may reset settings that were made by hand and that the app leaves out.".to_owned(),
+                "  The import may reset settings that were made by hand and that the app leaves out. To \
+                 keep such settings, add them to the app and deploy first."
+                    .to_owned(),
             );
         }
         lines.join("\n")
@@ -106,7 +109,7 @@ impl<'p> Summary<'p> {
                 "gets a second `Create` request, and may return different values  ! may lose data"
             } else if is_expanded(type_name) {
                 // The new policy has the same name, and takes the place of the old one.
-                "replaces the old one without an interruption"
+                "replaces the existing policy of the same name, without an interruption"
             } else if is_custom(type_name) {
                 "gets a second `Create` request, which is known to do no harm"
             } else {

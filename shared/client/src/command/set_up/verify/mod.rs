@@ -224,10 +224,12 @@ impl Verify {
             .collect();
         let slow = if self.is_wanted(SLOW) { COST_OF_SLOW } else { OFFER_OF_SLOW };
         Ok(format!(
-            "This deploys sample apps to account {account}, region {region}, and destroys them again:\n\n{}\n\nThe names of \
-             the stacks begin with `{prefix}`. It takes an estimated {minutes} minutes, and costs a few cents: most services \
-             are free at this volume, and the VPC endpoint of `shop` costs 0.02 USD per hour. Log groups that functions \
-             create stay, as they do with CloudFormation, and assets stay until {} deletes them.\n\n{slow}",
+            "This deploys sample apps to account {account}, region {region}, and destroys them \
+             again:\n\n{}\n\nThe names of the stacks begin with `{prefix}`. It takes an estimated \
+             {minutes} minutes, and costs a few cents: most services are free at this volume, and only \
+             the scenario `shop`, if it is listed above, has a VPC endpoint for 0.02 USD per hour. Log \
+             groups that functions create stay, as they do with CloudFormation, and assets stay until \
+             {} deletes them.\n\n{slow}",
             lines.join("\n"),
             NextCommand::gc()
         ))

@@ -235,8 +235,9 @@ fn only_the_exporter_in_the_same_stage_is_included() {
     assert_eq!(levels(&selection), "C");
     assert_eq!(
         selection.notices,
-        ["`C` imports `p`, which `P` and `Q` export; none of them is included, so name the right one too \
-         if it is not deployed yet"]
+        ["`C` imports `p`, which several stacks export: `P` and `Q`. cdkd cannot tell which one is \
+         meant, and adds none to this deploy. If that stack is already deployed, no action is needed; \
+         otherwise name it in the command too"]
     );
     assert_eq!(ordered(&several, request(&["C", "Q"])), "Q|C<Q");
 }

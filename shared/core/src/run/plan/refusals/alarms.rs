@@ -68,15 +68,17 @@ impl StackPlan {
             let address = &step.address;
             if step.deletes_early() {
                 return Some(format!(
-                    "`{address}` is deleted before its replacement is created; if an alarm rolls the deploy back, the \
-                     old resource can only be created again from scratch"
+                    "`{address}` is deleted before its replacement is created; if an alarm rolls the \
+                     deploy back, the old resource can only be created again from scratch. If you \
+                     accept that, no action is needed"
                 ));
             }
 
             let kept = irremovable(step);
             (!kept.is_empty()).then(|| {
                 format!(
-                    "if an alarm rolls the deploy back, `{address}` keeps its new {}, which no update can remove",
+                    "if an alarm rolls the deploy back, `{address}` keeps its new {}, because AWS \
+                     cannot remove that setting once it is set. If you accept that, no action is needed",
                     kept.join(", ")
                 )
             })

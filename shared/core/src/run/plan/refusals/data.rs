@@ -60,8 +60,8 @@ impl Loss<'_> {
 
         if gives_up_store(step) {
             return format!(
-                "the deploy may create `{name}` empty, in place of a stateful resource in another stack. The data of that resource \
-                 would not be copied"
+                "`{name}` uses a resource with data in another stack, and the deploy may give the app a \
+                 new, empty resource in its place. The data would not be copied"
             );
         }
 
@@ -74,7 +74,8 @@ impl Loss<'_> {
 
         if let Some(property) = overwrites_secret(step) {
             return format!(
-                "the deploy would replace the whole value of `{name}` ({type_name}), because its {property} changes"
+                "the deploy would replace the whole value of `{name}` ({type_name}), because its \
+                 {property} changes. Anything that was entered into the secret by hand would be lost"
             );
         }
 
@@ -98,7 +99,9 @@ impl Loss<'_> {
 
         if !loses_data(step) {
             return format!(
-                "the custom resource `{name}` may delete the contents of a resource that has moved"
+                "the deploy would delete the custom resource `{name}`. Its handler may then delete the \
+                 data of a resource that it refers to, which has only been renamed or moved to another \
+                 stack"
             );
         }
 
@@ -223,7 +226,8 @@ impl RunPlan<'_> {
 
         if gives_up_store(step) {
             return Some(
-                "to move the stateful resource, deploy both stacks with `--moves auto`, or list it in a mapping file (`--moves FILE`); otherwise "
+                "to move the existing resource with its data instead, deploy both stacks with `--moves \
+                 auto`, or list it in a mapping file (`--moves FILE`); otherwise "
                     .to_owned(),
             );
         }

@@ -470,13 +470,14 @@ impl RunPlan<'_> {
             // As in CloudFormation, termination protection does not prevent rolling back the creation of a stack.
             Action::Rollback if stack.record().is_new() => None,
             Action::Rollback => Some(error.hint(format!(
-                "the rollback would destroy this stack: roll back only the other stacks, or deploy it with \
-                 `terminationProtection: false` and then {}",
+                "the rollback would destroy this stack. To keep it, roll back only the other stacks. To \
+                 let it be destroyed, deploy it with `terminationProtection: false` and then {}",
                 self.same_rollback()
             ))),
             Action::Deploy | Action::Adopt | Action::Redeploy => Some(error.hint(
-                "this deploy would destroy the stack, which has left the app: put it back, and deploy it once with \
-                 `terminationProtection: false`",
+                "this deploy would destroy the stack, because the app no longer has it. To keep the \
+                 stack, put it back into the app. To destroy it, put it back, deploy it once with \
+                 `terminationProtection: false`, and remove it again",
             )),
         }
     }
@@ -489,8 +490,8 @@ fn check_forgetting(plan: &Plan) -> Result<()> {
         |step: &&Step| matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step);
     let Some(step) = plan.steps().find(is_removed) else { return Ok(()) };
     let message = format!(
-        "cdkd cannot stop managing these resources of {}. Releasing a resource redeploys the stack's last successful template, and \
-         that would also delete or replace `{}`",
+        "cdkd cannot stop managing the resources that you named in {}. To do so, it has to redeploy the \
+         stack's last successful template, and that would also delete or replace `{}`",
         plan.key, step.address
     );
     Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this command again"))

@@ -420,10 +420,12 @@ impl RunPlan<'_> {
             let view::Reader { stack: name, region, output, effect, .. } = reader;
             let consequence = match effect {
                 ReaderEffect::Outdated => {
-                    "if that value changes, keeps the old one until you deploy it again"
+                    "keeps the old value if this deploy changes it. In that case, deploy the reading \
+                     stack again; otherwise no action is needed"
                 }
                 ReaderEffect::Loses => {
-                    "may then refer to a resource that no longer exists; deploy that stack too"
+                    "may refer to a resource that no longer exists after this deploy; deploy the \
+                     reading stack too, and remove its reference if the output is gone"
                 }
             };
 
@@ -495,8 +497,9 @@ pub fn warning_of_proxy_readers(key: &RecordKey, record: &Record) -> Option<Stri
     let outputs = Vec::from_iter(record.proxy_outputs());
     (!outputs.is_empty()).then(|| {
         format!(
-            "CloudFormation stacks may read these outputs of {key}, and are not updated with it: {}; update any such \
-             stack yourself",
+            "CloudFormation stacks may read these outputs of {key}: {}. cdkd does not update such \
+             stacks, so they keep their old values; update any such stack yourself. If there is none, \
+             no action is needed",
             abridged(&outputs, MAX_LISTED, ", ")
         )
     })

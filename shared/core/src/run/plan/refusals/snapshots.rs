@@ -42,8 +42,8 @@ impl StrandedSnapshot<'_> {
     fn message(&self) -> String {
         let Self { snapshot, source, deleting_stack: owner, deleted_id: id } = self;
         format!(
-            "{owner} would delete `{id}`, but `{}` of {} still refers to it. That is a Lambda version \
-             or API deployment, which still has an earlier configuration of `{}`",
+            "{owner} would delete `{id}`, but the Lambda version or API deployment `{}` of {} still \
+             refers to it, because it was published with an earlier configuration of `{}`",
             snapshot.id, snapshot.key, source.id
         )
     }

@@ -150,7 +150,9 @@ impl StackPlan {
     pub(super) fn warnings_of_empty_successors(&self) -> Vec<String> {
         let warning = |step: &Step| {
             format!(
-                "`{}` (`{}`) leaves the stack, and stays in AWS with its data. The app gets an empty {}; the data is not copied",
+                "`{}` (`{}`) leaves the stack, and stays in AWS with its data. The app gets an empty \
+                 {}; the data is not copied. If the app needs that data, copy it yourself, or keep the \
+                 resource by listing its old and new logical id in a mapping file (`--moves FILE`)",
                 step.address,
                 step.identifier.as_ref().unwrap_or(PhysicalId::unknown()),
                 step.type_name

@@ -236,14 +236,17 @@ impl UnplannedStack {
                          export, because {obstacle}"
                     );
                     return Err(Error::new(Code::StackHasActiveImportsError, message).hint(
-                        "give the new resource or output another logical id, or wait until these stacks no longer import the export",
+                        "give the new resource or output another logical id, so that the old one can \
+                         stay for the export; or first remove the import from the importing stacks, and \
+                         deploy them",
                     ));
                 }
 
-                plan.warnings
-                    .push(format!(
-                        "the export `{name}` of {key} is retired: the app no longer has it, but it stays for {importers}; a deploy \
-                         removes it once no stack imports it"));
+                plan.warnings.push(format!(
+                    "the export `{name}` of {key} is retired: the app no longer has it, but it \
+                         stays for {importers}; a deploy removes it once no stack imports it. No action \
+                         is needed now"
+                ));
                 plan.retired.insert(name.clone(), ids);
             }
         }
@@ -264,8 +267,9 @@ impl UnplannedStack {
         if !kept.is_empty() {
             let kept = kept.join(", ");
             plan.warnings.push(format!(
-                "retired exports of {key} keep {kept} deployed. The exports were removed from the app, but other stacks still \
-                 import them. Once no stack does, the next deploy removes the exports and these resources"
+                "retired exports of {key} keep {kept} deployed. The exports were removed from the app, \
+                 but other stacks still import them. Once no stack does, the next deploy removes the \
+                 exports and these resources. No action is needed now"
             ));
         }
         Ok(())
