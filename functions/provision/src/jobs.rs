@@ -13,8 +13,8 @@ use cdkd_core::run::documents::begun::stack_id_of;
 use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::stack::{PlannedStack, note_deploy};
 use cdkd_core::run::steps::abort::UnfinishedState;
-use cdkd_core::run::steps::alarm_monitoring::error_of_stack;
-use cdkd_core::run::steps::apply::is_raised;
+use cdkd_core::run::steps::alarm_monitoring::error_after_alarm;
+use cdkd_core::run::steps::apply::ends_invocation;
 use cdkd_core::run::steps::clean_up;
 use cdkd_core::run::{RunOperation, StackRef, cancellation};
 use cdkd_core::timestamp::Timestamp;
@@ -69,7 +69,7 @@ pub(crate) async fn work(
         Job::RollBack(rollback) => Box::pin(rollback.work(engine, host, config, stack)).await,
         Job::FinishRollback(scope) => {
             let is_cancelled = invocation.runs.cancelled_at(run).await.is_some();
-            let error = if is_cancelled { cancellation::error() } else { error_of_stack() };
+            let error = if is_cancelled { cancellation::error() } else { error_after_alarm() };
             Box::pin(roll_back(engine, host, config, stack, error, *scope)).await
         }
         Job::PublishProxy => match Box::pin(publish_proxy(host, config, stack, job)).await {
@@ -79,7 +79,7 @@ pub(crate) async fn work(
         Job::CleanUp if run.operation == RunOperation::Destroy => {
             Box::pin(destroy(engine, host, config)).await
         }
-        Job::CleanUp => match Box::pin(delete_left_over(engine, host, config, stack)).await {
+        Job::CleanUp => match Box::pin(clean_up_after_deploy(engine, host, config, stack)).await {
             Ok(worked) => Ok(worked),
             Err(error) => clean_up::after_failure(&error).map(|left| Worked::Failed(error, left)),
         },
@@ -123,7 +123,7 @@ async fn apply(
     let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {
         Ok(()) => applying.await?,
         // Only an invocation that has made no call so far can say that everything is as before.
-        Err(error) if is_raised(&error) || found.intents > 0 => return Err(error),
+        Err(error) if ends_invocation(&error) || found.intents > 0 => return Err(error),
         Err(error) => Worked::Failed(error, UnfinishedState::RolledBack),
     };
 
@@ -174,7 +174,7 @@ async fn destroy(engine: &Engine<'_>, host: &AwsHost<'_>, config: &RunConfig) ->
 }
 
 /// Carries out the clean-up of a deploy.
-async fn delete_left_over(
+async fn clean_up_after_deploy(
     engine: &Engine<'_>,
     host: &AwsHost<'_>,
     config: &RunConfig,

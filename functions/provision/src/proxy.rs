@@ -114,7 +114,7 @@ impl Exports<'_> {
     /// move here from other stacks are added only with `cleans_up`.
     pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan, cleans_up: bool) -> Result<()> {
         let records = self.records.lock().await;
-        let published: Vec<&Record> = records.own().map(|(_, record)| record).collect();
+        let published: Vec<&Record> = records.all_records().map(|(_, record)| record).collect();
         let change = |present: &Proxy| {
             let mut left_out = plan.coordination.exports_kept_until_clean_up.clone();
             let present_exports = present.exports();
@@ -148,7 +148,7 @@ impl Exports<'_> {
                 record
             };
 
-            let before: Vec<Record> = self.records.lock().await.own().map(as_before).collect();
+            let before: Vec<Record> = self.records.lock().await.all_records().map(as_before).collect();
             let before: Vec<&Record> = before.iter().collect();
             self.proxy().change(&|present| present.rolled_back(proxy, &before)).await?;
             self.note_proxy(record.proxy().without(proxy.added)).await

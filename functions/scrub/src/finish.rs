@@ -174,7 +174,7 @@ async fn index_versions(invocation: &Invocation, region: &Region) -> Result<BTre
         .store
         .all_versions(&settings.state_bucket, &folder, |object| {
             if matches!(Kind::classify(&object.key, &settings.prefix), Some(Kind::Index(_))) {
-                versions.insert(object.mark().to_owned());
+                versions.insert(object.version_or_etag().to_owned());
             }
         })
         .await?;

@@ -151,7 +151,7 @@ impl Client {
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn way_back_from(&self, run: &str) -> Result<Option<WayBack>> {
         let storage = &self.state_storage().await?;
-        let log = self.log(storage).await?;
+        let log = self.read_log(storage).await?;
         let Some(run) = log.runs.iter().find(|logged| logged.name == run) else { return Ok(None) };
 
         let reader = StoredLog { client: self, storage };

@@ -156,7 +156,7 @@ impl World {
             for entry in entries.iter() {
                 begun |= matches!(entry, Entry::Fence { .. } | Entry::Checkpoint(_));
                 if begun {
-                    journal.take(entry.clone());
+                    journal.apply(entry.clone());
                 }
             }
             journal.next = number + 1;

@@ -148,7 +148,7 @@ impl<'a> Participant<'a> {
         }
 
         let changed = records.save().await?;
-        let withdrawing = records.own().any(|(_, record)| !record.withdrawing().is_empty());
+        let withdrawing = records.all_records().any(|(_, record)| !record.withdrawing().is_empty());
         Ok(Reply::Saved { changed, withdrawing })
     }
 

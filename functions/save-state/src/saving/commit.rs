@@ -21,7 +21,7 @@ use cdkd_core::run::documents::config::RunConfig;
 use cdkd_core::run::documents::plan::PlanDocument;
 use cdkd_core::run::documents::result::{Ended, Outcome, StackReport, StackSummary};
 use cdkd_core::run::stack::PlannedStack;
-use cdkd_core::run::steps::alarm_monitoring::error_of_stack;
+use cdkd_core::run::steps::alarm_monitoring::error_after_alarm;
 use cdkd_core::run::steps::commit::{self, Committed, check_destroyed};
 use cdkd_core::run::steps::publish::{self, Evaluation, importable};
 use cdkd_core::run::{Document as _, Run, RunOperation, StackRef};
@@ -126,7 +126,7 @@ async fn check_unclaimed_exports(
     records: &StackRecordStore,
     evaluation: &Evaluation,
 ) -> Result<()> {
-    let reserved: Vec<ExportName> = records.own().flat_map(|(_, record)| record.reserved_names()).collect();
+    let reserved: Vec<ExportName> = records.all_records().flat_map(|(_, record)| record.reserved_names()).collect();
     let view = View::new(invocation);
 
     for (path, stack) in evaluation.stacks.iter().filter(|(path, _)| !path.is_root()) {
@@ -215,7 +215,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
 /// Returns the error with which the stack has to end, if an alarm has interrupted or rolled back its deploy.
 async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<Option<Error>> {
     if !stack.documents.contains_key(RolledBackStack::NAME) {
-        return Ok(stack.documents.contains_key(Interrupted::NAME).then(error_of_stack));
+        return Ok(stack.documents.contains_key(Interrupted::NAME).then(error_after_alarm));
     }
 
     let rolled_back = invocation.runs.documents(run).read_of::<RolledBackStack>(stack).await?;

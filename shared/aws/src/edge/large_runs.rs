@@ -34,7 +34,7 @@ pub async fn with_wave_queue(
         None => None,
     };
     if let Some(queue) = &stored_queue {
-        queue.complete(&mut payload);
+        queue.fill_payload(&mut payload);
     }
 
     let mut response = handler(payload, invocation.clone()).await?;
@@ -48,7 +48,7 @@ pub async fn with_wave_queue(
     };
     let Some(mut queue) = queue else { return Ok(response) };
 
-    queue.absorb(&mut response)?;
+    queue.take_lists_from(&mut response)?;
     if stored_queue.as_ref() != Some(&queue) {
         response["run"] = json!(write_queue(&invocation, run, &queue).await?);
     }
@@ -73,7 +73,7 @@ struct WavePayload {
 pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value> {
     let WavePayload { run, phase, results, watch, holds_back } = parse_payload(payload, "save-state")?;
     let mut queue: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;
-    queue.note(results)?;
+    queue.note_ends(results)?;
 
     let per_wave = invocation.settings.stacks_per_wave;
 

@@ -406,7 +406,7 @@ mod tests {
         };
         assert_eq!(ticket.key, "answers/a:b/t");
         assert_eq!(Ticket::parse(&ticket.to_text()), Some(ticket.clone()));
-        assert_eq!(ticket.call(), "t");
+        assert_eq!(ticket.client_token(), "t");
         assert_eq!(key_of(&ticket.to_text()), Some("answers/a:b/t"));
         assert_eq!(key_of("token"), None);
         for text in ["", "token", "answer:", "answer:create:soon:k", "answer:make:1:k"] {

@@ -164,7 +164,7 @@ impl Writer {
     pub fn append_later(&self, entries: Vec<Entry>) {
         // The entries are applied at once, so that a checkpoint includes them even before they are stored.
         for entry in &entries {
-            self.state.borrow_mut().take(entry.clone());
+            self.state.borrow_mut().apply(entry.clone());
         }
         self.queue.borrow_mut().extend(entries);
     }
@@ -215,7 +215,7 @@ impl Writer {
             self.until.set(until);
             let mut state = self.state.borrow_mut();
             for entry in batch {
-                state.take(entry);
+                state.apply(entry);
             }
             Ok(())
         })

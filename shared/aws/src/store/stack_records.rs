@@ -154,7 +154,7 @@ impl StackRecordStore {
                 self.remove(&path).await?;
                 None
             };
-            self.records.wrote(&path, written);
+            self.records.note_written(&path, written);
         }
         self.records.prune();
         let stored = self.records.all_stored();
@@ -172,7 +172,7 @@ impl StackRecordStore {
                 .map(|path| (self.key_of(path), None))
                 .collect();
             let root_exists = self.stored(&StackPath::ROOT).is_some();
-            for (path, own) in self.own() {
+            for (path, own) in self.all_records() {
                 let exists = !path.is_root() || root_exists;
                 records.push((self.key_of(path), exists.then_some(own)));
             }

@@ -23,7 +23,7 @@ use crate::protocol::call::{End, Request, failed_call};
 use crate::protocol::recorded::{RecordedResource, put};
 use crate::provider::ProviderKind;
 use crate::references::extract::digest;
-use crate::run::steps::apply::is_raised;
+use crate::run::steps::apply::ends_invocation;
 use crate::safeguard::Safeguard;
 use crate::schema::{self, NameSeed};
 use crate::stack_plan::identity::{self, Described, ResourceIdentity};
@@ -71,7 +71,7 @@ impl Deploy<'_> {
             state.destination().is_some()
                 && self
                     .rollback_resources
-                    .is_some_and(|rollback_resources| !rollback_resources.has(target.address, state))
+                    .is_some_and(|rollback_resources| !rollback_resources.had_at(target.address, state))
         };
         Box::pin(engine.check_departures(target.address, &is_displaced)).await?;
 
@@ -347,7 +347,7 @@ impl Engine<'_> {
         // Cloud Control refuses a duplicate by itself, and needs no permission to read for that.
         match self.find_existing(&request.type_name, &properties).await {
             Ok(None) => Ok(provider),
-            Err(error) if is_raised(&error) => Err(error),
+            Err(error) if ends_invocation(&error) => Err(error),
             Ok(Some(_)) | Err(_) => Ok(ProviderKind::CloudControl),
         }
     }

@@ -21,7 +21,7 @@ use crate::protocol::call::{End, Request};
 use crate::protocol::recorded::RecordedResource;
 use crate::provider::{Fault, Subject, choose, custom, delete_options};
 use crate::run::documents::done::Work;
-use crate::run::steps::apply::is_raised;
+use crate::run::steps::apply::ends_invocation;
 use crate::safeguard::Safeguard;
 use crate::schema;
 use crate::stack_plan::identity::PhysicalResource;
@@ -37,7 +37,7 @@ impl RecordedResource {
     /// Returns the resource that a step of a clean-up is about.
     pub(crate) fn from_delete_step(step: &Step) -> Option<Self> {
         // The id of a step is its address. Only for a pending delete, the id has a number added.
-        Some(Self { is_pending: step.id != step.address, ..Self::live(&step.address, step.before.as_ref()?) })
+        Some(Self { is_pending: step.is_pending_delete(), ..Self::live(&step.address, step.before.as_ref()?) })
     }
 
     /// If the resource is the remains of a failed create, returns whether it is proven that this stack has created it.
@@ -98,7 +98,7 @@ impl Engine<'_> {
     pub(super) async fn discard(&self, tainted: &RecordedResource) -> Result<Option<End>> {
         let error = match self.delete_if_owned(tainted).await {
             Ok(end) => return Ok(Some(end)),
-            Err(error) if is_raised(&error) => return Err(error),
+            Err(error) if ends_invocation(&error) => return Err(error),
             Err(error) => error,
         };
         self.host.log_failure(&tainted.address, &error);

@@ -18,7 +18,7 @@ impl Engine<'_> {
     pub async fn destroy(&self, deletes: Vec<Step>) -> Result<Worked> {
         let retained_by_input: Vec<ResourceAddress> = deletes
             .iter()
-            .filter(|step| step.id == step.address && step.retains() && !self.is_retained_by_policy(step))
+            .filter(|step| !step.is_pending_delete() && step.retains() && !self.is_retained_by_policy(step))
             .map(|step| step.id.clone())
             .collect();
 
@@ -80,8 +80,7 @@ impl Engine<'_> {
             self.resource(address).is_some_and(|state| !stack_plan::is_deleted(&state))
         };
 
-        // The id differs from the address for a pending delete (an old resource that waits for a clean-up).
-        step.id == step.address && (retains(&step.id) || step.id.ancestors().any(|stack| retains(&stack)))
+        !step.is_pending_delete() && (retains(&step.id) || step.id.ancestors().any(|stack| retains(&stack)))
     }
 
     /// Leaves a retained resource in the record for now. It may be marked as possibly gone, because AWS may delete it

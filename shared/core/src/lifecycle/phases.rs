@@ -25,7 +25,7 @@ use crate::resource_types::facts;
 use crate::run::cancellation;
 use crate::run::stack::references::intent::begin_nested;
 use crate::run::steps::abort::UnfinishedState;
-use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, is_raised};
+use crate::run::steps::apply::{AfterFailure, OtherSteps, after_failure, ends_invocation};
 use crate::safeguard::Safeguard;
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Plan, Step};
@@ -255,7 +255,7 @@ impl Engine<'_> {
         let rollback = Rollback::new(self, &respelled, options.rollback_resources, extent);
         let rollback_error = match Box::pin(rollback.run(is_resumed)).await {
             Ok(End::Unfinished) => return Ok(Worked::Unfinished { deletes: 0 }),
-            Err(rollback_error) if is_raised(&rollback_error) => return Err(rollback_error),
+            Err(rollback_error) if ends_invocation(&rollback_error) => return Err(rollback_error),
             // The rest of the rollback tries again what has failed, and reports it.
             _ if extent == RollbackExtent::Restore => return Ok(Worked::Restored(error)),
             end => end.err(),

@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::protocol::call::End;
 use crate::provider::ProviderKind;
 use crate::run::documents::done::Work;
-use crate::run::steps::apply::{OtherSteps, error_of_steps, is_raised};
+use crate::run::steps::apply::{OtherSteps, error_of_steps, ends_invocation};
 use crate::schedule::{Needs, Schedule};
 
 /// The largest number of steps that run at the same time. A step mostly waits for AWS. The limit matters because
@@ -186,7 +186,7 @@ impl Engine<'_> {
     async fn fail_step(&self, address: &ResourceAddress, error: &Error, others: OtherSteps) {
         self.log.end(self, address, None);
 
-        if is_raised(error) {
+        if ends_invocation(error) {
             self.log.schedule.borrow_mut().stop();
         } else if others == OtherSteps::Stop {
             self.log.schedule.borrow_mut().stop();

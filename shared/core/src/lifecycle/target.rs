@@ -184,7 +184,7 @@ impl<'a> Target<'a> {
             // The flag tells these dynamic references from those that a scrub has put in the place of plain secrets.
             let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
             state.change_cdkd_metadata(|metadata| {
-                metadata.references_are_sent.set(has_references.then_some(true))
+                metadata.references_are_sent.set(has_references.then_some(true));
             });
         }
 

@@ -78,7 +78,7 @@ impl DeletedResources {
     #[must_use]
     pub fn with_withdrawn_exports(mut self, withdrawals: &[Withdrawal]) -> Self {
         for Withdrawal { name, why } in withdrawals {
-            if let Why::Names(id) = why {
+            if let Why::RefersTo(id) = why {
                 self.exports.insert(name.clone(), id.clone());
             }
         }

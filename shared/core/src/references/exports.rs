@@ -228,7 +228,7 @@ impl Withdrawal {
     /// Whether every stack that imports the name is affected, and not only
     /// [those that hold a resource](super::dependents).
     pub const fn affects_all_importers(&self) -> bool {
-        !matches!(self.why, Why::Names(_))
+        !matches!(self.why, Why::RefersTo(_))
     }
 }
 
@@ -241,7 +241,7 @@ pub enum Why {
     /// in the run can still import the name.
     Moves,
     /// Its value names the resource with this logical id, which is replaced or deleted (requirement E24).
-    Names(ResourceAddress),
+    RefersTo(ResourceAddress),
     /// Its value changes, and the run has the option `onExportChange: refuse`.
     Changes,
 }
@@ -333,7 +333,7 @@ pub fn difference(
             }
             Why::NotExported
         } else if let Some(id) = deleted_resource {
-            Why::Names(id.to_owned())
+            Why::RefersTo(id.to_owned())
         } else {
             let stored = now.entries.get(name).and_then(|entry| entry.value.stored().ok());
             let is_same_value = stored.is_some_and(|stored| strictly_equal(&stored, value));
@@ -351,7 +351,7 @@ pub fn difference(
                 }
                 continue;
             };
-            Why::Names(id.clone())
+            Why::RefersTo(id.clone())
         };
         difference.withdrawn.push(Withdrawal { name: name.clone(), why });
     }
@@ -672,7 +672,7 @@ mod tests {
             let deleted = DeletedResources::from_deletes([&step], &before);
             let found = difference(&before, &listing(&outputs), &references, &deleted);
             let why: Vec<_> = found.withdrawn.iter().map(|withdrawal| withdrawal.why.clone()).collect();
-            let expected: Vec<_> = expected.map(|id| Why::Names(id.into())).into_iter().collect();
+            let expected: Vec<_> = expected.map(|id| Why::RefersTo(id.into())).into_iter().collect();
             assert_eq!(why, expected, "{what}");
         }
     }
@@ -733,7 +733,7 @@ mod tests {
         topic.put_resource(&"Topic".into(), ResourceState::new("AWS::SNS::Topic", "arn:t"));
         let deleted = DeletedResources::all(&topic);
         let found = difference(&before, &listing(&outputs), &next.clone().and(deployed), &deleted);
-        assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::Names("Topic".into()) }]);
+        assert_eq!(found.withdrawn, [Withdrawal { name: "X".into(), why: Why::RefersTo("Topic".into()) }]);
         assert!(difference(&before, &listing(&outputs), &next, &deleted).is_empty());
     }
 

@@ -254,7 +254,7 @@ fn reason(Withdrawal { name, why }: &Withdrawal) -> String {
             "`{name}` moves to another nested stack, or to its parent, which removes it for a moment; to \
          keep the import, leave the export where it is"
         ),
-        Why::Names(id) => format!("`{name}` refers to `{id}`, which is replaced or deleted"),
+        Why::RefersTo(id) => format!("`{name}` refers to `{id}`, which is replaced or deleted"),
         Why::Changes => format!(
             "the value of `{name}` changes, and `onExportChange` in the input of the execution forbids that"
         ),
@@ -492,7 +492,7 @@ mod tests {
                 "`onExportChange`",
             ),
             (
-                vec![withdrawal("X", Why::Changes), withdrawal("X", Why::Names("Q".into()))],
+                vec![withdrawal("X", Why::Changes), withdrawal("X", Why::RefersTo("Q".into()))],
                 "P (us-east-1) cannot remove",
                 "`--update-consumers`",
             ),
@@ -614,7 +614,7 @@ mod tests {
 
         let withdrawn = [
             Withdrawal { name: "X".into(), why: Why::NotExported },
-            Withdrawal { name: "Y".into(), why: Why::Names("Queue".into()) },
+            Withdrawal { name: "Y".into(), why: Why::RefersTo("Queue".into()) },
             Withdrawal { name: "Z".into(), why: Why::NotExported },
         ];
         let error = refuse(&key("P"), &scan, Intent::Withdraw(&withdrawn)).unwrap_err();

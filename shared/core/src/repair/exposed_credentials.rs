@@ -110,7 +110,7 @@ pub fn with_concealed_attributes(
         repaired.set_attributes(dependent_attributes.as_object().cloned().unwrap_or_default());
 
         // `becomes` returns the changes that store the repaired state in place of the recorded one.
-        changes.extend(dependent.becomes(repaired));
+        changes.extend(dependent.changes_to_store(repaired));
     }
 
     // The new references must not make a Lambda version or an API deployment look outdated.

@@ -260,7 +260,7 @@ pub struct TimingFacts {
     /// `Some` if other resources can use a resource while AWS is still working on it. The listed types can do so, and so can all types
     /// with `only_stores_names` (requirement P30).
     pub usable_early_by: Option<&'static [&'static str]>,
-    /// Whether a resource already works while AWS is still rolling it out, as a CloudFront distribution does. A run then does not wait
+    /// Whether a resource already works while AWS is still rolling it out, as a `CloudFront` distribution does. A run then does not wait
     /// for the end of its create (requirement P31).
     pub stabilizes_later: bool,
     /// Whether a resource starts instances. One that starts before EC2 knows the role of its profile gets no credentials.

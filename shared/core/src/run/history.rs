@@ -43,7 +43,7 @@ impl StoredEntry {
         // a resource under one address.
         let is_left_over = |step: &Step| {
             let id =
-                if step.id == step.address { step.id.clone() } else { step.address.all_pending_deletes() };
+                if step.is_pending_delete() { step.address.all_pending_deletes() } else { step.id.clone() };
             let is_custom_leftover = step.before.as_ref().is_some_and(ResourceState::is_custom_leftover);
             let is_delete = step.operation == Operation::Delete
                 || step.operation == Operation::Retain && is_custom_leftover;

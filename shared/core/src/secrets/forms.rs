@@ -79,7 +79,7 @@ impl<'t> Haystack<'t> {
 pub(super) struct Forms {
     plain: Zeroizing<String>,
     /// Empty for a short plaintext (see [`SHORT`]).
-    forms: Vec<Form>,
+    spellings: Vec<Form>,
     /// How many characters the plaintext has.
     length: usize,
     /// How many bytes its first [`DISTINCT`] characters have, if more follow.
@@ -173,7 +173,7 @@ impl Forms {
             forms.extend(in_json(plain).map(Form::exact));
             forms.extend(in_base64(plain));
         }
-        Self { plain: Zeroizing::new(plain.to_owned()), forms, length, head_bytes }
+        Self { plain: Zeroizing::new(plain.to_owned()), spellings: forms, length, head_bytes }
     }
 
     pub fn plain(&self) -> &str {
@@ -183,14 +183,14 @@ impl Forms {
     /// Returns the places at which the plaintext stands in a text, in any form. They may overlap.
     pub fn find(&self, haystack: &Haystack<'_>) -> Vec<Range<usize>> {
         let mut found = Vec::new();
-        if self.forms.is_empty() {
+        if self.spellings.is_empty() {
             if !self.plain.is_empty() && haystack.text == self.plain() {
                 found.push(0..haystack.text.len());
             }
             return found;
         }
 
-        for form in &self.forms {
+        for form in &self.spellings {
             form.find(haystack, &mut found);
         }
         if let Some(unescaped) = haystack.unescaped.get_or_init(|| Unescaped::parse(haystack.text)) {

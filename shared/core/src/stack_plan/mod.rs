@@ -124,8 +124,7 @@ pub enum Phase {
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a field of the stored plan")]
 pub struct Step {
-    /// The id is unique in the plan. It equals `address`, except for a pending delete, which has a number as in `Queue#1`. So
-    /// `id != address` tells that a step is about a pending delete.
+    /// The id is unique in the plan. It equals `address`, except for a pending delete, which has a number as in `Queue#1`.
     pub id: ResourceAddress,
     /// The stack or nested stack that the resource belongs to.
     pub stack: String,
@@ -470,6 +469,12 @@ impl Step {
     /// Whether the policy of the step leaves the old resource in AWS.
     pub fn retains(&self) -> bool {
         self.policy.is_some_and(DeletionPolicy::retains)
+    }
+
+    /// Whether the step is about an old resource that waits to be deleted, and not about the current one at its address.
+    /// An address can have several of those, so each has an id of its own.
+    pub fn is_pending_delete(&self) -> bool {
+        self.id != self.address
     }
 
     /// Returns the physical resource that a delete step deletes.

@@ -46,7 +46,7 @@ async fn work(task: Value, invocation: Invocation) -> Result<Value, StartupError
             let layers = (0..upload["layers"].as_u64().unwrap_or_default()).map(|layer| async move {
                 // Each layer needs another content.
                 let piece = vec![u8::try_from(layer)?; PIECE];
-                let mut upload = registry.upload(repository, size as u64).await.map_err(refused)?;
+                let mut upload = registry.begin_upload(repository, size as u64).await.map_err(refused)?;
                 for _ in 0..size / PIECE {
                     upload.write(&piece).await.map_err(refused)?;
                 }

@@ -138,7 +138,7 @@ impl Run {
                 world.records.remove(&key);
                 self.memory.stored.remove(&path);
             }
-            self.records_mut().wrote(&path, record);
+            self.records_mut().note_written(&path, record);
         }
         if writes.is_empty() {
             self.records_mut().prune();
@@ -176,7 +176,7 @@ impl Run {
             if let Entry::Change(change) = &entry {
                 change.apply(&mut self.records_mut().record);
             }
-            self.memory.now.take(entry);
+            self.memory.now.apply(entry);
         }
     }
 
@@ -319,7 +319,7 @@ impl Run {
             stack_plan::deletes(self.key(), &records.record, |id| template.has(id)).unwrap_or_default();
         retired_exports::keep(&mut deletes, &retired.values().flatten().cloned().collect());
         deletes.extend(replaced.clone().map(|state| replace(&queue, state)));
-        Exposure::from_records(records.own().map(|(_, record)| record)).mark(&mut deletes);
+        Exposure::from_records(records.all_records().map(|(_, record)| record)).mark(&mut deletes);
         let doomed = DeletedResources::from_deletes(&deletes, &records.record);
         let mut listing = OutputEntries::default();
         if let Some(name) = template.export {
@@ -337,11 +337,11 @@ impl Run {
             ..Reads::default()
         };
         let reads = imported.reads_to_record(&reads, "123456789012");
-        let mut paths: BTreeSet<&StackPath> = records.own().map(|(path, _)| path).collect();
+        let mut paths: BTreeSet<&StackPath> = records.all_records().map(|(path, _)| path).collect();
         let own_path = template.path();
         paths.insert(&own_path);
         let part = |path: &StackPath| {
-            let own = records.own().find(|(own, _)| *own == path).map(|(_, record)| before(record));
+            let own = records.all_records().find(|(own, _)| *own == path).map(|(_, record)| before(record));
             let own = retired_exports::without(
                 own.unwrap_or_else(|| Record::new(&records.key_of(path))),
                 retired.keys(),
@@ -353,7 +353,7 @@ impl Run {
         let nested = template.nested.then(|| (template.path(), NESTED_ID.to_owned()));
         let parts = paths.into_iter().map(part).collect();
         let nested = nested.into_iter().collect();
-        let remembered = records.own().flat_map(|(_, record)| record.superseded());
+        let remembered = records.all_records().flat_map(|(_, record)| record.superseded());
         let untraced =
             remembered.map(|(export, _)| UntracedValue { export: export.into(), value: None }).collect();
         let plan = Plan { imports: imported, nested, retired, deletes, untraced, ..Plan::new(self.key()) };
@@ -387,7 +387,7 @@ impl Run {
         let records = self.records_mut();
         written.write_intent(records, "id");
         if off(Safeguard::Union) {
-            for (path, record) in records.own_mut() {
+            for (path, record) in records.all_records_mut() {
                 let wanted = record.addresses().cloned().collect();
                 if let Some(part) = written.parts.get(path) {
                     record_imports(record, &part.reads, Save::Success { wanted: &wanted });
@@ -459,7 +459,7 @@ impl Run {
     /// Forgets earlier values of exports, if the safeguard that keeps them is switched off.
     fn forget(&mut self, switched: Option<Safeguard>) {
         if switched == Some(Safeguard::Superseded) {
-            for (_, record) in self.records_mut().own_mut() {
+            for (_, record) in self.records_mut().all_records_mut() {
                 forget_superseded(record, &[]);
             }
         }

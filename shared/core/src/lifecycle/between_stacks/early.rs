@@ -20,7 +20,7 @@ use crate::lifecycle::engine::{Engine, return_if_unfinished};
 use crate::lifecycle::phases::DeployOptions;
 use crate::lifecycle::steps::StepEnd;
 use crate::protocol::call::End;
-use crate::run::steps::apply::{OtherSteps, is_raised};
+use crate::run::steps::apply::{OtherSteps, ends_invocation};
 use crate::stack_plan::{Plan, Step};
 use crate::template::StackTree;
 
@@ -77,7 +77,7 @@ impl Engine<'_> {
 
             match deploy.apply(step).await {
                 Ok(end) => offers.after_step(step, end).await.map(|()| end),
-                Err(error) if is_raised(&error) => Err(error),
+                Err(error) if ends_invocation(&error) => Err(error),
                 Err(error) => {
                     self.note_early_failure(address, &error);
                     Ok(StepEnd::Postponed)

@@ -17,7 +17,7 @@ use crate::lifecycle::steps::StepEnd;
 use crate::name::ExportName;
 use crate::references::exports::{self, Published};
 use crate::run::stack::outputs_without_values;
-use crate::run::steps::apply::is_raised;
+use crate::run::steps::apply::ends_invocation;
 use crate::stack_plan::Step;
 use crate::stack_plan::values::provenance::Tracer;
 use crate::template::OutputValue;
@@ -126,7 +126,7 @@ impl<'d> Offers<'d> {
         let origins = Tracer { tree, record: &engine.record(), imports: &plan.imports }
             .origins(&StackPath::ROOT, &listing);
         match engine.host.offer(Published { origins, ..exports::publish(&outputs)? }).await {
-            Err(error) if !is_raised(&error) => {
+            Err(error) if !ends_invocation(&error) => {
                 // Without the offer, the later stacks only start later.
                 engine.host.log_failure("offer", &error);
                 Ok(())

@@ -21,7 +21,7 @@ use crate::provider::{Intent, ProviderKind, Subject, choose};
 use crate::references::unadopted::Address;
 use crate::repair::exposed_credentials;
 use crate::run::documents::done::{PlannedStep, Work};
-use crate::run::steps::apply::{OtherSteps, is_raised};
+use crate::run::steps::apply::{OtherSteps, ends_invocation};
 use crate::schema;
 use crate::stack_plan::identity::{Described, ResourceIdentity};
 use crate::stack_plan::live::compare::compare;
@@ -120,7 +120,7 @@ impl Engine<'_> {
                 .change_record(RecordedResource::live(address, &state).changes_to_remove())
                 .await
                 .map(drop),
-            Err(error) if is_raised(&error) => Err(error),
+            Err(error) if ends_invocation(&error) => Err(error),
             _ => Ok(()),
         }
     }
@@ -176,7 +176,7 @@ impl Engine<'_> {
         let properties = Node::from_document(&intent.body)?.stored().unwrap_or_default();
         let identifier = match self.find_existing(&intent.type_name, &properties).await {
             Ok(Some(identifier)) => identifier,
-            Err(error) if is_raised(&error) => return Err(error),
+            Err(error) if ends_invocation(&error) => return Err(error),
             // If the API cannot be read, the create cannot take anything over either.
             Ok(None) | Err(_) => return Ok(()),
         };
@@ -205,7 +205,7 @@ impl Engine<'_> {
         let can_leave = |recorded: &RecordedResource| recorded.is_pending || !recorded.state.is_protected();
         for recorded in self.resources_of(address).into_iter().filter(can_leave) {
             match self.recheck_if_doubtful(&recorded).await {
-                Err(error) if is_raised(&error) => return Err(error),
+                Err(error) if ends_invocation(&error) => return Err(error),
                 Err(error) => self.host.log_failure(address, &error),
                 Ok(_) => {}
             }

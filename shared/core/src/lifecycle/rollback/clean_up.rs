@@ -104,7 +104,7 @@ impl Rollback<'_> {
         let mut deletes = stack_plan::deletes(&self.plan.key, &created, nothing_is_wanted)?;
         for step in &mut deletes {
             let is_deleted = match &step.before {
-                Some(state) if step.id != step.address => stack_plan::is_deleted(state),
+                Some(state) if step.is_pending_delete() => stack_plan::is_deleted(state),
                 _ => self.created_resource_to_delete(self.plan.step(&step.id)?).is_some(),
             };
             step.operation = if is_deleted { Operation::Delete } else { Operation::Retain };

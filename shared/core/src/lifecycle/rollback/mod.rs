@@ -6,7 +6,7 @@
 //! before the run.
 //!
 //! A *pending delete* is an old resource that the record lists beside the current one of its logical id. An error that
-//! `is_raised` ends the whole invocation. After any other error, the rollback goes on with the other resources.
+//! `ends_invocation` ends the whole invocation. After any other error, the rollback goes on with the other resources.
 
 mod clean_up;
 mod comparison;
@@ -25,7 +25,7 @@ use crate::address::ResourceAddress;
 use crate::error::{Error, Result};
 use crate::protocol::call::End;
 use crate::protocol::recorded::{RecordedResource, all_recorded};
-use crate::run::steps::apply::{OtherSteps, is_raised};
+use crate::run::steps::apply::{OtherSteps, ends_invocation};
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::stack_plan::{self, Operation, Plan, Step};
 use crate::state::{Change, ResourceState};
@@ -68,7 +68,7 @@ pub(super) fn is_slow_create(step: &Step) -> bool {
 /// Moves an ordinary failure to `errors`, because a rollback does as much as it can.
 fn set_failure_aside(end: Result<End>, errors: &mut Vec<Error>) -> Result<End> {
     match end {
-        Err(error) if !is_raised(&error) => {
+        Err(error) if !ends_invocation(&error) => {
             errors.push(error);
             Ok(End::Done)
         }
@@ -201,7 +201,7 @@ impl<'r> Rollback<'r> {
         let recovered = engine.run_steps(OtherSteps::Stop, steps, async |id| {
             let is_rolling_back = is_resumed && self.is_rolling_back(self.plan.step(id)?);
             match engine.recover_calls(id, is_rolling_back).await {
-                Err(error) if is_rolling_back && !is_raised(&error) => {
+                Err(error) if is_rolling_back && !ends_invocation(&error) => {
                     self.failed_calls.borrow_mut().insert(id.to_owned(), error);
                 }
                 end => {

@@ -19,7 +19,7 @@ use crate::provider::Fault;
 use crate::resource_types::snapshot;
 use crate::run::documents::done::Work;
 use crate::run::stack::references::retired_exports;
-use crate::run::steps::apply::is_raised;
+use crate::run::steps::apply::ends_invocation;
 use crate::stack_plan::changes::pins::Pins;
 use crate::stack_plan::changes::snapshots::{Capture, has_leftovers, has_sources};
 use crate::stack_plan::{self, Operation, Plan, Step};
@@ -154,7 +154,7 @@ impl Engine<'_> {
         // If a delete fails, the others have still been made. So the settings that they shared with other resources are written anyway.
         let has_ended = match &worked {
             Ok(worked) => matches!(worked, Worked::Done { .. }),
-            Err(error) => !is_raised(error),
+            Err(error) => !ends_invocation(error),
         };
         if has_ended && Box::pin(self.write_shared_settings()).await? == End::Unfinished {
             return Ok(Worked::Unfinished { deletes: 0 });
@@ -186,7 +186,7 @@ impl Engine<'_> {
         retired_exports::keep_as_planned(&mut deletes, plan);
         plan.spared_leftovers.apply(&mut deletes);
         if let Some(rollback_resources) = options.rollback_resources {
-            rollback_resources.spare(&mut deletes);
+            rollback_resources.retain_undeletable(&mut deletes);
         }
         Ok(deletes)
     }

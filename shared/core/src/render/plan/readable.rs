@@ -51,7 +51,7 @@ fn show_dates(plan: &mut StackView) {
 
 /// Replaces ids and ARNs with construct paths.
 fn show_constructs(plan: &mut StackView) {
-    let identifiers = Identifiers::listed_in(plan);
+    let identifiers = Identifiers::from_view(plan);
     let mut in_sentences: Vec<&mut Value> = Vec::new();
     for statement in plan.resources.iter_mut().flat_map(|resource| &mut resource.statements) {
         in_sentences.extend(&mut statement.before);

@@ -72,7 +72,7 @@ impl Begun {
             execution: execution.to_owned(),
             stack_id: stack_id_of(&records.record, stack_id),
             version: records.stored(&StackPath::ROOT).map(Record::version),
-            withdrawing: records.own().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
+            withdrawing: records.all_records().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
             recovers: false,
             has_failed_deploy: false,
             is_moving: records.record.has_unfinished_moves(),
@@ -82,7 +82,7 @@ impl Begun {
             retained: retained(&records.record),
             revision: records.revision(),
             reads: records
-                .own()
+                .all_records()
                 .filter_map(|(path, record)| Some((path.to_owned(), Reads::from_record(record).ok()?)))
                 .collect(),
         }

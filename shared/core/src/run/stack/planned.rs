@@ -77,8 +77,8 @@ impl Planned {
 
         // Collect the deleted resources that an export has ever referred to, and relate them to the withdrawn exports.
         let deleted = DeletedResources::exposed(plan.steps(), record)
-            .named_by(&withdrawn)
-            .inferred(&withdrawn, &plan.inferred);
+            .with_withdrawn_exports(&withdrawn)
+            .with_moved_exports(&withdrawn, &plan.inferred);
         Self { plan, parts, deleted }
     }
 

@@ -172,8 +172,8 @@ impl UnplannedStack {
             // The resources of a nested stack that is deleted have steps of their own.
             (step.operation == Operation::Retain
                 || step.operation == Operation::Delete && step.type_name != NESTED)
-                // The id differs from the address only for a pending delete, which is expected.
-                && step.id == step.address
+                // A pending delete is expected.
+                && !step.is_pending_delete()
                 && !deploy.has_left_over(&step.id)
                 && !stuck.contains(&step.id)
                 && !is_asked_for(step)

@@ -164,7 +164,7 @@ pub fn close_unfinished(
         && records.record.pending_resources().next().is_none()
         && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
 
-    for (path, record) in records.own_mut() {
+    for (path, record) in records.all_records_mut() {
         export_state::unclaim(record);
         if let (Some(UnfinishedState::RolledBack), Some(begun)) = (unfinished_state, begun) {
             exports_again |= !export_state::republish_except(record, begun.withdrawn(path)).is_empty();

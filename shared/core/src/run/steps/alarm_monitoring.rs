@@ -42,7 +42,7 @@ pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
 }
 
 /// Returns the error for a stack that was already applied when the alarm went off, and is rolled back.
-pub fn error_of_stack() -> Error {
+pub fn error_after_alarm() -> Error {
     Error::new(Code::AlarmTriggered, "an alarm has gone off, so the stack is rolled back")
 }
 
@@ -171,7 +171,7 @@ mod tests {
 
         for (outcome, expected) in [(Outcome::RolledBack, "succeeded"), (Outcome::Failed, "failed")] {
             let report = RollbackReport::new(&run, &[StackSummary::new(&key("Api"), outcome)], &[]);
-            let error = report.add_to(error_of_stack());
+            let error = report.add_to(error_after_alarm());
 
             assert_eq!(error.details()[RollbackReport::OUTCOME], expected);
             assert_eq!(error.hint_text(), Some(report.hint().as_str()));

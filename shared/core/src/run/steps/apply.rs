@@ -28,7 +28,7 @@ pub fn after_failure(error: &Error, rollback: bool) -> AfterFailure {
 }
 
 /// Whether an error ends the invocation: see [`AfterFailure::Raise`].
-pub fn is_raised(error: &Error) -> bool {
+pub fn ends_invocation(error: &Error) -> bool {
     after_failure(error, false) == AfterFailure::Raise
 }
 
@@ -51,7 +51,7 @@ const MAX_REPORTED_ERRORS: usize = 50;
 /// Returns the error with which an invocation reports its failed steps: the first error, or all of them if the other
 /// steps went on. In the latter case an interrupted invocation reports none, because the next one retries them.
 pub(crate) fn error_of_steps(errors: Vec<Error>, others: OtherSteps, is_interrupted: bool) -> Result<()> {
-    let raised = errors.iter().find(|error| is_raised(error));
+    let raised = errors.iter().find(|error| ends_invocation(error));
     if let Some(raised) = raised {
         return Err(raised.clone());
     }

@@ -38,7 +38,7 @@ pub fn withdrawal_of_held(key: &RecordKey, held: &[ExportName]) -> StackIntent {
 /// Describes the removal of the exports that refer to a resource, when its step turns out to be a replacement.
 pub fn withdrawal_of_replaced(key: &RecordKey, step: &Step, record: &Record) -> StackIntent {
     let deleted = DeletedResources::from_steps([step], record);
-    withdrawal(key, &step.exports, &Why::Names(step.address.clone()), deleted)
+    withdrawal(key, &step.exports, &Why::RefersTo(step.address.clone()), deleted)
 }
 
 /// Returns the resources that the clean-up is about to delete, and whose values other stacks may use. `record` shows
@@ -61,9 +61,9 @@ fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> D
         })
     };
 
-    // A step whose id differs from its address deletes a pending delete. It is left out if another step has reused that
+    // The step of a pending delete is left out if another step has reused that
     // resource.
-    let deletes = plan.deletes.iter().filter(|step| step.id == step.address || is_pending_delete(step));
+    let deletes = plan.deletes.iter().filter(|step| !step.is_pending_delete() || is_pending_delete(step));
     let replaced =
         plan.applies.iter().filter(is_pending_delete).filter(|step| !plan.spared_leftovers.is_held(step));
     let steps = replaced.chain(deletes);
@@ -77,21 +77,21 @@ fn withdrawal(key: &RecordKey, names: &[ExportName], why: &Why, deleted: Deleted
         key: key.clone(),
         sources: Vec::new(),
         claims: Vec::new(),
-        deleted: deleted.named_by(&lost),
+        deleted: deleted.with_withdrawn_exports(&lost),
         takes: ExportLoss::Some { lost, changed: Vec::new() },
     }
 }
 
 /// Withdraws held exports on record, before the scan for their consumers.
 pub fn withdraw_held(records: &mut StackRecords, held: &[ExportName]) {
-    for (_, record) in records.own_mut() {
+    for (_, record) in records.all_records_mut() {
         export_state::withdraw(record, held.iter());
     }
 }
 
 /// Restores the withdrawn exports, because the scan has found a consumer or failed.
 pub fn republish_held(records: &mut StackRecords, held: &[ExportName]) {
-    for (_, record) in records.own_mut() {
+    for (_, record) in records.all_records_mut() {
         let others: Vec<ExportName> =
             by_export(record.withdrawing()).into_keys().filter(|name| !held.contains(name)).collect();
         export_state::republish_except(record, &others);

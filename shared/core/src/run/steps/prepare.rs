@@ -145,7 +145,7 @@ mod tests {
                 gone("Gone", Why::NotExported),
                 gone("Other", Why::NotExported),
                 // This export gets a new value, and is never missing.
-                gone("New", Why::Names("Queue".into())),
+                gone("New", Why::RefersTo("Queue".into())),
             ],
             ..Difference::default()
         };

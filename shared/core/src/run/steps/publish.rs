@@ -214,7 +214,7 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
         let Some(planned) = step.pending() else { continue };
 
         // The step is about a live resource if its id is its address, and otherwise about a pending delete.
-        if step.id == step.address {
+        if !step.is_pending_delete() {
             let Some(mut state) = record.resource(&step.id) else { continue };
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
             record.put_resource(&step.id, state);
@@ -250,14 +250,14 @@ pub(crate) fn record_outputs(
     // A nested stack that the template no longer has may still be there, but publishes nothing any more.
     let nothing = Published::default();
     let keys: BTreeMap<StackPath, RecordKey> =
-        records.own().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
+        records.all_records().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
 
     // A resource is *exposed* if an earlier or a new output refers to it, so that other stacks may use its value.
     let mut exposed =
-        Exposure::from_records(records.own().map(|(_, record)| record)).into_fingerprints(&records.record);
+        Exposure::from_records(records.all_records().map(|(_, record)| record)).into_fingerprints(&records.record);
 
     let mut has_stale_exports = false;
-    for (path, record) in records.own_mut() {
+    for (path, record) in records.all_records_mut() {
         let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
 
         // An export that a failed run has withdrawn returns as a retired one (which stays for its importers), if the
@@ -288,7 +288,7 @@ pub(crate) fn record_outputs(
 
     // Add the resources that the new outputs and the imports of existing resources expose.
     exposed.extend(
-        Exposure::from_records(records.own().map(|(_, record)| record)).into_fingerprints(&records.record),
+        Exposure::from_records(records.all_records().map(|(_, record)| record)).into_fingerprints(&records.record),
     );
     exposed.extend(evaluation.adopted.iter().cloned());
 
@@ -308,7 +308,7 @@ pub(crate) fn record_outputs(
 pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, complete: bool) {
     let nothing = Reads::default();
 
-    for (path, record) in records.own_mut() {
+    for (path, record) in records.all_records_mut() {
         let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
         let ids: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
         let has_captured = !evaluation.captured.is_empty();
@@ -352,7 +352,7 @@ pub(crate) fn record_deploy(
     let earlier = records.revision();
     records.record.set_being_destroyed(false);
 
-    for (path, record) in records.own_mut() {
+    for (path, record) in records.all_records_mut() {
         let before = record.deploy().unwrap_or_default();
         let mut held_exports: Vec<String> = record.exported_names().into_iter().map(String::from).collect();
         let Some(stack) = evaluation.stacks.get(path) else {
@@ -503,7 +503,7 @@ mod tests {
         assert_eq!(importable(&records).keys().collect::<Vec<_>>(), ["N"]);
         publish(&mut records, &plan(&[], &[]), &evaluation(&["X"], &[], true));
         let exports: Vec<_> =
-            records.own().map(|(path, record)| (path.as_str(), record.export_names())).collect();
+            records.all_records().map(|(path, record)| (path.as_str(), record.export_names())).collect();
         assert_eq!(exports, [("", vec!["X".to_owned()]), ("N", vec![])]);
     }
 

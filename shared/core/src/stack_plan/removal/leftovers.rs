@@ -55,7 +55,7 @@ impl SparedLeftovers {
             let Some(state) = &step.before else { continue };
             if names.iter().any(|name| is_called(&step.address, state, name)) {
                 spared.given_up.insert(key_of_step(step));
-            } else if step.id != step.address || deploy.has_left_over(&step.id) || stuck.contains(&step.id) {
+            } else if step.is_pending_delete() || deploy.has_left_over(&step.id) || stuck.contains(&step.id) {
                 spared.postponed.insert(key_of_step(step));
             }
         }

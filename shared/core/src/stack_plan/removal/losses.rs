@@ -75,7 +75,7 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
     }
 
     // The app has never written to a resource that a failed create has left.
-    let is_pending_delete = step.id != step.address;
+    let is_pending_delete = step.is_pending_delete();
     if is_pending_delete && Taint::from_state(state).is_some() {
         return false;
     }
@@ -87,7 +87,7 @@ pub(crate) fn destroys_data(step: &Step) -> bool {
 /// Whether a step may replace or delete a resource that is [protected](ResourceState::is_protected).
 pub(crate) fn breaks_protection(step: &Step) -> bool {
     let Some(state) = &step.before else { return false };
-    let is_pending_delete = step.id != step.address;
+    let is_pending_delete = step.is_pending_delete();
     if is_pending_delete || !state.is_protected() {
         return false;
     }
@@ -141,9 +141,9 @@ pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
     }
 
     if !schema::is_custom(state.type_name()) {
-        // The resource has an arrival if a move has just brought it here. A pending delete, whose id differs from its address,
+        // The resource has an arrival if a move has just brought it here. A pending delete
         // does not count.
-        return step.id == step.address && state.arrival().is_some() && destroys_data(step);
+        return !step.is_pending_delete() && state.arrival().is_some() && destroys_data(step);
     }
     if companion(state.type_name()).is_some() && !destroys_data(step) {
         return false;

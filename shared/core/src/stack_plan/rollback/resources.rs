@@ -214,7 +214,7 @@ impl RollbackResources {
         let mut warnings = Vec::new();
         for step in steps.iter_mut().filter(|step| step.removes() && !step.retains()) {
             let Some(state) = &step.before else { continue };
-            if self.may_delete(state, step.id != step.address) {
+            if self.may_delete(state, step.is_pending_delete()) {
                 continue;
             }
             if !step.may_replace {
@@ -305,7 +305,7 @@ impl RollbackResources {
 /// Cancels the pending deletes of the resources that return. Each step stays in the plan as a `Note`, because cdkd needs it to
 /// undo the return if the rollback fails.
 pub(crate) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
-    for step in deletes.iter_mut().filter(|step| step.id != step.address) {
+    for step in deletes.iter_mut().filter(|step| step.is_pending_delete()) {
         let returns = |other: &Step| other.type_name == step.type_name && other.restores == step.identifier;
         if applies.iter().any(returns) {
             step.operation = Operation::Note;

@@ -144,7 +144,7 @@ impl DeletedResources {
         let provenances = before.origins();
         let at_risk = before.importable().into_iter().filter(|(name, value)| {
             let provenance = origins::find(provenances, ExportName::borrowed(name), value);
-            replaced.named(value, provenance, references.named_by(name)).is_some()
+            replaced.referred_to_by(value, provenance, references.named_by(name)).is_some()
         });
         at_risk.map(|(name, _)| name.into()).collect()
     }

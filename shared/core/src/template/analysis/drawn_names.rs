@@ -188,7 +188,7 @@ impl<'t> Search<'t> {
             let first_argument = argument.as_str().or(argument[0].as_str()).unwrap_or_default();
             match (function.as_str(), argument[1].as_str()) {
                 ("Fn::GetAtt", Some(attribute)) => {
-                    self.visit_source(stack, &format!("{first_argument}.{attribute}"))
+                    self.visit_source(stack, &format!("{first_argument}.{attribute}"));
                 }
                 ("Ref" | "Fn::GetAtt", _) => self.visit_source(stack, first_argument),
                 ("Fn::Sub", _) => self.visit_variables(stack, first_argument),

@@ -177,7 +177,7 @@ impl RunPlan<'_> {
 
         // A rollback is meant to remove a store that the earlier deploy did not have.
         let is_rolled_back = |step: &Step, store: &ResourceState| {
-            rollback_resources.is_some_and(|rollback_resources| !rollback_resources.has(&step.id, store))
+            rollback_resources.is_some_and(|rollback_resources| !rollback_resources.had_at(&step.id, store))
         };
 
         let is_guarded = |step: &&Step| {

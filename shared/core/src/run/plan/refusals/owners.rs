@@ -49,7 +49,7 @@ impl StackPlan {
 
         // The id of a step differs from its address only for a pending delete, the old resource of an earlier
         // replacement.
-        steps.retain(|step| step.id == step.address || is_leftover(step));
+        steps.retain(|step| !step.is_pending_delete() || is_leftover(step));
         if !self.reason().leaves() && !steps.iter().any(|step| destroys_data(step)) {
             return Vec::new();
         }
@@ -58,10 +58,10 @@ impl StackPlan {
         steps.sort_by_key(|step| (!is_leftover(step), !destroys_data(step)));
 
         let doomed = |step: &Step| {
-            let physical_id = if step.id == step.address {
-                Recorded(self.record()).reference(&step.address).as_plain()?.to_owned().into()
-            } else {
+            let physical_id = if step.is_pending_delete() {
                 step.identifier.clone()?
+            } else {
+                Recorded(self.record()).reference(&step.address).as_plain()?.to_owned().into()
             };
             let is_store = holds_data_of_app(&step.type_name);
             Some(DoomedResource { type_name: step.type_name.clone(), physical_id, is_store })

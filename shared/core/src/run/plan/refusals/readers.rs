@@ -108,7 +108,7 @@ impl StackPlan {
     pub(super) fn deletes_leftovers(&self) -> bool {
         let deploy = self.record().deploy().unwrap_or_default();
         // Only the step of a pending delete has an id that differs from its logical id.
-        let is_leftover = |step: &Step| step.id != step.address || deploy.has_left_over(&step.id);
+        let is_leftover = |step: &Step| step.is_pending_delete() || deploy.has_left_over(&step.id);
         self.plan().deletes.iter().any(|step| may_delete(step) && is_leftover(step))
     }
 

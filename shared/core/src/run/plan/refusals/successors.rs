@@ -239,7 +239,7 @@ fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> 
 /// Whether a step takes a live store out of its stack, and retains it. Pending deletes and moved stores do not count.
 fn leaves_store_in_aws(step: &Step) -> bool {
     step.operation == Operation::Retain
-        && step.id == step.address
+        && !step.is_pending_delete()
         && !step.has_moved_away()
         && holds_data_of_app(&step.type_name)
 }

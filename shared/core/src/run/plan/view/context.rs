@@ -79,7 +79,7 @@ impl UnplannedStack {
                     // withdrawn.
                     names: withdrawal
                         .and_then(|withdrawal| match &withdrawal.why {
-                            Why::Names(id) => Some(id.clone()),
+                            Why::RefersTo(id) => Some(id.clone()),
                             _ => None,
                         })
                         .map(String::from),

@@ -123,7 +123,7 @@ impl RunPlan<'_> {
         // mentions.
         for view in &mut views {
             handler_values.hide_credentials(view);
-            identifiers.list_in(view);
+            identifiers.write_list(view);
         }
         views
     }

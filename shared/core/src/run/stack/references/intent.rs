@@ -44,7 +44,7 @@ impl Planned {
 
         // Create the records of new nested stacks, so that the loop reaches them too.
         records.sync();
-        for (path, record) in records.own_mut() {
+        for (path, record) in records.all_records_mut() {
             let Some(part) = self.parts.get(path) else { continue };
             record_imports(record, &part.reads, Save::Midway);
             export_state::claim(record, part.difference.claims.iter());
@@ -68,7 +68,7 @@ pub fn begin_nested(plan: &Plan, record: &Record) -> Vec<Change> {
 
 /// Writes the intent of a destroy: all exports are withdrawn.
 pub fn withdraw_all(records: &mut StackRecords) {
-    for (_, record) in records.own_mut() {
+    for (_, record) in records.all_records_mut() {
         export_state::withdraw_all(record);
     }
 }
@@ -120,7 +120,7 @@ pub fn roll_back(
     begun: &Begun,
 ) -> RecordAction {
     let mut record_action = RecordAction::Save;
-    for (path, record) in records.own_mut() {
+    for (path, record) in records.all_records_mut() {
         let found = found.get(path);
         export_state::roll_back_intent(record, found, begun.withdrawn(path));
         let action = record_imports(record, &Reads::default(), Save::AsFound { found });

@@ -36,7 +36,7 @@ impl UnplannedStack {
         let mut warnings = Vec::new();
         for (name, value) in self.record.outputs().iter().filter(|(name, _)| shared_outputs.contains(*name)) {
             let referenced_in = |resources: &DeletedResources| {
-                resources.named(value, None, references.named_by(name)).cloned()
+                resources.referred_to_by(value, None, references.named_by(name)).cloned()
             };
             let outcome = match listing.entries.get(name) {
                 None => "is removed".to_owned(),

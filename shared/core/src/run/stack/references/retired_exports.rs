@@ -208,7 +208,7 @@ impl UnplannedStack {
                     .or_else(|| origins::find(&plan.inferred, name, &value));
                 let resources_behind_export = provenance
                     .into_iter()
-                    .flat_map(|provenance| all_resources.among(provenance))
+                    .flat_map(|provenance| all_resources.listed_in(provenance))
                     .map(|(address, _)| address);
 
                 // A removed nested stack has to stay too, because the export is stored in its record.

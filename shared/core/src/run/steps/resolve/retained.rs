@@ -37,14 +37,14 @@ impl<'p> RetainedSearch<'p> {
         let record = &stack.record;
         let mut search = Self {
             record,
-            names: plan.retained_names(record),
+            names: plan.names_possibly_retained(record),
             new_stores: Vec::new(),
             unused: RetainedResources::new(),
         };
 
         // A rollback has its own list of the resources to reuse.
         if stack.rollback_resources().is_none() {
-            search.unused = plan.unused_stores(record);
+            search.unused = plan.stores_from_failed_deploys(record);
             search.new_stores = plan.new_stores();
         }
         search
