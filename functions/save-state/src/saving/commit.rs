@@ -126,7 +126,8 @@ async fn check_unclaimed_exports(
     records: &StackRecordStore,
     evaluation: &Evaluation,
 ) -> Result<()> {
-    let reserved: Vec<ExportName> = records.all_records().flat_map(|(_, record)| record.reserved_names()).collect();
+    let reserved: Vec<ExportName> =
+        records.all_records().flat_map(|(_, record)| record.reserved_names()).collect();
     let view = View::new(invocation);
 
     for (path, stack) in evaluation.stacks.iter().filter(|(path, _)| !path.is_root()) {

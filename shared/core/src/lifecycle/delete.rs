@@ -37,7 +37,10 @@ impl RecordedResource {
     /// Returns the resource that a step of a clean-up is about.
     pub(crate) fn from_delete_step(step: &Step) -> Option<Self> {
         // The id of a step is its address. Only for a pending delete, the id has a number added.
-        Some(Self { is_pending: step.is_pending_delete(), ..Self::live(&step.address, step.before.as_ref()?) })
+        Some(Self {
+            is_pending: step.is_pending_delete(),
+            ..Self::live(&step.address, step.before.as_ref()?)
+        })
     }
 
     /// If the resource is the remains of a failed create, returns whether it is proven that this stack has created it.

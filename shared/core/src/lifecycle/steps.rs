@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::protocol::call::End;
 use crate::provider::ProviderKind;
 use crate::run::documents::done::Work;
-use crate::run::steps::apply::{OtherSteps, error_of_steps, ends_invocation};
+use crate::run::steps::apply::{OtherSteps, ends_invocation, error_of_steps};
 use crate::schedule::{Needs, Schedule};
 
 /// The largest number of steps that run at the same time. A step mostly waits for AWS. The limit matters because

@@ -72,7 +72,8 @@ impl Run {
                     }
                     self.write_intent(switched);
                 }
-                let withdrawing = self.records().all_records().any(|(_, record)| !record.withdrawing().is_empty());
+                let withdrawing =
+                    self.records().all_records().any(|(_, record)| !record.withdrawing().is_empty());
                 let saved = Reply::Saved { changed: true, withdrawing };
                 return written(self.write(world, false, switched), || saved);
             }

@@ -64,9 +64,9 @@ impl Deploy<'_> {
             Some(kept) if matches!(target.required_change(kept), RequiredChange::Replace { .. }) => None,
             Some(kept) if !engine.are_attachments_untouched(target, kept).await? => None,
             Some(kept) => Some(Earlier::Retained(kept)),
-            None => {
-                self.rollback_resources.and_then(|rollback_resources| rollback_resources.find_earlier(id, &record))
-            }
+            None => self
+                .rollback_resources
+                .and_then(|rollback_resources| rollback_resources.find_earlier(id, &record)),
         };
         let Some(earlier) = earlier else { return Ok(None) };
 

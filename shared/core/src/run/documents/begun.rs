@@ -72,7 +72,10 @@ impl Begun {
             execution: execution.to_owned(),
             stack_id: stack_id_of(&records.record, stack_id),
             version: records.stored(&StackPath::ROOT).map(Record::version),
-            withdrawing: records.all_records().map(|(path, record)| (path.to_owned(), withdrawing(record))).collect(),
+            withdrawing: records
+                .all_records()
+                .map(|(path, record)| (path.to_owned(), withdrawing(record)))
+                .collect(),
             recovers: false,
             has_failed_deploy: false,
             is_moving: records.record.has_unfinished_moves(),

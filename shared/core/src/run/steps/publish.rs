@@ -253,8 +253,8 @@ pub(crate) fn record_outputs(
         records.all_records().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
 
     // A resource is *exposed* if an earlier or a new output refers to it, so that other stacks may use its value.
-    let mut exposed =
-        Exposure::from_records(records.all_records().map(|(_, record)| record)).into_fingerprints(&records.record);
+    let mut exposed = Exposure::from_records(records.all_records().map(|(_, record)| record))
+        .into_fingerprints(&records.record);
 
     let mut has_stale_exports = false;
     for (path, record) in records.all_records_mut() {
@@ -288,7 +288,8 @@ pub(crate) fn record_outputs(
 
     // Add the resources that the new outputs and the imports of existing resources expose.
     exposed.extend(
-        Exposure::from_records(records.all_records().map(|(_, record)| record)).into_fingerprints(&records.record),
+        Exposure::from_records(records.all_records().map(|(_, record)| record))
+            .into_fingerprints(&records.record),
     );
     exposed.extend(evaluation.adopted.iter().cloned());
 
