@@ -68,7 +68,11 @@ fn serialize(request: &ServiceRequest, endpoint: String) -> Result<Request, Fail
     let invalid = |message: String| Failure::new(400, "BadRequestException", message);
     let Some((_, method, path_template)) = ACTIONS.iter().find(|(action, ..)| *action == request.action)
     else {
-        return Err(invalid(format!("cdkd does not know how to send `{}` to API Gateway", request.action)));
+        return Err(invalid(format!(
+            "cdkd does not know how to send `{}` to API Gateway. This is a fault in cdkd, not in your app; \
+             report it as a bug",
+            request.action
+        )));
     };
     let api = if request.service == Service::ApiGateway { "restapis/{restApiId}" } else { "v2/apis/{apiId}" };
 

@@ -45,13 +45,18 @@ impl CloudFormation {
             match system::timeout(limit / 2, self.enabled_regions(home)).await {
                 Ok(Ok(enabled)) => regions.extend(enabled),
                 Ok(Err(error)) => search.gaps.push(error.message().to_owned()),
-                Err(_) => search.gaps.push("EC2 has not listed the regions in time".to_owned()),
+                Err(_) => search.gaps.push(
+                    "cdkd could not check the stacks in other regions, because listing the regions timed \
+                     out"
+                    .to_owned(),
+                ),
             }
 
             let time_left = limit.saturating_sub(system::since(began));
             let searches = regions.iter().map(|region| async move {
                 let result = system::timeout(time_left, self.search_region(region, home, ignored)).await;
-                result.unwrap_or_else(|_| gap(format!("no time was left to read the templates in {region}")))
+                result
+                    .unwrap_or_else(|_| gap(format!("cdkd ran out of time to check the stacks in {region}")))
             });
             for result in concurrently(UNLIMITED, searches).await {
                 search.extend(result);
@@ -74,7 +79,10 @@ impl CloudFormation {
             Ok(stacks) => stacks,
             Err(failure) if is_denied_region(region, home, &failure.message) => Vec::new(),
             Err(failure) => {
-                return gap(format!("the stacks in {region} cannot be listed ({})", failure.code));
+                return gap(format!(
+                    "cdkd could not check the stacks in {region}, because it could not list them ({})",
+                    failure.code
+                ));
             }
         };
 
@@ -85,7 +93,7 @@ impl CloudFormation {
         let reads = stacks.iter().filter(is_searched).map(|stack| async move {
             self.reads_of(client, region, stack).await.map_err(|why| {
                 let name = stack.stack_name().unwrap_or_default();
-                format!("the template of {name} ({region}) cannot be read ({why})")
+                format!("cdkd could not check the template of {name} ({region}) ({why})")
             })
         });
 

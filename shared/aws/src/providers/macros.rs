@@ -232,7 +232,9 @@ impl EmptyStack<'_> {
             ChangeSetState::Pending => {
                 let message =
                     format!("CloudFormation is still running the macros of stack `{}`", expansion.stack);
-                return Err(Error::new(Code::ServiceUnavailable, message).hint("cdkd retries automatically"));
+                return Err(Error::new(Code::ServiceUnavailable, message).hint(
+                    "cdkd retries automatically; if the command has ended with this error, run it again",
+                ));
             }
         };
 

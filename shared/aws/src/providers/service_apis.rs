@@ -468,7 +468,14 @@ async fn send_to_lambda(
 }
 
 fn unknown_action(action: &str, service: &str) -> Failure {
-    Failure::new(400, "UnknownAction", format!("cdkd does not know how to send `{action}` to {service}"))
+    Failure::new(
+        400,
+        "UnknownAction",
+        format!(
+            "cdkd does not know how to send `{action}` to {service}. This is a fault in cdkd, not in your app; \
+             report it as a bug"
+        ),
+    )
 }
 
 /// Returns the HTTP method and the query string of an action on a bucket.

@@ -226,9 +226,7 @@ impl SingleResourceStacks<'_> {
         // The next invocation goes on from here.
         fail(
             500,
-            "cdkd updates this type by importing the resource into a CloudFormation stack, and that import \
-         has not finished yet"
-                .to_owned(),
+            "CloudFormation is still working on the import. The next attempt continues from there".to_owned(),
         )
     }
 
@@ -286,7 +284,8 @@ impl SingleResourceStacks<'_> {
                 serde_json::from_str(template).map_err(|_| refused(&Failure::unreadable(), &doing))?;
             if find_resource_with_macro(&template).is_some() {
                 let message = "to retain the resource, cdkd has to delete that stack, which would also delete a \
-                 Lambda function that a transform created for the resource";
+                 Lambda function that a transform created for the resource. So the resource stays in \
+                 that stack. Do not delete the stack while you need the resource";
                 return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
             }
 
@@ -435,7 +434,11 @@ impl SingleResourceStacks<'_> {
         while progress.status == Status::InProgress {
             if self.invocation.time_left(self.margin).is_zero() {
                 // The next invocation sends the same request again.
-                let failure = Failure::new(503, "InProgress", "the change is still in progress");
+                let failure = Failure::new(
+                    503,
+                    "InProgress",
+                    "the revert has started, but AWS has not finished it yet",
+                );
                 return Err(refused(&failure, "revert a change that was made outside of cdkd"));
             }
             system::sleep(settings::jitter(Duration::from_secs(1))).await;

@@ -131,8 +131,9 @@ impl UnadoptedResource<'_> {
                 return self.refuse(
                     404,
                     "NotFound",
-                    "cdkd changes this resource through the CloudFormation stack from which your stack was \
-                 adopted, but somebody has removed the resource from that stack, or deleted the stack",
+                    "this resource stayed in CloudFormation when your stack was adopted, and cdkd \
+                     updates it there. But that CloudFormation stack no longer has the resource, or has \
+                     been deleted. Its events show whether the resource itself was deleted",
                 );
             };
             if stack.unadopted.is_written_by(logical_id, call_mark) {
@@ -321,9 +322,11 @@ impl UnadoptedResource<'_> {
         let stack_name = self.address.stack;
         let region = &self.stacks.key.region;
         let message = format!(
-            "CloudFormation cannot roll back the last update. Correct the cause that the stack's events show, and deploy again; to \
-             skip the failing resource instead, run \
-             `aws cloudformation continue-update-rollback --stack-name {stack_name} --region {region} --resources-to-skip LOGICAL_ID`"
+            "cdkd changes this resource through the CloudFormation stack `{stack_name}`, and \
+             CloudFormation cannot roll back the last update of that stack. Correct the cause that its \
+             events in CloudFormation show, and deploy again; to skip the failing resource instead, run \
+             `aws cloudformation continue-update-rollback --stack-name {stack_name} --region {region} \
+             --resources-to-skip LOGICAL_ID`"
         );
         self.refuse(400, "InvalidRequest", &message)
     }

@@ -61,7 +61,10 @@ impl CloudFormation {
             return Err(managed_again(&stack));
         }
         let Some(record) = record.filter(|record| record.was_deployed()) else {
-            let message = format!("the state of `{stack_id}` was removed from cdkd during its adoption");
+            let message = format!(
+                "the state of `{stack_id}` was removed from cdkd during its adoption, so the adoption has \
+                 stopped. The resources are still in the CloudFormation stack"
+            );
             return Err(Error::new(Code::CannotAdopt, message).hint("start the adoption again"));
         };
         let unadopted =

@@ -101,9 +101,10 @@ impl Destroy {
             && let Some(name) = Box::pin(deployed.possible_construct_path()).await
         {
             terminal.warn(&format!(
-                "`{name}` is taken as the name of a deployed stack, but may be the construct path of a \
-                 different stack of the app. To be safe, this destroy continues only if it deletes no \
-                 data. If it is refused, run it without `--yes` to see the stack and confirm it"
+                "cdkdctl looked for `{name}` among the names of the deployed stacks, without using the \
+                 app. If you meant a construct path, it may have found the wrong stack. To be safe, \
+                 this destroy continues only if it deletes no data. If it is refused, run it without \
+                 `--yes` to see the stack and confirm it"
             ));
             self.refuses_data_loss = true;
         }

@@ -390,7 +390,8 @@ fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Resul
         return Ok(());
     }
     let hint = format!(
-        "release them together: add {} to the command; or add `--alone` to leave them with cdkd, importing from CloudFormation",
+        "release them together: add {} to the command. Or add `--alone`, so that they stay with cdkd \
+         and import from CloudFormation",
         others.join(" ")
     );
     Err(cdkd_core::Error::new(Code::StackHasActiveImportsError, message)

@@ -50,8 +50,8 @@ pub async fn finish_all(client: &Client, keys: Vec<RecordKey>, terminal: &Termin
     let names = names.join(", ");
     if let Some(error) = first_error {
         terminal.warn(&format!(
-            "the release of {names} is not finished, and `cdk deploy` cannot update them yet; fix the error below, and \
-             run the same command again"
+            "the release of {names} is not finished: CloudFormation has imported the resources, but \
+             `cdk deploy` cannot update them yet. Fix the error below, and run the same command again"
         ));
         return Err(error);
     }

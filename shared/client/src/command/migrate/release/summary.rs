@@ -181,7 +181,7 @@ pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
 
     let command = command_with(&flags);
     let hint = if is_only_one {
-        format!("{}; the whole command is {command}", error.hint.as_deref().unwrap_or_default())
+        format!("{}; with that flag, the command is {command}", error.hint.as_deref().unwrap_or_default())
     } else if has_others {
         format!("fix the problems that no flag can override, and accept the others with {command}")
     } else {
