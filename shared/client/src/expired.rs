@@ -77,8 +77,8 @@ impl Client {
             return Ok(match outcome.error {
                 Some(error) => {
                     format!(
-                        "its automatic destroy `{run}` failed, and is retried daily until you fix the \
-                     cause, destroy the stack yourself, or deploy it with `--expire-in never`: {}",
+                        "its automatic destroy `{run}` failed ({}). It is retried daily until you fix \
+                         the cause, destroy the stack yourself, or deploy it with `--expire-in never`",
                         error.message
                     )
                 }

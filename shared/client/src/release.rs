@@ -322,12 +322,13 @@ impl Client {
         let template = stack.template().await?;
         if template.as_ref().is_some_and(proxy::is_proxy) {
             let message = format!(
-                "there is nothing to release: cdkd no longer manages {key}, and CloudFormation has only its proxy stack, \
-                    which cdkd created to mirror exports and imports"
+                "there is nothing to release: cdkd does not manage {key}. The CloudFormation stack of \
+                 that name is only a proxy stack, which cdkd left behind. It showed the stack's exports \
+                 and imports to CloudFormation"
             );
             return Err(refused(message).hint(
-                "if you want to clean up, delete that CloudFormation stack once no other stack uses its \
-                 outputs",
+                "no action is needed. To clean up, delete that CloudFormation stack once no other stack \
+                 uses its outputs",
             ));
         }
         if template.as_ref().is_some_and(is_being_adopted) {

@@ -130,7 +130,8 @@ pub(super) fn refuse_replacements(stack: &ReleasedStack<'_>, changes: &[Resource
         "CloudFormation would replace resources of {stack} when it gets the template of the app: {}",
         replaced.join(", ")
     );
-    let hint = "write the current physical names of these resources into the app, deploy it with cdkd, and release the stack again";
+    let hint = "nothing was replaced, and cdkd still manages the stack. Write the current physical names of these \
+     resources into the app, deploy it with cdkd, and release the stack again";
     Err(refused(message).hint(hint))
 }
 

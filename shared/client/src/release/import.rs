@@ -99,7 +99,9 @@ impl ReleasedStack<'_> {
         }
         let reasons = self.last_failure_reasons().await;
         let message = format!(
-            "the release stopped, and CloudFormation could not undo its import of the resources of {self}: {reasons}"
+            "an attempt to release {self} did not finish, so cdkd still manages the stack. No resource \
+             was deleted. CloudFormation has to undo its import of the resources, but that failed: \
+             {reasons}"
         );
         Err(refused(message).hint("correct that cause, and run the same command again"))
     }
@@ -121,8 +123,9 @@ impl ReleasedStack<'_> {
             if !is_retained(&self.template().await?.unwrap_or_default()) {
                 let reasons = self.last_failure_reasons().await;
                 let message = format!(
-                    "the release has stopped. cdkd created a resource through the helper stack {self}, and has to take it out of \
-                     that stack, but CloudFormation could not retain the resource: {reasons}"
+                    "the release has stopped. One of your resources is in cdkd's helper stack {self}, \
+                     and has to move to the released stack. It was not moved or deleted, because \
+                     CloudFormation could not set its `DeletionPolicy` to `Retain`: {reasons}"
                 );
                 return Err(refused(message).hint("correct that cause, and run the same command again"));
             }

@@ -70,7 +70,9 @@ impl ReleasedStack<'_> {
             None => Ok(()),
             Some(left) => {
                 let message = format!(
-                    "CloudFormation could not delete {self} during the release; the stack is {}",
+                    "the release has stopped, because it could not delete the CloudFormation stack \
+                     {self}, which it no longer needs. That stack is {}. Deleting it keeps all \
+                     resources that your app uses",
                     status(&left)
                 );
                 let hint = "correct the cause that the stack's events show, and run the same command again";

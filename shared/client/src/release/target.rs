@@ -67,14 +67,14 @@ impl Target<'_> {
         }
 
         let error = refused(format!(
-            "the stack cannot go back to CloudFormation, because CloudFormation already has another \
-             stack {stack}"
+            "the stack cannot go back to CloudFormation, because CloudFormation already has a stack \
+             {stack}"
         ));
         if is_being_adopted(&self.template) {
             let adopt = NextCommand::adopt([&plan.key]);
             return Err(error.hint(format!(
-                "the move of that CloudFormation stack to cdkd is not finished; finish it with {adopt}, \
-                 and then run this command again"
+                "the move of that CloudFormation stack to cdkd (`adopt`) is not finished, and has to be \
+                 before a release. Finish it with {adopt}, and then run this command again"
             )));
         }
         Err(error

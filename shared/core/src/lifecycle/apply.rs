@@ -430,9 +430,10 @@ impl<'d> Deploy<'d> {
         let mut state = target.state_with_new_policies(state);
         state.note_failed_rollback(engine.nonce_of_run());
         let message = format!(
-            "an earlier deploy failed and may have changed this resource. That change could not be undone: \
-             {}. This deploy continues, and the next one tries the undo again. To replace the resource \
+            "an earlier deploy failed and may have changed `{}`. That change could not be undone: {}. \
+             This deploy continues, and the next one tries the undo again. To replace the resource \
              instead, give it another logical id",
+            target.address,
             error.message()
         );
         engine.log.warn(target.address, message);

@@ -99,7 +99,10 @@ impl Engine<'_> {
         let Some(mut current) = self.resource(id).filter(is_replacement) else { return Ok(End::Done) };
 
         return_if_unfinished!(self.take_out_of_stack(&current).await?);
-        self.warn_of_leaving(id, "its replacement is undone");
+        self.warn_of_leaving(
+            id,
+            "the rollback has to return it to its old physical id, which CloudFormation no longer knows",
+        );
         current.leave_stack();
         self.change_record(vec![put(id, current)]).await
     }
@@ -108,9 +111,10 @@ impl Engine<'_> {
         self.log.warn(
             id,
             format!(
-                "the custom resource `{id}` is removed from its CloudFormation stack, because {why}. cdkd \
-                 calls its provider directly from now on. No action is needed. If you ever return the stack \
-                 to CloudFormation, this resource has to be created again"
+                "the custom resource `{id}` is taken out of its CloudFormation stack without being \
+                 deleted, because {why}. cdkd calls its provider directly from now on. No action is \
+                 needed. If you ever return the stack to CloudFormation, this resource has to be \
+                 created again"
             ),
         );
     }
@@ -159,13 +163,13 @@ fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
 /// Returns the error for a resource that only CloudFormation can change, and that has left its stack.
 fn out_of_reach(key: &RecordKey, Address { stack, logical_id }: Address<'_>, state: &ResourceState) -> Error {
     let message = format!(
-        "cdkd cannot change or delete `{}`. It manages this resource through the CloudFormation stack \
-         `{stack}`, which no longer has `{logical_id}`",
+        "cdkd cannot change or delete `{logical_id}` (physical id `{}`). It needs CloudFormation for \
+         that, but the resource is no longer in the CloudFormation stack `{stack}`",
         state.id()
     );
     let hint = format!(
-        "delete the resource yourself if it still exists. Then make cdkd forget it with {}. In a destroy, \
-         add `--retain {logical_id}` instead",
+        "delete the resource yourself if it still exists. Then make cdkd forget it with {}, and deploy \
+         again. If you are destroying the stack, add `--retain {logical_id}` to the destroy instead",
         NextCommand::release_resource(key, logical_id)
     );
     Error::new(Code::ProvisioningFailed, message).hint(hint)

@@ -38,7 +38,7 @@ impl Engine<'_> {
                     Stabilization::Yes => continue,
                     Stabilization::No => return Ok(End::Unfinished),
                     Stabilization::Failed => "AWS could not finish provisioning",
-                    Stabilization::Unknown => "AWS does not report whether it has finished provisioning",
+                    Stabilization::Unknown => "AWS refused cdkd's request for the status of",
                 };
                 return Err(self.unusable_import(&format!("{problem} `{logical_id}`"), &producer));
             }
@@ -51,13 +51,13 @@ impl Engine<'_> {
         Error::new(
             Code::ProvisioningFailed,
             format!(
-                "`{importer}` was not deployed, because a resource that it imports from {producer} is not \
-                 ready. {problem}"
+                "`{importer}` was not deployed, because a resource that it imports from {producer} is \
+                 not known to be ready. {problem}"
             ),
         )
         .hint(format!(
-            "deploy `{}` and `{importer}` again in one command. That deploy replaces a resource whose \
-             creation has failed",
+            "deploy `{}` and `{importer}` again in one command. That deploy replaces the resource if \
+             AWS reports that its creation has failed",
             producer.stack
         ))
     }

@@ -30,8 +30,9 @@ impl Engine<'_> {
             let type_name = state.type_name();
             let id = state.id();
             let warning = format!(
-                "an earlier deploy was interrupted while it moved `{logical_id}` to `{to}`. The {type_name} \
-                 `{id}` now leaves this stack, but is not deleted. Delete it yourself if no stack needs it"
+                "an earlier deploy was interrupted while it moved `{logical_id}` to `{to}`, and that \
+                 stack does not have the resource. The {type_name} `{id}` now leaves this stack too, \
+                 but is not deleted. Delete it yourself if no stack needs it"
             );
             self.log.warn(logical_id, warning);
             return Ok(self.change_record(moved.changes_to_remove()).await?.did(Work::Retain));

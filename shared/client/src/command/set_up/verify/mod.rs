@@ -226,10 +226,10 @@ impl Verify {
         Ok(format!(
             "This deploys sample apps to account {account}, region {region}, and destroys them \
              again:\n\n{}\n\nThe names of the stacks begin with `{prefix}`. It takes an estimated \
-             {minutes} minutes, and costs a few cents: most services are free at this volume, and only \
-             the scenario `shop`, if it is listed above, has a VPC endpoint for 0.02 USD per hour. Log \
-             groups that functions create stay, as they do with CloudFormation, and assets stay until \
-             {} deletes them.\n\n{slow}",
+             {minutes} minutes, and costs a few cents, unless it includes the scenario `slow`. Most \
+             services are free at this volume; a VPC endpoint, if a sample app has one, costs 0.02 USD \
+             per hour. Log groups that functions create stay, as they do with CloudFormation, and \
+             assets stay until {} deletes them.\n\n{slow}",
             lines.join("\n"),
             NextCommand::gc()
         ))
