@@ -438,16 +438,16 @@ impl Engine<'_> {
         if !direct_calls::has_existence_check(type_name) {
             let mark = mark(&call.intent.client_token);
             let sign = if direct_calls::children::is_child(type_name) {
-                "in its API or function".to_owned()
+                "in the API Gateway API or Lambda function that it belongs to".to_owned()
             } else {
                 format!("with the tag `cdkd:token={mark}`")
             };
             self.log.warn(
                 address,
                 format!(
-                    "cdkd could not confirm whether `{address}` was created, so AWS may have a copy that \
-                     belongs to no stack. Look for a resource {sign}, and delete it if the stack does not \
-                     list it"
+                    "cdkd could not confirm whether `{address}` was created, so AWS may have a copy \
+                     that belongs to no stack. Look for an extra {type_name} {sign}, and delete it if \
+                     the stack does not list it"
                 ),
             );
             return Ok(Err(refused));

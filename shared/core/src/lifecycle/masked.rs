@@ -91,7 +91,7 @@ impl Deploy<'_> {
         }
         refuse_loss(step, target, &state, &unknown, "cdkd cannot determine whether it has changed")?;
         if !step.may_replace {
-            refuse_loss(step, target, &state, &different, "its change was detected only during the deploy")?;
+            refuse_loss(step, target, &state, &different, "it has changed, which the plan could not show")?;
         }
         Ok(())
     }
@@ -202,9 +202,10 @@ impl Engine<'_> {
 /// Returns the warning that a value is assumed to be unchanged, without proof.
 fn warning_of_assumption(address: &ResourceAddress, pointer: &str) -> String {
     format!(
-        "{} of `{address}` is treated as unchanged. cdkd cannot compare it, because a secret scan (scrub) \
-         may have removed the deployed value from the state. No action is needed unless you changed this \
-         value in the app. In that case, change the resource once more and deploy",
+        "{} of `{address}` is treated as unchanged. cdkd cannot compare it with the deployed value, \
+         which its cleanup of secrets (scrub) may have removed from the state. No action is needed \
+         unless you changed this value in the app. If you did, AWS may still have the old value: change \
+         the value once more, and deploy",
         name_values(&[pointer.to_owned()])
     )
 }
@@ -267,8 +268,8 @@ fn refuse_loss(
         target.type_name()
     );
     let hint = format!(
-        "to keep the resource, put the deployed value back in the app, in the secret, and in any custom \
-         resource that returns the value. To allow the replacement, add `--recreate {id}`"
+        "to keep the resource as it is, restore the deployed value where it comes from: the app, a \
+         secret or a custom resource. To allow the replacement, add `--recreate {id}`"
     );
     Err(Error::new(Code::ProvisioningFailed, message).hint(hint).detail("logicalId", id))
 }

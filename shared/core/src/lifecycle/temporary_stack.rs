@@ -220,8 +220,8 @@ impl Engine<'_> {
         let options = delete.options.join(", ");
         if !delete.has_fallback() {
             let message = format!(
-                "{}. The resource was not deleted. cdkd needed a temporary stack, because only \
-                 CloudFormation can delete it with {options}",
+                "{}. The resource was not deleted. It sets {options}, so only CloudFormation can delete \
+                 it, and cdkd could not import it into a temporary stack for that",
                 error.message()
             );
             return Err(error
@@ -232,9 +232,9 @@ impl Engine<'_> {
         self.log.warn(
             id,
             format!(
-                "`{id}` is deleted without {options}: only CloudFormation applies that setting, and it \
-                 could not import the resource into a temporary stack. If the delete succeeds, no action \
-                 is needed"
+                "cdkd tries to delete `{id}` without {options}, so AWS may refuse the delete. Only \
+                 CloudFormation applies that setting, and the resource could not be imported into a \
+                 temporary stack. If the delete succeeds, no action is needed"
             ),
         );
         self.call(plain, Some(state)).await
@@ -276,7 +276,8 @@ fn is_failed_import(error: &Error) -> bool {
 /// Adds to the error of a patch why no temporary stack has got the update.
 fn without_stack(error: Error, reason: &str) -> Error {
     let message = format!(
-        "{}; CloudFormation could not try the update in a temporary stack instead, because {reason}",
+        "{}. If the template is correct, CloudFormation may still be able to make this update. But cdkd \
+         could not import the resource into a temporary stack for that, because {reason}",
         error.message()
     );
     error.with_message(message)

@@ -174,7 +174,8 @@ pub async fn call_service(
             Next::ByCloudControl => {
                 return Err(refusal(
                     "InvalidRequest",
-                    "cdkd has no direct API call for this change; report this as a bug",
+                    "cdkd has no direct API call for this change. This is a fault in cdkd, not in your \
+                     app; report this as a bug",
                 ));
             }
         };

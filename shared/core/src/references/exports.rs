@@ -84,7 +84,9 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
         let Some(export) = output.export_name.as_ref().filter(|export| *export != name) else { continue };
         if outputs.contains_key(export) {
             listing.warnings.push(format!(
-                "output `{name}` is not exported as `{export}`: output `{export}` has that name; rename one of them"
+                "output `{name}` is not exported as `{export}`: the stack also has an output \
+                 `{export}`, and cdkd stores outputs and exports under the same names. Other stacks \
+                 cannot import the value until you rename the export or that output"
             ));
         } else {
             listing.entries.insert(export.to_string(), entry(true));
@@ -421,7 +423,9 @@ mod tests {
             assert!(published.export_names.is_empty());
             assert_eq!(
                 published.warnings,
-                ["output `A` is not exported as `B`: output `B` has that name; rename one of them"]
+                ["output `A` is not exported as `B`: the stack also has an output `B`, and cdkd stores \
+                 outputs and exports under the same names. Other stacks cannot import the value until \
+                 you rename the export or that output"]
             );
         }
         assert_eq!(ab.outputs, ba.outputs);

@@ -43,8 +43,9 @@ impl Engine<'_> {
         };
         if destination.resource_states().any(|(_, arrived)| is_move_unfinished(arrived)) {
             let message = format!(
-                "an earlier deploy began to move `{logical_id}` to `{to}`, but did not finish deploying \
-                 that stack"
+                "an earlier deploy began to move the resource `{logical_id}` to the stack `{}`, as \
+                 `{to}`, but did not finish deploying that stack",
+                to.stack
             );
             let hint = format!(
                 "deploy `{}` and `{}` in one command, which finishes the move. If the app no longer has one \

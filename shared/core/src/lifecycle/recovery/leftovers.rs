@@ -191,8 +191,8 @@ impl Engine<'_> {
         let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
         let key = self.key();
         let left_alone = if is_custom(leftover.state.type_name()) {
-            "later deploys do not try again by themselves, and stop tracking it once the custom \
-             resource's provider is removed from the stack"
+            "later deploys do not try again by themselves. If you remove the custom resource's provider \
+             from the stack, cdkd forgets the resource without deleting it"
         } else {
             "later deploys do not try again by themselves"
         };
@@ -204,7 +204,10 @@ impl Engine<'_> {
             ),
             (true, false) => "later deploys try the delete again, and only warn if it fails".to_owned(),
             (false, true) => {
-                format!("{left_alone}; {}", removal_hint(key, &leftover.address, &leftover.state))
+                format!(
+                    "{left_alone}. What you can do: {}",
+                    removal_hint(key, &leftover.address, &leftover.state)
+                )
             }
             (false, false) => left_alone.to_owned(),
         };

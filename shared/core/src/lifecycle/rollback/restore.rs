@@ -429,8 +429,8 @@ impl Rollback<'_> {
         let warning = format!(
             "the custom resource `{address}` returned different values for {} during the rollback. The \
              earlier values are still used in {}. Deploy again to pass the new values on",
-            names.join(", "),
-            users.join(", ")
+            names.join(" and "),
+            users.join(" and ")
         );
         self.engine.log.warn(address, warning);
     }

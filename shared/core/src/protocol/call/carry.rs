@@ -352,8 +352,9 @@ impl Carry {
             self.intent.part.is_empty() && !self.intent.provider.is_some_and(ProviderKind::is_opaque);
         match self.intent.operation {
             Operation::Update if is_readable => {
-                let message = "an earlier deploy started this update, and AWS no longer reports how it ended; deploy \
-                     again";
+                let message = "an earlier deploy started this update, and AWS no longer reports how it ended. The \
+                 resource may be partly updated. The app needs no change: deploy again, which repeats \
+                 the update";
                 let may_have_changed = true;
                 self.fail(None, "NotKnown", message, may_have_changed)
             }

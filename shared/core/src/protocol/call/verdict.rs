@@ -282,8 +282,10 @@ pub(crate) fn failed_call(
              `RemovalPolicy.RETAIN`, `--import-existing-resources` is enough"
         ),
         "AccessDenied" | "UnauthorizedTaggingOperation" | "AccessDeniedException" => {
-            "give the role `cdkd-exec` the permission, with a policy in the parameter `ExecPolicies` of \
-             cdkd's installation"
+            "give the role `cdkd-exec` the permission: add the ARN of a managed policy that allows the \
+             action to `ExecPolicies`, a parameter of cdkd's own CloudFormation stack. If that \
+             parameter is empty, leave it so: the role already has `AdministratorAccess`, and something \
+             else denies the action"
         }
         "InvalidRequest" | "ValidationException" => {
             "AWS rejected the request; correct what its message names, and try again"
@@ -352,8 +354,10 @@ pub(super) fn unknown_outcome_error(intent: &Intent) -> Error {
         ),
     )
     .hint(
-        "find the resource in AWS by its tag `cdkd:logical-id`, and delete it unless the stack lists it. \
-         Then delete the stack's folder below `cdkd-journal/` in cdkd's state bucket, and deploy again",
+        "look in AWS for a resource whose tag `cdkd:logical-id` has this logical id, and delete it \
+         unless the stack lists it. Then delete the folder `cdkd-journal/<prefix>/<stack>/<region>/` in \
+         cdkd's state bucket, and deploy again. By default, the prefix is `cdkd` and the bucket is \
+         `cdkd-state-<account>`",
     )
     .detail("logicalId", &intent.address)
     .detail("type", &intent.type_name)

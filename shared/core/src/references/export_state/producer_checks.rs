@@ -42,7 +42,7 @@ pub(crate) fn recheck_export(
 ) -> Result<()> {
     let why = match producer {
         Producer::NotModified => return Ok(()),
-        Producer::Gone => "cdkd no longer manages that stack",
+        Producer::Gone => "that stack was removed from cdkd while this deploy was starting",
         Producer::Now(record) => match record.export(name) {
             Some(now) if strictly_equal(&now, value) => return Ok(()),
             Some(_) => "another deploy changed the value while this one was starting",
@@ -79,8 +79,10 @@ fn being_destroyed(key: &RecordKey, names: &[&ExportName], why: &str) -> Error {
         format!("{} of {key} cannot be imported: {why}", quoted(names.iter().copied())),
     )
     .hint(
-        "nothing was deployed with the value. Wait until no deploy or destroy of the exporting stack is in progress, \
-         and deploy again")
+        "nothing was deployed with the value. Wait until no deploy or destroy of the exporting stack is \
+         in progress, and deploy again. If the export is gone by then, first deploy that stack with \
+         the export, or remove the import",
+    )
     .detail("producer", key.stack.as_str())
     .detail("producerRegion", key.region.as_str())
     .detail("exports", names)
@@ -107,7 +109,7 @@ mod tests {
             (Producer::NotModified, None),
             (Producer::Now(&there), None),
             (Producer::Now(&old), None),
-            (Producer::Gone, Some("no longer manages")),
+            (Producer::Gone, Some("was removed from cdkd")),
             (Producer::Now(&withdrawing), Some("has started to remove it")),
             (Producer::Now(&changed), Some("changed the value")),
             (Producer::Now(&plain), Some("does not export it any more")),

@@ -72,7 +72,10 @@ impl ReaderSearch {
                     readers.insert(read.reader.to_string());
                 } else {
                     possibly_read.insert(name.as_str());
-                    reasons.insert(format!("{} computes which output it reads", read.reader));
+                    reasons.insert(format!(
+                        "{} has an `Fn::GetStackOutput` whose target cdkd cannot determine",
+                        read.reader
+                    ));
                 }
             }
         }
@@ -106,8 +109,9 @@ impl ReaderSearch {
         if !with_secrets.is_empty() {
             warnings.push(format!(
                 "the adoption removes the outputs {} of {key} from CloudFormation, because they contain \
-                 secrets. CloudFormation stacks may read them: {reasons}. If a stack does read them, adopt \
-                 that stack too",
+                 secrets. Other CloudFormation stacks may read them, which cdkd could not rule out \
+                 ({reasons}). If a stack does read them, adopt that stack too. Otherwise no action is \
+                 needed",
                 quoted(with_secrets)
             ));
         }

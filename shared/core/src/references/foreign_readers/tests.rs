@@ -44,7 +44,7 @@ fn e43_an_output_stays_if_it_is_read_or_may_be() {
     let here = "us-east-1";
     let there = "eu-west-1";
     let certain = "these stacks read them: Web";
-    let doubt = "computes which output";
+    let doubt = "whose target cdkd cannot determine";
     let computed = json!({"Fn::ImportValue": "name"});
     let mapped = json!({"Fn::FindInMap": ["Stacks", {"Ref": "AWS::Region"}, "Name"]});
     let role = |account: &str| json!({"Fn::Sub": format!("arn:${{AWS::Partition}}:iam::{account}:role/r")});
