@@ -198,8 +198,8 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     if !imported.is_empty() && imported.iter().all(|withdrawal| withdrawal.why == Why::Changes) {
         let message = format!("{producer} cannot change exports that other stacks import: {imports}{why}");
         return Err(refusal(producer, scan, message).hint(
-            "include the importing stacks in this deploy, so that they get the new values, or remove `onExportChange` \
-             from the input of the execution",
+            "include the importing stacks in this deploy, so that they get the new values, or remove \
+             `onExportChange` from the input of the Step Functions execution that starts the deploy",
         ));
     }
 
@@ -216,10 +216,11 @@ fn hint_for_consumers(scan: &Scan, intent: Intent<'_>) -> String {
              deploy them first. There is no way to force it"
         ),
         Intent::Withdraw(_) => format!(
-            "remove the import, and deploy the importing stacks in the same command. If the export only \
-             gets a new value, add `--update-consumers`. To keep a removed export until no stack imports \
-             it, add `--retire-exports`. If the importing stacks are no longer needed, destroy them first: \
-             {commands}"
+            "if the export only gets a new value, as when its resource is replaced, add \
+             `--update-consumers` to update the importing stacks too. Otherwise remove the import, and \
+             deploy the importing stacks in the same command. To keep a removed export until no stack \
+             imports it, add `--retire-exports`. If the importing stacks are no longer needed, destroy \
+             them first: {commands}"
         ),
     }
 }
@@ -251,12 +252,13 @@ fn reason(Withdrawal { name, why }: &Withdrawal) -> String {
     match why {
         Why::NotExported => format!("`{name}` is no longer exported"),
         Why::Moves => format!(
-            "`{name}` moves to another nested stack, or to its parent, which removes it for a moment; to \
-         keep the import, leave the export where it is"
+            "`{name}` moves to another nested stack or to the parent stack, and cannot be imported \
+             during the move; to keep the import, leave the export where it is"
         ),
         Why::RefersTo(id) => format!("`{name}` refers to `{id}`, which is replaced or deleted"),
         Why::Changes => format!(
-            "the value of `{name}` changes, and `onExportChange` in the input of the execution forbids that"
+            "the value of `{name}` changes, but this deploy was started with `onExportChange` set to \
+             `refuse`"
         ),
     }
 }

@@ -75,10 +75,12 @@ pub fn check_releasable(
             if let Some((address, property)) = create_only_property_from_store(record) {
                 return refuse(
                     format!(
-                        "CloudFormation might replace `{address}`: its {property} comes from a secret attribute of \
-                         another resource, which CloudFormation would see as a changed value"
+                        "CloudFormation might replace `{address}`: its property `{property}` is set \
+                         from a secret attribute of another resource. CloudFormation would see that \
+                         property as changed"
                     ),
-                    "set that property to its current value in the app, deploy, and release again",
+                    "in the app, give that property its current value without referring to the \
+                     attribute. Then deploy, and release again",
                 );
             }
 
@@ -237,7 +239,7 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hi
     );
     let literal = match value {
         Some(value) if !is_secret => value.to_string(),
-        _ => "the current value, or a reference to a secret that contains it,".to_owned(),
+        _ => "its current value (or a reference to a secret that contains it)".to_owned(),
     };
     let hint = format!(
         "in the app, replace `{expression}` with {literal}, and deploy that first; or \

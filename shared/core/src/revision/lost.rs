@@ -46,7 +46,7 @@ impl Loss {
         let problem = match self {
             Self::Missing => "is missing, although cdkd deployed the stack and did not remove it",
             Self::Damaged => "is damaged",
-            Self::OfAnotherStack => "belongs to another stack",
+            Self::OfAnotherStack => "names another stack or region, so it may have been copied from there",
             Self::Older => "is older than the last version that cdkd wrote",
         };
         format!("the state record of {key} {problem}")

@@ -83,12 +83,19 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
         return Some("it has termination protection".to_owned());
     }
     if deploy.is_staged {
-        return Some("its last deploy has not finished monitoring its rollback alarms".to_owned());
+        return Some(
+            "cdkd does not destroy it while its last deploy has not finished monitoring its rollback \
+         alarms. If that deploy was stopped, deploy again or roll back"
+                .to_owned(),
+        );
     }
     if let Some((id, _)) =
         record.resource_states().find(|(_, state)| state.is_imported() && is_deleted(state))
     {
-        return Some(format!("the existing resource `{id}` was imported into it"));
+        return Some(format!(
+            "cdkd does not destroy it, because that would delete `{id}`, an existing resource that was \
+         imported into it. Destroy the stack yourself, or keep it by deploying with `--expire-in never`"
+        ));
     }
 
     let scanned = readers::check_complete(key, records)

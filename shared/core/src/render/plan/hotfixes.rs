@@ -61,8 +61,7 @@ fn warning_with_path(overwrite: &Overwrite) -> String {
 /// Returns the warning without the path of the property.
 fn warning_without_path(overwrite: &Overwrite) -> String {
     let Some(live) = &overwrite.live else {
-        return "has lost a value in AWS through a change outside of cdkd; this deploy sets it again"
-            .to_owned();
+        return "was removed in AWS by a change outside of cdkd; this deploy sets it again".to_owned();
     };
     let verb = if overwrite.removes { "removes" } else { "overwrites" };
     format!("is {} in AWS; this deploy {verb} that", clipped(&written(live), LONGEST_VALUE))

@@ -13,7 +13,11 @@ pub fn without_moves(moving: &[StackView], recreating: &[StackView], width: Opti
     let verbose = false;
     let moving = readable(moving, verbose);
     let mut out = Lines::new(width);
-    out.add(0, "Without the moves, the resources would be created anew, with these further changes:");
+    out.add(
+        0,
+        "If you choose to recreate the resources instead of moving them as shown above, the deploy also \
+     makes these changes:",
+    );
 
     let empty_plan = StackView::default();
     for plan in readable(recreating, verbose) {

@@ -26,11 +26,12 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     // The first arm that matches wins, so the special cases come first.
     Some(match (resource.may_replace, resource.policy) {
         _ if resource.gives_up_store => {
-            "switches from a resource in another stack to a new, empty one; to keep the data, move the \
-             old resource with `--moves auto`"
+            "the app switches from a resource in another stack to a new, empty one; to keep the data, \
+             move the old resource with `--moves auto`"
         }
         _ if resource.loses_data && (resource.is(Operation::Create) || resource.is(Operation::Note)) => {
-            "the app gets an empty one; the retained resource stays in AWS with its data"
+            "the app gets a new, empty resource instead of the old one, which is retained and stays in \
+             AWS with its data"
         }
         (false, _)
             if resource.loses_data && resource.is(Operation::Update) && holds_data(&resource.type_name) =>
