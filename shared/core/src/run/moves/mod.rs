@@ -586,7 +586,10 @@ impl Mover {
         let former = state.former_stack().filter(|former| *former != target.key.stack)?;
         let is_unfinished = self.record_of(&former, &source.key.region)?.has_departure_of(state);
         is_unfinished.then(|| {
-            format!("an earlier deploy began to move it from the stack `{former}`, and did not finish")
+            format!(
+                "its earlier move from the stack `{former}` is not finished. That takes a deploy of both \
+             stacks, without the new move"
+            )
         })
     }
 

@@ -92,9 +92,8 @@ impl<'c> RunPlanner<'c> {
             // warning, and the run goes on.
             Err(error) if is_follower && error.code() == Code::OutputNotFound => {
                 let warning = format!(
-                    "{key} reads outputs of other stacks, but is not redeployed with their new values, \
-                     and keeps its old ones until you correct its `Fn::GetStackOutput` and deploy it: \
-                     {}",
+                    "{key} reads a stack output that is missing, so it is not redeployed, and keeps its \
+                     old values. Correct its `Fn::GetStackOutput`, and deploy it. Details: {}",
                     error.message()
                 );
                 self.leave_alone(key, Some(warning));
@@ -197,6 +196,7 @@ fn with_offer(error: Error, offered: Option<&Move>) -> Error {
     let Some(Move { from, to, .. }) = offered else { return error };
     let otherwise = error.hint_text().map(|hint| format!(". Otherwise: {hint}")).unwrap_or_default();
     error.hint(format!(
-        "if `{from}` was only renamed or moved to `{to}`, keep it with `--moves auto`{otherwise}"
+        "possibly unrelated to this error: `{from}` looks renamed or moved to `{to}`. If it was, keep \
+         it with `--moves auto`{otherwise}"
     ))
 }

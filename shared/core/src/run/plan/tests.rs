@@ -521,7 +521,7 @@ fn g13_a_reader_follows_unless_it_has_the_value_or_the_output_is_gone() {
         left_alone(without_output, "the-orders")[&key("Front")]
             .as_ref()
             .unwrap()
-            .contains("is not redeployed with their new values")
+            .contains("is not redeployed, and keeps its old values")
     );
 }
 

@@ -60,8 +60,8 @@ impl Loss<'_> {
 
         if gives_up_store(step) {
             return format!(
-                "`{name}` uses a resource with data in another stack, and the deploy may give the app a \
-                 new, empty resource in its place. The data would not be copied"
+                "the deploy may switch `{name}` from a resource with data in another stack to a new, \
+                 empty resource. The data would not be copied"
             );
         }
 
@@ -99,9 +99,9 @@ impl Loss<'_> {
 
         if !loses_data(step) {
             return format!(
-                "the deploy would delete the custom resource `{name}`. Its handler may then delete the \
-                 data of a resource that it refers to, which has only been renamed or moved to another \
-                 stack"
+                "a resource with data is renamed or moved, but the custom resource `{name}`, which \
+                 refers to it, does not move with it. The deploy would delete the custom resource, \
+                 whose handler may then delete that data"
             );
         }
 
@@ -226,7 +226,7 @@ impl RunPlan<'_> {
 
         if gives_up_store(step) {
             return Some(
-                "to move the existing resource with its data instead, deploy both stacks with `--moves \
+                "to move the resource that it uses now, with its data, deploy both stacks with `--moves \
                  auto`, or list it in a mapping file (`--moves FILE`); otherwise "
                     .to_owned(),
             );
@@ -253,8 +253,8 @@ impl RunPlan<'_> {
 
         let leaves = matches!(step.operation, Operation::Delete | Operation::Retain);
         leaves.then(|| {
-            "to keep it, put it back into the app; if you only renamed or moved its construct, list the \
-             old and the new id in a mapping file (`--moves FILE`); otherwise "
+            "to keep it, put it back into the app; if you only renamed or moved its construct, list \
+             the old and the new id in a mapping file (`--moves FILE`); otherwise "
                 .to_owned()
         })
     }

@@ -124,12 +124,14 @@ impl RunPlan<'_> {
                 let deleted = DeletedResources::from_steps(steps, owner.record());
                 let Some((export, id)) = user.retired_user_of(&deleted) else { continue };
                 let message = format!(
-                    "{} cannot delete a resource that `{id}` of {} refers to. `{id}` and its export `{export}` were removed from \
-                     the app, but stay deployed while other stacks import that export",
+                    "{} cannot delete one of its resources, because `{id}` of {} still uses it. The app \
+                     no longer has `{id}`, but it stays deployed as long as other stacks import its \
+                     export `{export}`",
                     owner.key(),
                     user.key()
                 );
-                let hint = "remove the import from the stacks that use that export, and deploy them first";
+                let hint = "first remove the import from the stacks that import that export, and deploy them; then \
+                 run this command again";
                 refusals.push(Error::new(Code::StackHasActiveImportsError, message).hint(hint));
             }
         }

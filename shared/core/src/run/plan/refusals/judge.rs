@@ -70,8 +70,8 @@ impl Verdict {
             return match &self.reviewer {
                 Some(_) => Err(Error::new(
                     Code::InternalError,
-                    "the review function, which your administrators have set up to check deploys, was not \
-                 asked",
+                    "the deploy is stopped, because cdkd did not call the review function, which your \
+                     administrators have set up to check deploys",
                 )),
                 None => Ok(()),
             };

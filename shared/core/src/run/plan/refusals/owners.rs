@@ -150,7 +150,11 @@ fn new_owner_of_dependency(stack: &StackPlan) -> Option<Error> {
     let config = &stack.deployment()?.stack.stack.inputs.config;
     let owner = stack.record().deploy().filter(|deploy| deploy.deployed)?.app.map(|app| app.name);
     (owner != config.app.as_ref().map(|app| app.name.clone())).then(|| {
-        let message = format!("another app deployed {} while this deploy was starting", stack.key());
+        let message = format!(
+            "this deploy includes {} as a dependency, but another CDK app deployed that stack while this \
+         deploy was starting. This deploy is stopped, so that it does not overwrite the stack",
+            stack.key()
+        );
         Error::new(Code::PlanOutdated, message).hint("run the command again")
     })
 }
