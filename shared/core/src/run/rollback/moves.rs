@@ -59,7 +59,8 @@ impl MoveBack<'_> {
             return None;
         }
         Some(
-            "an earlier deploy removed the resource from the template, and has not finished deleting it"
+            "it is waiting to be deleted (an earlier deploy removed it from the template), and cdkd \
+             cannot move a resource in that state"
                 .to_owned(),
         )
     }
@@ -147,5 +148,8 @@ fn cannot_move_back(from: &ResourceLocation, to: &ResourceLocation, why: &str) -
         Code::CannotRollBack,
         format!("`{from}` cannot move back to `{to}` in this rollback, because {why}"),
     )
-    .hint(format!("roll back to a later deploy first; {} lists the deploys", NextCommand::history([])))
+    .hint(format!(
+        "first roll back to a more recent deploy than this target, with `--to`; {} lists the deploys",
+        NextCommand::history([])
+    ))
 }

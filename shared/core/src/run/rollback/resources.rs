@@ -424,8 +424,9 @@ impl<'p> Replay<'p> {
 
             if source.is_some() {
                 let message = format!(
-                    "the rollback would return to a time when `{now}` was still being moved from `{}`. Afterwards, neither stack \
-                     would have the resource",
+                    "the rollback was refused, because it would remove `{now}` from its stack without \
+                     moving it back to `{}`. It would return to a point in the middle of that move, so \
+                     neither stack would have the resource",
                     trace.original
                 );
                 let run = self.last_kept_run(&trace.original.stack, point, log).unwrap_or("RUN");

@@ -214,7 +214,8 @@ impl<'a> RollbackScope<'a> {
         rolled_back: &[(EntryKey, StoredEntry)],
     ) -> Option<String> {
         let why = if self.is_namesake(key, rolled_back) {
-            "cdkd stopped managing it after that deploy, and the current stack with that name has a separate history"
+            "the stack of that deploy was removed from cdkd later, and the current one is a new stack \
+             with the same name"
                 .to_owned()
         } else if self.is_of_other_app(key, record, rolled_back) {
             owner_of(record, rolled_back).map_or_else(

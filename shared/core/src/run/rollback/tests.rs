@@ -451,7 +451,7 @@ fn a_stack_stays_out_that_another_app_has_taken_or_created_anew() {
         exclusion(first().deploy(3, Some("blog"), &["~B"]), "blog").contains("belongs to the app `blog`")
     );
     let recreated = Account::default().deploy(2, shop, &["+A", "B"]).deploy(3, shop, &["+B"]);
-    assert!(exclusion(recreated, "shop").contains("cdkd stopped managing it after that deploy"));
+    assert!(exclusion(recreated, "shop").contains("a new stack with the same name"));
 }
 
 #[test]

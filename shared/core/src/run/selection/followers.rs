@@ -55,7 +55,7 @@ impl DeployedRevision {
     /// reason.
     pub fn obstacle_to_following(&self, key: &RecordKey, selection: &Selection) -> Option<String> {
         if let Some(address) = &self.deleted {
-            return Some(format!("a failed deploy deleted `{address}`"));
+            return Some(format!("that template still has `{address}`, which a failed deploy deleted"));
         }
 
         // The old template would claim the moved resource and its exports a second time.
@@ -63,7 +63,7 @@ impl DeployedRevision {
             let target = RecordKey::new(to.stack.clone(), key.region.clone());
             if selection.stacks.iter().any(|stack| stack.key() == target && stack.has_resource(to.address()))
             {
-                return Some(format!("one of its resources has moved to `{to}`"));
+                return Some(format!("that template still has a resource that has moved to `{to}`"));
             }
         }
         None
@@ -114,8 +114,8 @@ impl RunStacks {
         };
 
         self.selection.notices.push(format!(
-            "{key} uses values of the stacks in this deploy, but cannot be redeployed: {obstacle}. Deploy its app to give it the \
-             new values"
+            "{key} uses values of the stacks in this deploy, but cannot be redeployed with its saved \
+             template: {obstacle}. It keeps the old values until you deploy it from its app"
         ));
         Ok(None)
     }

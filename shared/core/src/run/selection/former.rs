@@ -40,8 +40,9 @@ impl RunStacks {
                 let is_pruned = moves.may_prune(&key.stack, record, input);
                 let outcome = if is_pruned { "destroyed" } else { "removed" };
                 self.selection.notices.push(format!(
-                    "stack `{}` is included in this deploy: the app no longer has it, and it is {outcome} once its \
-                     resources have moved",
+                    "stack `{}` is included in this deploy: the app no longer has it, and it is \
+                     {outcome} once its resources have moved to other stacks. The resources that move \
+                     are not deleted",
                     key.stack
                 ));
                 moves.pass_parameters_on(record, &targets, &mut self.inherited);

@@ -107,7 +107,10 @@ impl RunStacks {
             let (reason, outcome) = if is_pruned {
                 (StackReason::Leaving, "is destroyed")
             } else {
-                (StackReason::MoveSource, "is removed once its resources have moved")
+                (
+                    StackReason::MoveSource,
+                    "is removed once its resources have moved; those that move are not deleted",
+                )
             };
             self.selection.notices.push(format!("stack `{}` is empty in the app, and {outcome}", key.stack));
 

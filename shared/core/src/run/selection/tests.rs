@@ -225,8 +225,8 @@ fn the_search_for_followers_ends_at_a_stack_that_cannot_follow() {
     assert_eq!(
         stacks.selection.notices,
         [
-            "Reports (us-east-1) uses values of the stacks in this deploy, but cannot be redeployed: it cannot be read. Deploy its \
-             app to give it the new values"
+            "Reports (us-east-1) uses values of the stacks in this deploy, but cannot be redeployed with its saved \
+             template: it cannot be read. It keeps the old values until you deploy it from its app"
         ]
     );
 

@@ -99,8 +99,9 @@ impl UnplannedStack {
         let Some((step, change)) = found else { return Ok(()) };
 
         let message = format!(
-            "cdkd cannot stop managing the resource of {} whose delete failed. To do so, it has to \
-             redeploy the stack, and that would also change {change} of `{}`",
+            "the resource was not released from {}. An earlier deploy failed to delete it, and cdkd can \
+             only stop managing such a resource by redeploying the stack. That would also change \
+             {change} of `{}`",
             self.key(),
             step.id
         );

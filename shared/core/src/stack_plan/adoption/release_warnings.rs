@@ -68,8 +68,10 @@ fn for_existing_resource(step: &Step, state: &ResourceState) -> Option<String> {
     };
 
     Some(format!(
-        "`{}` is still managed by the CloudFormation stack `{stack}`, and {consequence}. Deploys are not \
-         affected, but returning the stack to CloudFormation (a release) may be refused afterwards",
+        "`{}` was left in the CloudFormation stack `{stack}` when cdkd took over, because \
+         CloudFormation could not import it again. Now {consequence}, so returning the stack to \
+         CloudFormation (a release) may be refused afterwards. Deploys are not affected; if you stay \
+         with cdkd, no action is needed",
         step.id
     ))
 }

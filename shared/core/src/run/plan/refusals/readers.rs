@@ -424,12 +424,13 @@ impl RunPlan<'_> {
                      stack again; otherwise no action is needed"
                 }
                 ReaderEffect::Loses => {
-                    "may refer to a resource that no longer exists after this deploy; deploy the \
-                     reading stack too, and remove its reference if the output is gone"
+                    "keeps the value that it has read. That value may refer to a resource that no \
+                     longer exists after this deploy; deploy the reading stack too, and remove its \
+                     reference if the output is gone"
                 }
             };
 
-            let source = if output.contains('.') { ", which may pass on a value of" } else { " of" };
+            let source = if output.contains('.') { ", whose value may come from" } else { " of" };
             format!(
                 "{name} ({region}) reads the output `{output}`{source} {}, and {consequence}",
                 stack.key()

@@ -42,7 +42,9 @@ impl UnplannedStack {
                 None => "is removed".to_owned(),
                 Some(entry) if is_secret(entry) && self.record.is_secret_output(name) => continue,
                 Some(entry) if is_secret(entry) || !settings.exports => {
-                    "is no longer shared with CloudFormation".to_owned()
+                    "is no longer shared with CloudFormation, because it now contains a secret or \
+                     `exports` is off in the stack's metadata `cdkd:proxy-stack`"
+                        .to_owned()
                 }
                 Some(_) => match (referenced_in(&deleted), referenced_in(&at_risk)) {
                     (Some(id), _) => format!("refers to `{id}`, which is replaced or deleted"),

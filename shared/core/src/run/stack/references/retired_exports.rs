@@ -228,17 +228,18 @@ impl UnplannedStack {
                 let has_output =
                     tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name));
                 let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.address));
-                if let Some(obstacle) = obstacle
-                    .or(has_output.then(|| "the template has an output with the same name".to_owned()))
-                {
+                if let Some(obstacle) = obstacle.or(has_output.then(|| {
+                    "the export's name is now the logical id of an output in the template".to_owned()
+                })) {
                     let message = format!(
-                        "the export `{name}` was removed from the app, but is still imported by {importers}. {key} cannot keep the \
+                        "the export `{name}` was removed from the app, but is still imported by \
+                         {importers}. It has to stay unchanged for them, but {key} cannot keep the \
                          export, because {obstacle}"
                     );
                     return Err(Error::new(Code::StackHasActiveImportsError, message).hint(
-                        "give the new resource or output another logical id, so that the old one can \
-                         stay for the export; or first remove the import from the importing stacks, and \
-                         deploy them",
+                        "first remove the import from the importing stacks, and deploy them; or give \
+                         that resource or output another logical id in the app, so that the deployed \
+                         one can stay for the export",
                     ));
                 }
 
