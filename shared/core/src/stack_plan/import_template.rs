@@ -79,8 +79,9 @@ pub(crate) fn before_update(
         }
         if was_attempted && schema.write_only.iter().any(|path| path.top() == name) {
             return Err(format!(
-                "AWS does not report the resource's {name} after a failed update; deploy another value \
-                 for {name} first"
+                "the import needs the current value of {name}. An earlier failed update may have \
+                 changed it, and AWS does not return it. Give {name} a new value in the app, so that \
+                 the update sets it in any case"
             ));
         }
 
@@ -109,7 +110,9 @@ pub(crate) fn before_update(
             import.properties[name] = model.whole_value(name).ok_or_else(|| why_withheld(name))?;
         } else if is_write_only || schema.required.iter().any(|required| required == name) {
             return Err(format!(
-                "AWS does not report the resource's {name}; deploy another value for {name} first"
+                "the import needs the current value of {name}. It may differ from the template, and AWS \
+                 does not return it. Give {name} a new value in the app, so that the update sets it in \
+                 any case"
             ));
         } else if let Some(properties) = import.properties.as_object_mut() {
             properties.shift_remove(name);

@@ -37,7 +37,8 @@ const UNVERIFIED: Problem = Problem {
 };
 
 const SECRET_OF_OTHER_REGION: Problem = Problem {
-    reason: "stored it with a secret of another region that has no ARN",
+    reason: "stored it with a reference to a secret in another region, by name instead of by ARN. Stacks that \
+     read the output would look for the secret in the wrong region",
     hint: "refer to that secret by its ARN, deploy once with that tool, and adopt the stack again",
 };
 

@@ -373,12 +373,13 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
 
         if live[&name] == MASK || items_of_others.iter().any(|item| item.to_string().contains(MASK)) {
             let message = format!(
-                "`{name}` was not updated. In AWS it has an entry that contains a secret and does not come \
-                 from this resource's template. An update would lose that entry"
+                "the list `{name}` of this {type_name} was not updated. In AWS, the list has an item \
+                 that was added by another resource or by hand, and that contains a secret. cdkd cannot \
+                 send that item again, so an update would remove it"
             );
             return Err(Error::new(Code::ProvisioningFailed, message).hint(
-                "remove the secret's value from that entry, refer to the secret by its ARN instead, and \
-                 deploy again",
+                "change that item where it was added, so that it has the secret's ARN instead of its \
+                 value. Then deploy again",
             ));
         }
 

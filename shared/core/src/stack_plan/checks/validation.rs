@@ -113,8 +113,9 @@ pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
             format!("`{property}` is the name of this {}, and contains a secret", schema.type_name),
         )
         .hint(
-            "give the resource a name without a secret; if the name comes from a custom resource and is \
-             no secret, change a property of that custom resource in the same deploy",
+            "give the resource a name without a secret. If the name is an attribute of a custom \
+             resource and is no secret, cdkd has to get it from the handler again: change any property \
+             of that custom resource in the same deploy",
         )
         .detail("type", &schema.type_name)
         .detail("property", property)
@@ -229,8 +230,8 @@ pub(crate) fn check_missing_stack(
         }
         let message = format!(
             "cdkd cannot add signals or `cfn-init` configuration to this existing {type_name}. cdkd \
-             manages the resource through a CloudFormation stack whose name differs from the one that \
-             `cfn-signal` and `cfn-init` would use on the instances"
+             keeps this resource in a CloudFormation stack of its own. `cfn-signal` and `cfn-init` on \
+             the instances would use another stack name, so they would not reach that stack"
         );
         let hint = "replace the resource: give it another logical id, and another name if it has one";
         return Err(Error::new(Code::UnsupportedResourceType, message).hint(hint).detail("type", type_name));

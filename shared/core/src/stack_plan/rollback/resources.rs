@@ -316,15 +316,16 @@ pub(crate) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
 /// Returns the error for a resource with data that the earlier deploy had, and that does not fit what its template says today.
 pub(crate) fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
     let message = format!(
-        "the rollback cannot bring back `{}`, which the earlier deploy had. A value has changed since \
-         that deploy, and with the current value of {}, this {} would have to be replaced",
+        "the rollback cannot bring back `{}`, which the earlier deploy had. The template of that deploy \
+         now resolves to another value for {}, so this {} would have to be replaced",
         state.id(),
         because.join(", "),
         state.type_name()
     );
     Error::new(Code::CannotRollBack, message).hint(
-        "restore the import, output or SSM parameter that the value comes from, and roll back again. If \
-         it comes from `AWS::StackId`, write the old value into the app, and deploy it with `--adopt`",
+        "if the value comes from an import, an output or an SSM parameter, give that its earlier value, \
+         and roll back again. If it comes from `AWS::StackId`, deploy instead of rolling back: write \
+         the earlier value into the app as a literal, and import the resource with `--adopt`",
     )
 }
 

@@ -266,7 +266,8 @@ pub(crate) fn way_back(key: &RecordKey, step: &Step, retained: &PhysicalId) -> S
 
     if step.before.is_some() {
         return format!(
-            "to use the retained resource, deploy the app without `{}` once, and then {deploy}",
+            "to use the retained resource, first free the logical id, which already has another \
+             resource: deploy the app without `{}` once. Then add it again, and {deploy}",
             step.address
         );
     }

@@ -59,7 +59,7 @@ pub fn concerns(plans: &[StackView], approval: Option<Approval>) -> Vec<String> 
             }),
         ),
         reason_naming(
-            "it may give an empty stateful resource to",
+            "these resources may switch from another stack's resource with data to a new, empty one:",
             resources_where(plans, |resource| resource.gives_up_store),
         ),
         reason_naming(
@@ -99,7 +99,8 @@ pub(crate) fn first_question(
 
     let mut questions = concerns(plans, Some(approval));
     questions.extend(reason_naming(
-        "identical resources could be moved from",
+        "it would delete resources and create identical ones, although they could be moved instead. \
+         They are now in",
         stacks_where(plans, |plan| !plan.offered_moves.is_empty()),
     ));
     questions.extend(predicts_refusal.then(|| PREDICTED_REFUSAL.to_owned()));

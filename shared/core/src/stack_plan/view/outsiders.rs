@@ -68,8 +68,9 @@ fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffe
         ),
         ReaderEffect::Loses if reads.iter().all(|read| intermediate_output(read).is_some()) => {
             format!(
-                "{stack} still uses {values}, whose resource may be deleted: deploy that stack in the \
-                 same command as this one"
+                "{stack} still uses {values}. That value may refer to a resource that this plan \
+                 deletes. Deploy {stack}, and the stack that it reads the value from, in the same \
+                 command as this stack"
             )
         }
         ReaderEffect::Loses => {
