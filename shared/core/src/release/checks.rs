@@ -363,7 +363,7 @@ mod tests {
             (json!({"resources": two}), "left `Old` in the stack"),
             (json!({"pendingDeletes": pending}), "deploy replaced `Q`"),
             (json!({"resources": {}}), "`Q` has left the stack"),
-            (json!({"resources": {"Q": arrived}}), "move of `Q`"),
+            (json!({"resources": {"Q": arrived}}), "moving `Q`"),
             (json!({"retired": {"old": ["Q"]}}), "`old` is retired"),
             (json!({"exportNames": ["a", "Web-b", "held"]}), "`held`"),
         ] {

@@ -334,7 +334,7 @@ mod tests {
             let properties = json!({ "UserData": STANDARD.encode(script) });
             Case::new("AWS::AutoScaling::LaunchConfiguration", properties.clone(), properties).plan()
         };
-        assert!(plan("cfn-signal --stack cdkd-resource-Web-Group").unwrap_err().contains("other user data"));
+        assert!(plan("cfn-signal --stack cdkd-resource-Web-Group").unwrap_err().contains("its user data"));
         assert!(plan("yum update").is_ok());
     }
 

@@ -161,7 +161,7 @@ const ALLOWED: &[(&str, &str)] = &[
 fn other_code_names_no_resource_types() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let skipped =
-        Regex::new(r"^shared/core/src/(resource_types|services)$|[/_](tests|testing)(\.rs)?$").unwrap();
+        Regex::new(r"^shared/core/src/(resource_types|direct_calls)$|[/_](tests|testing)(\.rs)?$").unwrap();
     let name = Regex::new(r"(AWS|Alexa)::\w+::[\w:]*|Custom::\w+").unwrap();
     let mut paths = vec!["shared".to_owned(), "functions".to_owned()];
     let mut files = 0;

@@ -73,7 +73,7 @@ impl Bucket {
         let mut records = StackRecords::new(&key(), self.records.clone());
         change(&mut records);
         for write in records.writes(false) {
-            records.wrote(&write.path, write.record);
+            records.note_written(&write.path, write.record);
         }
         let reread = |(path, record): (&StackPath, &Record)| {
             (path.clone(), Record::parse(&record.to_bytes(), &key()).unwrap())

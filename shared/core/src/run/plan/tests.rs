@@ -217,7 +217,8 @@ fn a_plan_says_what_an_alarm_could_not_bring_back() {
             "`Filter` is deleted before its replacement is created; if an alarm rolls the deploy back, \
              the old resource can only be created again from scratch. If you accept that, no action is \
              needed",
-            "if an alarm rolls the deploy back, `Clicks` keeps its new RetentionPeriodHours, which no update can remove",
+            "if an alarm rolls the deploy back, `Clicks` keeps its new RetentionPeriodHours, because AWS cannot remove that \
+             setting once it is set. If you accept that, no action is needed",
         ]
     );
 }
@@ -440,7 +441,7 @@ fn p36_a_pinned_version_only_warns_of_a_delete_in_its_own_stack() {
     assert_eq!(codes(&judge(&plan, &ExternalState::default())), []);
     let warnings = plan.views(&ExternalState::default())[0].warnings.concat();
     assert!(
-        warnings.contains("would delete `Jobs`, but `Release` of Api (us-east-1) still refers to it"),
+        warnings.contains("API deployment `Release` of Api (us-east-1) still refers to it"),
         "{warnings}"
     );
 }

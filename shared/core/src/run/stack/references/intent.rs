@@ -195,7 +195,7 @@ mod tests {
         );
         assert_eq!(written.record.reads::<Import>().unwrap().len(), 1);
         assert_eq!(written.record.deploy(), None, "it is another tool's still");
-        let nested = written.own().find(|(path, _)| *path == "N").unwrap().1;
+        let nested = written.all_records().find(|(path, _)| *path == "N").unwrap().1;
         assert_eq!((nested.claims(), nested.reads::<Import>().unwrap().len()), (vec!["Inner".into()], 1));
         assert_eq!((record_action, &back.record), (RecordAction::Save, &before));
         assert!(back.writes(false).is_empty());
