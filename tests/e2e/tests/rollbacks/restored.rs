@@ -61,6 +61,7 @@ fn a_retained_table_returns_after_it_has_got_a_new_key() {
 
     let plan = run(api, &["rollback", "RestoredKey", "--dry-run"]).shows("returns with its data");
     assert!(plan.contains(&format!("`{second}`")), "{plan}");
+    assert!(!plan.contains("their data is not restored"), "the first table was retained: {plan}");
     run(api, &["rollback", "RestoredKey", "--yes"]).shows("deployed");
     assert_eq!(
         [world.physical_id("RestoredKey", "Orders"), world.held("RestoredKey")],

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use crate::address::ResourceAddress;
 use crate::error::{Code, Error, Result};
 use crate::json;
 use crate::name::RecordKey;
@@ -30,7 +31,7 @@ use crate::resource_types::holds_data;
 use crate::revision::Revision;
 use crate::revision::history::{EntryKey, History};
 use crate::revision::log::{BEFORE, RollbackPoint};
-use crate::run::documents::history::StoredEntry;
+use crate::run::documents::history::{Removal, StoredEntry};
 use crate::stack_plan::Operation;
 use crate::stack_plan::rollback::resources::RollbackResources;
 use crate::state::Record;
@@ -61,17 +62,27 @@ pub struct StackToRestore {
 
 /// Returns a notice if one of the runs to roll back has deleted a resource with data.
 pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r StackToRestore>) -> Option<String> {
-    let entries =
+    let mut entries =
         stacks.into_iter().flat_map(|stack| &stack.rolled_back).filter(|(_, stored)| !stored.is_rolled_back);
-    let has_lost_data = entries.flat_map(|(_, stored)| &stored.entry.changes).any(|change| {
-        matches!(change.operation, Operation::Delete | Operation::Replace)
-            && change.retained.is_none()
-            && holds_data(&change.type_name)
-    });
+    let has_lost_data = entries.any(|(_, stored)| has_deleted_data(stored));
     has_lost_data.then(|| {
         "resources that later deploys have deleted are recreated, but their data is not restored; \
          restore it from your backups"
             .to_owned()
+    })
+}
+
+/// Whether a run has deleted a resource with data, by itself or as the old resource of a replacement.
+fn has_deleted_data(stored: &StoredEntry) -> bool {
+    stored.entry.changes.iter().any(|change| {
+        let address = ResourceAddress::borrowed(&change.logical_id);
+        let old_identity = stored.found.as_ref().and_then(|found| found.get(address));
+        let removal = old_identity.and_then(|identity| stored.removed.get(identity));
+        let is_retained = change.retained.is_some() || matches!(removal, Some(Removal::Retained(_)));
+
+        matches!(change.operation, Operation::Delete | Operation::Replace)
+            && !is_retained
+            && holds_data(&change.type_name)
     })
 }
 
