@@ -96,7 +96,11 @@ impl Imports<'_> {
             self.effects.unread.push(logical_id.to_string());
         }
 
-        for name in properties_with_placeholders(state, self.template) {
+        // Asterisks are the app's own text only if they can have reached this resource, and not if another resource has some.
+        let template = &self.template;
+        let sources =
+            json!([template["Resources"][logical_id.as_str()], template["Parameters"], template["Mappings"]]);
+        for name in properties_with_placeholders(state, &sources) {
             self.remove_placeholders(logical_id, &schema, &mut properties, &name);
         }
         properties
@@ -277,6 +281,7 @@ mod tests {
             let template = json!({
                 "Parameters": { "Latest": { "Type": "AWS::SSM::Parameter::Value<String>", "Default": "/latest" } },
                 "Resources": { "R": { "Type": self.type_name, "Properties": self.written } },
+                "Description": "*** The shop ***",
             });
             let revision =
                 Revision { templates: [(StackPath::ROOT, template)].into(), ..Revision::default() };
@@ -326,6 +331,16 @@ mod tests {
             refusal.contains("overwrite its DefaultArguments") && !refusal.contains("hunter2"),
             "{refusal}"
         );
+    }
+
+    #[test]
+    fn asterisks_elsewhere_in_the_template_do_not_make_a_mask_the_apps_own_text() {
+        let description = |text: Value| json!({ "Description": text });
+        let plan = |written: Value| Case::new("AWS::Glue::Job", written, description(json!(MASK))).plan();
+
+        let masked = plan(description(json!({ "Fn::GetAtt": ["Seed", "Token"] })));
+        assert!(masked.unwrap_err().contains("has a secret"));
+        assert_eq!(imported(&plan(description(json!(MASK))).unwrap())["Description"], MASK);
     }
 
     #[test]
