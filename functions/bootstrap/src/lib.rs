@@ -30,6 +30,7 @@ pub(crate) struct Payload {
     region: Option<String>,
     #[serde(default)]
     action: Action,
+    /// With `false`, only the state bucket is set up. Existing asset storage stays in use.
     assets: Option<bool>,
     /// The same as `assets: false`, and runs give no notice about `cdk gc`.
     #[serde(default)]
@@ -39,6 +40,7 @@ pub(crate) struct Payload {
     /// Whether the repositories of the region are to share layers.
     #[serde(default)]
     blob_mounting: bool,
+    /// Whether existing buckets and repositories get cdkd's settings even where they have other values.
     #[serde(default)]
     force: bool,
     #[serde(default)]

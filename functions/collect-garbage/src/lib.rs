@@ -34,9 +34,11 @@ const GRACE_PERIOD: Duration = Duration::from_secs(15);
 #[serde(rename_all = "camelCase")]
 struct Payload {
     region: String,
+    /// An age such as `30d`. Assets that were published more recently are kept.
     older_than: String,
     #[serde(default)]
     dry_run: bool,
+    /// Prefixes of the object keys and image tags to keep.
     #[serde(default)]
     keep: Vec<String>,
 }
@@ -100,7 +102,8 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let unused: Vec<&StoredAsset> =
         assets.iter().zip(&reasons).filter(|(_, reason)| reason.is_none()).map(|(asset, _)| asset).collect();
 
-    // An asset with a reason is protected. Each other asset gets a verdict here: marked, due or deleted.
+    // An asset with a reason is protected. Each other asset gets a verdict here, which is a `Reason` too: marked, due (marked a
+    // day ago or earlier) or deleted.
     let verdicts = if payload.dry_run {
         invocation.garbage.read_marks(&region).await?.update(&names(&unused), now)
     } else {

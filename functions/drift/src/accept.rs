@@ -1,6 +1,9 @@
 //! Accepts drift: writes into a stack's state record what somebody has changed in AWS by hand. A deploy compares the
 //! template only with the record, so this is what makes the next deploy revert the changes. `check` calls it if the
 //! input asks for that.
+//!
+//! cdkd deploys some resources as several *parts*, such as an IAM policy as one part per role. Each part is read by itself, but
+//! all parts share one address and one resource state in the record.
 
 use std::collections::BTreeMap;
 
@@ -43,8 +46,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     // The resource states that change, or `None` for a resource that does not exist any more.
     let mut new_states: BTreeMap<&ResourceAddress, Option<ResourceState>> = BTreeMap::new();
 
-    // Work out the new state of each resource that has drifted. Several entries of `resources` may be parts of one
-    // resource, so each builds on `new_states`.
+    // Work out the new state of each resource that has drifted. `resources` has an entry for each part, so an entry starts from
+    // the state that earlier parts have left in `new_states`.
     for (resource, seen) in resources.iter().zip(seen) {
         let id = &resource.address;
         let resource_state = || new_states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
@@ -52,7 +55,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
             Seen::Deleted => {
                 let mut state = resource_state();
 
-                // A resource in a CloudFormation stack of its own stays on record, because that stack still exists.
+                // A resource in a CloudFormation stack of its own stays on record, because that stack still exists. Its state
+                // loses the updatable properties, so that the next deploy sees a change and creates the resource again.
                 if let Some(state) = state.as_mut().filter(|state| state.stack().is_some()) {
                     let schema = schema::lookup(&resource.type_name).unwrap_or_default();
                     if let Some(remaining_properties) = deleted_by_hand(&schema, state.properties().clone()) {
@@ -63,7 +67,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                 }
                 if let Some(state) = &mut state {
                     state.remove_part(&resource.identifier, &resource.type_name);
-                    // cdkd deploys some resources, such as an IAM policy, as several parts. Every part has this
+                    // This mark matters only if other parts remain, because the state is dropped otherwise. Every part has this
                     // property.
                     state.add_changed_by_hand(["PolicyDocument"]);
                 }
@@ -74,6 +78,8 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                 new_states.insert(id, state.filter(has_parts));
             }
             Seen::Exists(findings) => {
+                // `drifted` are the differences from the deployed properties. `outdated` names the properties that still have
+                // the old value of a rotated secret.
                 let drifted = &findings.differences.deployed;
                 let mut outdated: Vec<String> =
                     findings.outdated.iter().map(|text| text.source.property()).collect();
@@ -85,7 +91,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                 }
                 to_renew.extend(findings.has_frozen_patch.then(|| id.clone()));
 
-                // Add the resources that are snapshots of the outdated properties.
+                // `showing` returns the snapshots, such as Lambda versions, that have captured an outdated property.
                 to_renew.extend(showing(&records.record, id, &outdated));
 
                 if (!drifted.is_empty() || !outdated.is_empty())
@@ -117,7 +123,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
         observations.set(&resource, observed_of(&resource, &model));
     }
 
-    // The record remembers the names of the resources that it loses.
+    // The record remembers the physical names of the deleted resources, so that the next deploy can reuse them.
     let deleted = new_states
         .iter()
         .filter(|(_, state)| state.is_none())

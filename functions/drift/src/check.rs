@@ -184,9 +184,8 @@ impl Checker<'_> {
             return Ok(checked);
         }
 
-        // The result is void if a run has touched the stack meanwhile. A running one holds the lock, and a finished one
-        // has changed the record. A run that rolled back leaves neither trace, so the lock read at the start is checked
-        // too.
+        // The result is void if a run has touched the stack meanwhile. A run in progress holds the lock, and a finished one has
+        // changed the record. A run that has rolled back since the check began shows only in `earlier_lock`.
         let lock = records.read_lock(self.key).await?;
         let is_locked = lock.iter().chain(&earlier_lock).any(|lock| !lock.has_expired(settings::now()));
         if is_locked || records.tree(self.key, &[]).await?.merged().as_ref() != Some(&record) {

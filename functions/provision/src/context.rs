@@ -53,7 +53,7 @@ pub(crate) fn rate(provider: ProviderKind, type_name: &ResourceType) -> &str {
 /// `Sent` is the call that a response belongs to.
 pub(crate) struct Context<'s> {
     pub session: &'s Session,
-    /// The invocation with the role of the stack.
+    /// A copy of the session's invocation whose AWS clients use the IAM role of the stack.
     pub acting: Invocation,
     /// The client of Cloud Control for the region of the stack.
     pub cloud: Rc<CloudControl>,
@@ -129,8 +129,8 @@ impl<'s> Context<'s> {
         self.secrets.mask_response(response, |progress| self.masked(progress, call))
     }
 
-    /// Masks the secrets in the message and the model of a response. A model that cannot be masked is left out, and
-    /// read later.
+    /// Masks the secrets in the message and the model of a response. Without a `call`, or if a secret is unreadable, the model
+    /// is left out, and read later.
     pub fn masked(&self, mut progress: Progress, call: Option<Sent<'_>>) -> Progress {
         if let Some(model) = progress.model.take()
             && let Some(call) = call
@@ -178,7 +178,8 @@ impl<'s> Context<'s> {
         self.secrets.mask_response(response, |model| model.map(|model| self.masked_model(model, address)))
     }
 
-    /// Reads the resource, if there is one, to decide whether `values` with secrets have changed. See
+    /// Compares `values` in their live form, with the secrets in place of the dynamic references, to decide whether they have
+    /// changed. The resource is read from AWS if there is an `address`. See
     /// [`Host::compare_live_forms`](cdkd_core::lifecycle::Host::compare_live_forms).
     pub async fn compare_live_forms(
         &self,
@@ -197,7 +198,8 @@ impl<'s> Context<'s> {
             }
         }
 
-        // A mask that does not name its secret may stand for any secret of the stack, so all of them are read.
+        // A bare mask does not name its secret, and may stand for any secret of the stack, so all of them are read. `lifted`
+        // returns the properties with their dynamic references parsed.
         if values.iter().any(|value| has_bare_mask(&value.recorded)) {
             let properties =
                 Node::List(self.record.borrow().resource_states().map(|(_, state)| state.lifted()).collect());

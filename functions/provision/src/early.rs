@@ -4,6 +4,8 @@
 //! deployed. A new stack may create some resources before that, as soon as the values that they need exist. This
 //! happens in *rounds*: `resolve` plans a round, and `provision` carries it out here while it polls the producers'
 //! progress.
+//!
+//! `create` is the entry point, and calls `Round::work` through the job `CreateEarly`. `Rollback` serves the action `rollBack`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -54,7 +56,8 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
     let round = Round { invocation, run, plan, producers: RefCell::default(), next: Cell::new(None) };
     let mut is_done = true;
     if !round.plan.ready.is_empty() {
-        // Check all earlier stacks first. One that failed before this stack started rolls back without waiting for it.
+        // Check all earlier stacks first. One that has already failed rolls back without waiting for this stack, which must
+        // therefore create nothing. `NextStep::Turn` ends the early creates, whether or not the turn ever comes.
         round.poll_producers(&config.before(&stack.key()).into_iter().collect()).await?;
         if round.next.get() != Some(NextStep::Turn) {
             let worked;
@@ -97,6 +100,7 @@ impl Round<'_> {
 
     /// Reads the producers until the round is over.
     async fn poll_until_over(&self) {
+        // `start` says what the stack may create early, and whose progress that depends on.
         let keys = self.plan.start.watched();
         let since = settings::now();
         loop {
@@ -161,7 +165,8 @@ pub(crate) struct Rollback {
 }
 
 impl Rollback {
-    /// `error` is the stack's own failure. It is `None` if the stack's turn has not come.
+    /// `error` is the stack's own failure. It is `None` if the stack's turn has not come. The stack has a `PlanDocument` only
+    /// if its regular apply was planned.
     pub fn new(stack: &StackRef, error: Option<Error>, is_needed: bool) -> Self {
         let outcome = match error {
             None => UnfinishedState::NotStarted,

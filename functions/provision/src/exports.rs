@@ -23,7 +23,7 @@ use cdkd_core::stack_plan::Step;
 use cdkd_core::state::Record;
 use tokio::sync::Mutex;
 
-/// The exports of the stack on which an invocation works.
+/// Changes the exports of the stack on which an invocation works. The module `proxy` adds the methods for the proxy stack.
 pub(crate) struct Exports<'a> {
     pub session: &'a Session,
     /// The record as the steps have left it so far.
@@ -48,7 +48,7 @@ impl Exports<'_> {
     }
 
     /// Withdraws the exports that name the resource which `step` replaces. Fails while a stack outside the run uses
-    /// that resource. `neighbours` are the other stacks of the run.
+    /// that resource. `neighbours` are the other stacks of the run. `retract` then removes the exports from the proxy stack.
     pub async fn withdraw_replaced(&self, step: &Step, neighbours: &[RecordKey]) -> Result<()> {
         let key = &self.session.key;
         let stacks_of_run = neighbours.iter().chain([key]).cloned().collect();
@@ -57,7 +57,7 @@ impl Exports<'_> {
         Box::pin(self.retract(&step.exports)).await
     }
 
-    /// Runs the handshake that withdraws the exports `names`. `stacks_of_run` are not treated as other stacks.
+    /// Runs the handshake that withdraws the exports `names`. Imports by `stacks_of_run` do not make it fail.
     async fn withdraw(
         &self,
         names: &[ExportName],

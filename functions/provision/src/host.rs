@@ -58,7 +58,8 @@ const IN_MEMORY: usize = 128;
 /// The engine's access to AWS for one stack and one invocation.
 pub(crate) struct AwsHost<'s> {
     context: &'s Context<'s>,
-    /// Writes the stack's records when its exports or its proxy stack change.
+    /// Writes the stack's records when its exports or its proxy stack change. The jobs also get the session and the record
+    /// store from here.
     pub exports: Exports<'s>,
     /// The other stacks of the run.
     neighbours: Vec<RecordKey>,
@@ -77,6 +78,8 @@ pub(crate) struct AwsHost<'s> {
 
 impl<'s> AwsHost<'s> {
     pub fn new(context: &'s Context<'s>, records: StackRecordStore, config: &RunConfig) -> Self {
+        // A run without alarms of its own may still watch those of its followers. Empty triggers switch the polling on, and
+        // `Watch` takes the actual alarms from `prepared.json`.
         let triggers = config.deploy().ok().and_then(|task| {
             task.guards.triggers.clone().or_else(|| task.watches_followers().then(RollbackTriggers::default))
         });
@@ -157,7 +160,8 @@ impl Host for AwsHost<'_> {
             // not keep (requirement S18).
             let versions = secrets.reader.read_secrets(body.secrets()).await?;
 
-            // AWS may also repeat secrets that the resource was given before.
+            // The response may also repeat secrets that the resource has, but that a patch does not send. They are read only
+            // so that they can be masked.
             let state = self.context.record.borrow().resource(&request.address);
             if let Some(state) = state
                 && request.operation != Operation::Delete
@@ -294,7 +298,8 @@ impl Host for AwsHost<'_> {
                 return Ok(());
             }
 
-            // The search covers the whole account. The other stacks of a destroy may be skipped, because they go too.
+            // The search covers the whole account. `StackCatalog` skips the other stacks of a destroy, because they go too.
+            // `EveryRecord` includes them, because they may retain their resources.
             let skips_neighbours = is_destroy && reach == Reach::StackCatalog;
             let is_other =
                 |root: RecordKey| root != *own_key && !(skips_neighbours && self.neighbours.contains(&root));

@@ -2,7 +2,14 @@
 //! lifecycle engine, which makes the AWS calls.
 //!
 //! Around that, a job updates the stack's *proxy stack*, if it has one: a small CloudFormation stack through which the
-//! stack shares exports and imports with stacks that CloudFormation manages.
+//! stack shares exports and imports with stacks that CloudFormation manages. The methods are in the module `proxy`:
+//!
+//! 1. Before the apply, `open_proxy` removes the exports that change, and adds the new imports.
+//! 2. After the apply, `publish_proxy` adds the new exports. After a rollback, `restore_proxy` restores the old content instead.
+//! 3. After the deletes, `close_proxy` removes the imports that are no longer used.
+//!
+//! The `note_*` methods only save a fact about the proxy stack in the state record. `host.exports` also holds the session and
+//! the record store.
 
 use cdkd_aws::store::stack::Session;
 use cdkd_core::address::StackPath;
@@ -31,9 +38,11 @@ pub(crate) enum Job<'j> {
     CreateEarly(&'j early::Round<'j>),
     /// Creates, updates and replaces resources.
     Apply,
-    /// Rolls back early creates, or an apply whose rollback had to wait for later stacks.
+    /// The action `rollBack`: rolls back early creates, or a failed apply that had to wait until later stacks had rolled back
+    /// their early creates.
     RollBack(early::Rollback),
-    /// Rolls back after an alarm or a cancellation.
+    /// The actions `restore` and `undo`, after an alarm or a cancellation. `restore` only gives the earlier resources their
+    /// earlier properties. `undo` also deletes what the run has created, unless a later stack may still use it.
     FinishRollback(RollbackExtent),
     /// Copies the stack's published exports to its proxy stack.
     PublishProxy,
@@ -98,6 +107,7 @@ async fn apply(
 
     let planned = read_plan(host, config, stack).await?;
     let deploy = config.deploy()?;
+    // In an adoption, the function `adopt` has found out (probed) the attributes that only CloudFormation knows.
     let probed = invocation.runs.documents(run).read_if_written::<ProbedAttributes>().await?;
     let adopted = deploy.stack(key)?.adopted.as_ref();
     let adoption = adopted.map(|stack| Adoption { stack, probed: probed.as_deref() });
@@ -105,6 +115,7 @@ async fn apply(
 
     let tree = planned.tree()?;
     let plan = &planned.plan;
+    // If resources use the `AWS::StackId` of the adopted stack, that stack stays as a proxy stack, which keeps the id alive.
     if adopted.is_some_and(|adopted| adopted.keeps_id) {
         exports.note_kept_id().await?;
     }
@@ -114,7 +125,8 @@ async fn apply(
     let Some(proxy) = &plan.proxy else { return applying.await };
 
     if let Some(adopted) = adopted {
-        // The stack of CloudFormation becomes the proxy stack at the end of the adoption.
+        // The stack of CloudFormation becomes the proxy stack at the end of the adoption, so only the record changes now.
+        // `read_outputs` are the outputs that other stacks read with `Fn::GetStackOutput`.
         exports.note_proxy(proxy.settings).await?;
         exports.note_read_outputs(&adopted.read_outputs).await?;
         return applying.await;
@@ -122,7 +134,8 @@ async fn apply(
 
     let worked = match Box::pin(exports.open_proxy(plan, proxy)).await {
         Ok(()) => applying.await?,
-        // Only an invocation that has made no call so far can say that everything is as before.
+        // `found` is the journal at the start of this invocation. If it has intents, an earlier invocation may have changed
+        // resources, so the stack must not be reported as rolled back.
         Err(error) if ends_invocation(&error) || found.intents > 0 => return Err(error),
         Err(error) => Worked::Failed(error, UnfinishedState::RolledBack),
     };

@@ -20,6 +20,9 @@
 //!
 //! A resource is *passive* if it does nothing until others use it, and can be deleted again. A *move* gives a
 //! resource another logical id or stack.
+//!
+//! `handle` turns the action into a `Job`. The module `session` sets up the engine under the stack's lock, and `jobs` runs it. The
+//! engine reaches AWS through `host`, which passes each call to one of the `providers`.
 
 mod alarm_monitoring;
 mod cancellation;
@@ -103,6 +106,7 @@ pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
     let (worked, mut stack) = Box::pin(in_session(&invocation, &run, &stack, &job)).await?;
 
     let documents = invocation.runs.documents(&run);
+    // An alarm has stopped the apply. The document notes that the rollback is finished later, together with the other stacks.
     if matches!((&job, &worked), (Job::Apply, Worked::Restored(_))) {
         stack = documents.write_of(&stack, &Interrupted { execution: run.execution.clone() }).await?;
     }

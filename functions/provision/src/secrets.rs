@@ -6,7 +6,8 @@
 //! the affected models (a resource's properties as AWS returns them) are masked.
 //!
 //! A `Node` is a JSON-like value in which secrets are still references. A `SecretFlow` says which secrets can have
-//! reached a resource.
+//! reached a resource, and its field `given` has those that were sent to it. `ResourceState::lifted` returns the recorded
+//! properties as a `Node`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -151,6 +152,7 @@ impl Secrets {
         flow: &SecretFlow,
         response: &Response<'_>,
     ) -> Result<Value> {
+        // An unreadable secret cannot be found in the data, so all values are masked, unless the handler has set `NoEcho`.
         if self.sent_unreadable.get() && !flow.given.is_empty() && data.get(NO_ECHO).is_none() {
             // The data is not the model of a resource type, so no type name applies.
             return Ok(self.mask_model(&data, "", flow));
@@ -165,6 +167,7 @@ impl Secrets {
             return self.reader.redactor_for(flow).value(model, None);
         }
         // A secret is unreadable, so any property may contain it. Only properties that identify the resource never do.
+        // `masked_but_for_marks` masks the others, except for the tags of cdkd and CloudFormation that mark the owner.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let names = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
         let is_address =

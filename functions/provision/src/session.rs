@@ -1,6 +1,9 @@
 //! Runs a job of `provision` inside a *session*, the time in which one invocation may work on a locked stack. Before
 //! the job, this checks the lock, loads the state record and assumes the stack's role. Afterwards it saves the record
 //! and the list of finished steps, even if the job has failed.
+//!
+//! `session.found` is the journal as this invocation found it: its `changes` to the record, its `open` calls, and the number of
+//! its `intents`.
 
 use std::time::Duration;
 
@@ -55,6 +58,7 @@ pub(crate) async fn in_session(
 
         let config = documents.read::<RunConfig>().await?;
         if !matches!(job, Job::Apply) {
+            // `prepared.json` lists the locks that `prepare` has read, so that a scan of other stacks can skip them.
             documents.recall_locks_of_large_run().await;
         }
 
@@ -65,8 +69,10 @@ pub(crate) async fn in_session(
         let host = AwsHost::new(&context, records, &config);
         let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found);
 
+        // After early creates, and in a `rollBack`, the progress keeps listing the steps of the previous invocation.
         let continues = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
         let reporter = Reporter::new(session, &engine.log, continues);
+        // `while_watching` passes a cancellation of the run on to the engine.
         let working =
             while_watching(session, &engine, job, Box::pin(work(&engine, &host, &config, job, stack)));
         let worked = reporter.follow(Box::pin(working)).await;
@@ -131,7 +137,8 @@ async fn assume_role(
     let has_new_ownership =
         stack_config.is_ok_and(|config| note_first_ownership(records, config, &session.stack_id));
 
-    // `role::note` and `note_first_ownership` change the record in memory, and return whether it has to be saved.
+    // `note_first_ownership` records the app and the expiry of a stack that was never deployed. Like `role::note`, it changes the
+    // record in memory, and returns whether it has to be saved.
     if role::note(records, role.as_ref(), &session.stack_id) || has_new_ownership || begins_destroy {
         records.save().await?;
     }
@@ -155,7 +162,8 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
     let steps = log.done.take();
     let failed = log.failed.take();
 
-    // An earlier try of this invocation may have done all of its work, and written that down.
+    // If the journal has intents, go on even without steps: an earlier try of this invocation may have done all the work and
+    // written the document, and later steps need its digest.
     if steps.is_empty() && failed.is_empty() && session.found.intents == 0 {
         return Ok(stack.clone());
     }

@@ -6,6 +6,9 @@
 //! memory. Near its time limit the function starts no further asset, and the next invocation continues.
 //!
 //! An asset that cannot be published stops only the stacks that need it.
+//!
+//! Files pass through three modules, each of which adds a method to `Publishing`: `plan` (`plan`), `probe` (`missing`) and `work`
+//! (`publish`). The module `images` does the same for container images.
 
 mod archive;
 mod builds;
@@ -76,7 +79,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         ));
     }
 
-    // Several stacks may need one asset. It is published once.
+    // Several stacks may need one asset. `together` merges their lists, so that it is published once.
     let documents = &invocation.runs.documents(run);
     let reads = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
     let lists = try_concurrently(LISTS, reads).await?;

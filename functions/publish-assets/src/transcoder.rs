@@ -1,6 +1,9 @@
 //! Converts one file of the cloud assembly, piece by piece, to the bytes that are published, and verifies its size and
 //! checksum. `work` uses it while it streams an asset. A file is inflated if it leaves a zip, deflated if it enters
 //! one, and otherwise copied.
+//!
+//! `source.entry` is the file's entry in the uploaded zip, and `Transcoder::entry` is its entry in the zip that is published (the
+//! *archive*). The caller passes each piece through `take_own_bytes` to `push`, empties `out`, and calls `finish` at the end.
 
 use crate::plan::Body;
 use crate::source::SourceFile;
@@ -22,9 +25,9 @@ pub(crate) struct Transcoder {
     size: u64,
     /// How many bytes have been written.
     compressed: u64,
-    /// The bytes that are ready to be written.
+    /// The bytes that are ready to be written. The caller must clear them after each `push`, or they are counted again.
     pub out: Vec<u8>,
-    /// The entry of the file, if it is part of an archive.
+    /// The entry of the file in the published archive. The caller sets it after it has written the entry's header.
     pub entry: Option<archive::OpenFile>,
 }
 

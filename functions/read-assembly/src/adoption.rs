@@ -4,6 +4,10 @@
 //!
 //! Outputs that other stacks still use stay in CloudFormation, in a small *proxy stack*. A stack is *on record* if cdkd
 //! already has a state record for it, which happens after an interrupted adoption.
+//!
+//! An output stays for one of two reasons. It is *in use* if another CloudFormation stack imports it, or CDK has generated it for
+//! another account. It is *read* if the search has found a stack with an `Fn::GetStackOutput` of it. The *kept* outputs are both
+//! together. An output that would have to stay but may contain a secret is an obstacle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -86,7 +90,7 @@ pub(crate) async fn read_stacks(
                 stack.restore_texts(&input.texts);
 
                 // The input may call a stack by its name, display name or artifact id. An adopted stack has only
-                // its name.
+                // its name, which stands for all three.
                 let given = input.parameters.for_stack([key.stack.as_str(); 3]);
                 adoption
                     .note_obstacle(check_parameters(&mut stack, &key, |name| given.contains_key(name)))?;
@@ -115,6 +119,7 @@ pub(crate) async fn read_stacks(
             kept_outputs,
         });
     }
+    // Note the custom resources whose values are used as names, as credentials, or by another handler.
     note_name_sources(&stacks, &mut adoption.stacks);
 
     // A dry run goes on, so that it also lists the obstacles that only a plan shows.
@@ -156,6 +161,7 @@ impl Adoption {
         search: &ReaderSearch,
     ) -> Result<Vec<String>> {
         let read_outputs = self.note_obstacle(search.outputs_of(key, stack))?.unwrap_or_default();
+        // This marks the templates whose policies or `cfn-init` configurations need CloudFormation.
         stack.note_cloudformation();
         if !read_outputs.names.is_empty() || stack.exports.values().any(|output| in_use.contains(output)) {
             // This makes the plan keep a proxy stack with the exports.
@@ -288,7 +294,8 @@ fn check_parameters(
 }
 
 /// Returns the outputs that have to stay in CloudFormation, because stacks that are not `adopted` import them, or because other
-/// accounts read them. Refuses the stack if it is a nested stack that exports one, because exports cannot move.
+/// accounts read them. Fails if such a stack imports from one of this stack's nested stacks, because only the root stack stays
+/// as a proxy stack.
 ///
 /// `adopted` are the names of all stacks that this run adopts.
 async fn outputs_in_use(

@@ -49,8 +49,10 @@ pub(crate) async fn check(
     input: &DeployInput,
 ) -> Result<BTreeSet<String>> {
     for stack in &mut selection.stacks {
+        // The stack takes the tags and the notification topics of the input.
         stack.take_settings(input);
-        // An adoption or a repeated deploy must not change the roles.
+        // `admit_readers` lets cdkd in other accounts assume the roles that CDK generates for reading the stack's outputs. A run
+        // that uses already deployed templates must not change these roles.
         if matches!(input.source, AssemblySource::Upload(_)) {
             stack.admit_readers();
         }
@@ -123,8 +125,8 @@ async fn check_registry(invocation: &Invocation, region: &Region, types: Unliste
 /// The resource types that cdkd does not know, each with the location of a resource that uses it.
 type UnlistedTypes = BTreeMap<ResourceType, TemplateLocation>;
 
-/// Checks what can be checked without the record. A secret in plain text is refused before it is written anywhere (requirement
-/// S17).
+/// Checks what can be checked without the record, and returns the resource types that cdkd does not know. A secret in plain text
+/// is refused before it is written anywhere (requirement S17).
 fn check_template(
     stack: &SelectedStack,
     template: &Template,

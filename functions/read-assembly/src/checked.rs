@@ -75,7 +75,8 @@ pub(crate) async fn select(
     Ok(selection)
 }
 
-/// Checks the selected stacks. `approved` is the saved plan that the run deploys.
+/// Checks the selected stacks. `approved` is the saved plan that the run deploys. The caller passes the `SourceStacks` to the
+/// module `deployed`, which adds the deployed stacks that have to join the run.
 pub(crate) async fn read<'i>(
     invocation: &'i Invocation,
     run: &Run,
@@ -122,7 +123,8 @@ pub(crate) async fn read<'i>(
     Ok((stacks, Findings { templates, upload, task, constructs, adoption, macros, expanded_by }))
 }
 
-/// Returns what the input asks of the run as a whole. Refuses stacks that CloudFormation has deployed.
+/// Returns what the input asks of the run as a whole. Refuses stacks that CloudFormation has deployed. `records` is empty
+/// unless the run deploys an uploaded assembly.
 async fn deploy_task(
     invocation: &Invocation,
     records: &Records,

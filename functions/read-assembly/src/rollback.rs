@@ -8,6 +8,11 @@
 //! `read_stacks` is the entry point. A `RollbackScope` has the point and the log, and makes the decisions.
 //! `Descriptions` are the templates to deploy, and `Members` the settings with which each stack takes part in the
 //! run.
+//!
+//! The *log* lists the runs of the installation, each with a *summary* of its stacks and their dependencies. A *history* belongs
+//! to one stack, and each of its entries names the revision that the stack had before a run. The *target* is the deploy that
+//! the point refers to. Its *attempts* are that run and the incomplete runs directly before it that share a stack with it, which
+//! are merged and treated as one run.
 
 use std::collections::BTreeMap;
 
@@ -77,7 +82,8 @@ pub(crate) async fn read_stacks(
     let Target { attempts, point, is_last_deploy } =
         Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, state)).await?;
     let mut notices = if is_last_deploy {
-        // `--allow-data-loss` refuses the loss of all other data, and so does the command in the notice.
+        // If the attempts have already undone their changes, the notice names the deploy that is live, and a command to roll that
+        // back. If the input has `--allow-data-loss`, the loss of all other data is refused, and so it is by that command.
         let on_data_loss =
             if input.allow_data_loss.is_empty() { input.options.on_data_loss } else { OnDataLoss::Refuse };
         let live = Box::pin(attempts.notice_of_live_release(&named, on_data_loss, &log, state)).await?;
@@ -106,7 +112,8 @@ pub(crate) async fn read_stacks(
     Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
     scope.check_has_earlier_deploy(&stacks)?;
 
-    // Resources that were removed but retained since the point are reused, unless another stack has taken them over.
+    // Resources that were removed but retained since the point are reused, unless another stack has taken them over. `given` has
+    // the existing resources that the input names. The stack's name also stands for its display name and its artifact id.
     let mut given = Given::new();
     for key in stacks.keys() {
         given.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
@@ -182,7 +189,8 @@ async fn select_stacks(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
 ) -> Result<(BTreeMap<RecordKey, StackToRestore>, Vec<String>)> {
-    // Some stacks were created by other runs. The summaries of those runs say which of them take part.
+    // `creators` returns the stacks that were created after the point, each with the run that created it. The summary of that run
+    // shows whether the stack has joined the app of the target deploy, and so is rolled back too.
     let join_checks = scope.creators().into_iter().map(|(key, run)| async move {
         let has_joined = scope.has_joined(key, &invocation.state.summary(run).await?);
         Ok::<_, Error>(has_joined.then(|| key.clone()))
@@ -238,7 +246,8 @@ async fn role_of_stack(
             return Err(revision_is_gone(key, first_undone, last_available));
         };
 
-        // A stack gets an empty revision while it is pruned.
+        // A stack gets an empty revision while it is pruned, and then counts as absent. One whose resources were all forgotten
+        // (taken out of the template without a delete) still exists.
         let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
         Ok::<_, Error>(exists.then_some(revision))
     };
@@ -325,6 +334,7 @@ async fn add_partners(
     for key in scope.missing_partners(stacks) {
         stacks.extend(with_current_revision(invocation, &key).await?.map(|stack| (key, stack)));
     }
+    // A source is a stack from which a rolled-back run has moved the resources `ids`, but that has no history entry of that run.
     for (key, ids) in scope.missing_sources(stacks) {
         // The source stack joins only if its template declares all resources that move back. Otherwise they would be
         // deleted.

@@ -82,7 +82,8 @@ impl<'a> StoredAssembly<'a> {
     }
 
     /// Selects the stacks. A stack that is related to them only by an export name is added only if that export does not
-    /// exist yet. Otherwise the run would deploy changes to that stack that nobody asked for.
+    /// exist yet. Otherwise the run would deploy changes to that stack that nobody asked for. An added stack may import further
+    /// missing exports, so the selection is repeated until it finds no new one.
     pub async fn select(&self, request: Request, exports: &View<'_>) -> Result<Selection> {
         let mut missing = BTreeSet::new();
         loop {

@@ -88,7 +88,8 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
 async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation) {
     let Some(topic) = &invocation.settings.notice_topic else { return };
 
-    // A readable record without an `ETag` may have been overwritten by somebody else.
+    // `read_extracts` returns no `ETag` for a readable record that somebody else has overwritten, and in a few other cases.
+    // `in_stack` decides whether a record is really lost.
     let replaced = read.iter().filter(|(_, etag, extract)| etag.is_none() && extract.is_ok());
     let possibly_lost = deleted_keys(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
 

@@ -5,16 +5,16 @@
 //! | action | does |
 //! |---|---|
 //! | `reservePlace` | gives a deploy its place in line before it reads its assembly |
-//! | `joinLine` | says for which stacks it stands there, before it publishes its assets |
+//! | `joinLine` | adds to that place the stacks that the deploy will lock, before it publishes its assets |
 //! | `begin` | locks the stacks and reads their records: all or none; or says how long the run has to wait |
 //! | `move` | gives resources their new logical ids and stacks in the records |
 //! | `wave` | returns the stacks of a large run that have their turn next |
 //! | `wait` | lets a stack wait for those before it |
 //! | `signal` | tells the stacks that wait for one how it has ended |
 //! | `awaitConsumers` | lets a stack that has failed wait until later ones have rolled back their early creates |
-//! | `signalProducers` | tells those that wait so whether anything is left of a stack |
+//! | `signalProducers` | tells the stacks that wait in `awaitConsumers` whether anything is left of a later stack |
 //! | `publish` | makes the outputs of a stack visible after its apply |
-//! | `stage` | shows them only to the stacks of the run, because that watches alarms |
+//! | `stage` | replaces `publish` in a run that watches alarms: only the stacks of that run see the outputs |
 //! | `watch` | looks at the alarms of a deploy |
 //! | `moveBack` | rolls the moves back after an alarm |
 //! | `publishStaged` | makes the outputs of all staged stacks visible |
@@ -23,8 +23,8 @@
 //! | `release` | unlocks stacks that are unchanged or were not started |
 //! | `finish` | writes the result, and returns the response of the execution |
 //! | `convert` | takes stacks over from a newer version of the cdkd command line tool |
-//! | `unlock` | breaks a lock for a person |
-//! | `restore` | brings back a lost record for a person |
+//! | `unlock` | breaks a lock, at a user's request |
+//! | `restore` | brings back a record that somebody has deleted, damaged or replaced, at a user's request |
 //! | `sweep` | unlocks the stacks of one execution, or of any, that ended without doing so |
 //! | `notify` | tells topics that a run has ended |
 //!
@@ -112,6 +112,8 @@ enum Payload {
 
 /// See `statemachine/contracts.md` for payloads and responses.
 pub async fn handle(payload: Value, invocation: Invocation) -> Result<Value> {
+    // A large run deploys a limited number of stacks at a time (a wave), and keeps its lists of stacks in S3, because payloads
+    // are limited in size. For all other actions, `with_wave_queue` puts these lists into the payload.
     if payload["action"] == "wave" {
         return next_wave(payload, &invocation).await;
     }

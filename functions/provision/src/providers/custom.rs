@@ -88,7 +88,8 @@ impl<'s> CustomProvider<'s> {
             let is_handler_in_stack = service_token.is_none()
                 || record.resource_states().any(|(_, state)| state.arn() == service_token);
 
-            // The producers are found in the record's JSON. With no fields, there are none.
+            // `producers` finds the stacks that this one imports from in the JSON fields of the record. If the handler is in
+            // this stack, it gets no fields, and so finds none.
             let fields = (!is_handler_in_stack)
                 .then(|| record.content().as_object().cloned())
                 .flatten()

@@ -6,6 +6,10 @@
 //!
 //! The engine calls `send`, and then `follow` until the operation ends. An `Intent` describes the create, update or
 //! delete, and a *model* is a resource's properties as AWS returns them.
+//!
+//! `state.stack()` says in which CloudFormation stack a resource lives. An `unadopted::Address` is the original stack and the
+//! logical id of an unadopted resource. It and `Call` parse only the identifiers and request tokens of unadopted resources, which
+//! is how the methods tell the two cases apart.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -175,7 +179,8 @@ impl<'s> StackProvider<'s> {
         Ok(self.finish_response(call, response).await)
     }
 
-    /// Returns the attributes of an unadopted custom resource after its update, with secrets concealed for the record.
+    /// Returns the attributes of an unadopted custom resource after its update, with secrets concealed for the record. Only
+    /// CloudFormation knows them, so they are *probed*: its stack writes each `Fn::GetAtt` into a temporary secret.
     async fn probed_attributes(
         &self,
         call: Sent<'_>,
@@ -285,9 +290,11 @@ impl<'s> StackProvider<'s> {
         }
     }
 
-    /// Reverts manual changes through Cloud Control. CloudFormation does not revert them: for an unchanged template, it
-    /// answers that there is nothing to update. A template with a macro is always updated, so in that case the record
-    /// tells whether there are manual changes.
+    /// Reverts manual changes through Cloud Control, because CloudFormation ignores them. `progress` is CloudFormation's
+    /// response to the request.
+    ///
+    /// This applies if CloudFormation has found nothing to update. It never says that of a template with a macro, so such a
+    /// resource is reverted if the record marks one of its properties as changed by hand.
     async fn revert_manual_changes(
         &self,
         intent: &Intent,

@@ -30,6 +30,7 @@ pub(crate) async fn plan_round(
 ) -> Result<EarlyResponse> {
     let key = stack.key();
     let (config, prepared) = futures::try_join!(reader.config(run), reader.prepared(run))?;
+    // `start` is what `prepare` has allowed: the resources to create early, each with the values that it needs.
     let Some(start) = prepared.for_stack(&key).early else {
         return Err(Error::new(
             Code::InternalError,
@@ -50,14 +51,17 @@ pub(crate) async fn plan_round(
     let mut plan = None;
     if !ready.is_empty() {
         let prepared_stack = prepared.for_stack(&key);
+        // `dropped` are the exports whose names other stacks of the run may take. `pending` has the values that unfinished
+        // producers offer, which are not in their state records yet.
         let dropped = prepared.dropped();
         let pending = start.pending_stacks(&producers);
         let mut deployment =
             Box::pin(plan_alone(reader, run, &stack, &config, &prepared_stack, &pending, &dropped)).await?;
 
+        // The new plan must not go beyond what `prepare` has checked.
         prepared_stack.enforce(&mut deployment)?;
         let entry = StoredEntry::for_turn(&config, &deployment.stack, deployment.planned.plan())?;
-        // Reduce the plan to the resources that may be created early.
+        // The history entry above is made from the whole plan. Now reduce the plan to the resources that may be created early.
         start.narrow(&mut deployment);
         let planned = deployment.planned.before_turn(prepared_stack);
 

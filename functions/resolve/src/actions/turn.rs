@@ -63,11 +63,14 @@ pub(crate) async fn deploy(
     }
 
     let Deployment { stack: unplanned, mut planned } = deployment;
+    // CloudFormation allows one owner for an export name, so the proxy stack has to know which exports come from other stacks.
     planned.note_arriving_exports(&dropped);
     dropped.extend(planned.dropped());
+    // Add to the plan what the checks of the run have decided about this stack.
     planned = planned.at_turn(prepared_stack, settings::now());
 
     // In the handshake, the stack writes its new imports and withdrawals into its record, and then checks other records for conflicts.
+    // An idle stack skips it: its imports are already recorded, no export changes, and no step can use an imported value.
     let mut stack = stack.clone();
     if !unplanned.is_idle(&planned) {
         let intent = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
@@ -77,6 +80,7 @@ pub(crate) async fn deploy(
         planned = planned.after_handshake(handshake);
     }
 
+    // In a run with several stacks, a replaced resource has to stay until the other stacks are deployed.
     if config.stacks().len() > 1 {
         planned = planned.among_other_stacks();
     }

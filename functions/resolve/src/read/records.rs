@@ -4,6 +4,9 @@
 //! The journal is the write-ahead log of a run's AWS calls. If a run has died, the journal may have changes that the
 //! records lack, so they are applied to the records in memory. A *hint* is the position at which the previous step saw
 //! the journal end.
+//!
+//! A record is *lost* if somebody has deleted it, damaged it, or replaced it with an old or foreign copy. The *traces* of a stack
+//! are the history entries and templates that its runs have left in the state bucket, which show that it should have a record.
 
 use cdkd_aws::store::journal::{read_journal, read_journal_with_hint};
 use cdkd_aws::store::records::RecordTree;
@@ -20,7 +23,8 @@ use cdkd_core::{Code, Result};
 
 use super::Reader;
 
-/// The hint that `check` passes when its own listing has shown that a stack has no journal.
+/// The hint that the action `check` passes when its own listing has shown that a stack has no journal. That action reads with
+/// `dry_run` set, because it holds no lock.
 pub(crate) const NO_JOURNAL: u64 = 0;
 
 impl Reader {
@@ -38,8 +42,8 @@ impl Reader {
         // A dry run skips the step `begin`, and so has no document of it.
         let read_begun =
             async { if run.dry_run { Ok(None) } else { documents.read_of::<Begun>(stack).await.map(Some) } };
-        // Only a dry run has to compare the records with the history here, to detect a lost record. Otherwise `begin`
-        // has done that, and `check` does it at its end.
+        // The traces cost a listing, so only a dry run reads them here. In a real run, the step `begin` has compared them with
+        // the records, and the action `check` does so at its end.
         let lost_records = self.invocation.state.lost_records();
         let lists_history = run.dry_run && stack.journal != Some(NO_JOURNAL);
         let read_traces =
@@ -52,12 +56,14 @@ impl Reader {
             read_traces,
         )?;
 
-        // The stack had a record when the run locked it, so a missing one may be lost.
+        // The stack had a record when the run locked it, so a missing one may be lost. `refuse` examines the S3 versions of the
+        // records, and fails only if one is really lost. `check` does the same, but only if the records or traces look suspicious.
         if begun.as_ref().is_some_and(|begun| begun.revision.is_some()) && stored.root().is_none() {
             lost_records.refuse(&key).await?;
         }
         lost_records.check(&key, &stored, traces.as_ref()).await?;
 
+        // `source` says where the revision of these records is. `fetched` is the revision that they probably name, read in advance.
         let source = revisions.source(stored.all());
         let revision = revisions.read_if_any(&source, fetched).await?;
         let has_stored_root = stored.all().any(|(path, _)| path.is_root());
@@ -92,7 +98,8 @@ impl Reader {
         Ok(with_changes(key, &stored, journal.changes))
     }
 
-    /// Reads the records as they are stored, and the journal.
+    /// Reads the records as they are stored, and the journal. The changes are not applied. `tree` gets them only to find the
+    /// records of further nested stacks.
     async fn stored_records(
         &self,
         run: &Run,
@@ -111,7 +118,8 @@ impl Reader {
         }
 
         // If the journal still ends at the hint, nobody has worked on the stack since, so the two reads can run
-        // concurrently. A dry run holds no lock, so no order would be safer.
+        // concurrently. So they do in a dry run: it holds no lock, and reading one after the other would not make it consistent.
+        // The records are read again if the journal has changes, or if a real run finds that it has moved past the hint.
         let (journal, stored) =
             futures::join!(read_journal_with_hint(&self.invocation, key, hint), records.tree(key, &[]));
         let journal = journal?;
@@ -123,7 +131,7 @@ impl Reader {
         Ok((records.tree(key, &journal.changes).await?, journal))
     }
 
-    /// Reads the records, and applies these changes of a journal to them.
+    /// Reads the records, and applies `changes` to them. Unlike `records`, this does not read the journal.
     pub(super) async fn records_with(&self, key: &RecordKey, changes: Vec<Change>) -> Result<FoundRecords> {
         let stored = self.invocation.state.records().tree(key, &changes).await?;
         Ok(with_changes(key, &stored, changes))

@@ -29,6 +29,7 @@ impl Reader {
     /// Whether Cloud Control confirms that a resource no longer exists.
     async fn is_gone(&self, key: &RecordKey, state: &ResourceState) -> bool {
         let earlier = Earlier::Retained(state);
+        // A resource counts as existing if only its id is known, or if one read cannot tell.
         if !earlier.has_properties() || !earlier.can_be_read() {
             return false;
         }
@@ -49,6 +50,8 @@ impl Reader {
         let key = stack.key();
 
         let search = RetainedSearch::new(stack, plan);
+        // `unused` are the data stores that a failed deploy has created and retained, and that this plan would put to use. They
+        // are still in the record, so they need no history.
         self.check_still_own(key, &search.unused).await?;
         if !search.needs_history() {
             return Ok(found);

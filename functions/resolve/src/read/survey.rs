@@ -73,6 +73,7 @@ impl Reader {
         plan: &RunPlan<'_>,
         timing: Timing,
     ) -> Result<Survey<'v>> {
+        // A resource that the plan creates may really be moving from a stack whose state record is lost.
         Box::pin(self.refuse_lost_sources(plan)).await?;
 
         let required = plan.required_reads(timing);
@@ -92,7 +93,7 @@ impl Reader {
         if required.locks {
             survey.locks = view.locks().await?;
         }
-        // The locks have to be read before the records.
+        // The locks have to be read before the records. An extract is what a record says about imports and exports.
         if required.all_records {
             survey.regions = view.all_extracts().await?;
         } else {
@@ -102,6 +103,7 @@ impl Reader {
         }
 
         if required.locks {
+            // A stack whose record somebody has deleted is still deployed, so the imports of its last record count too.
             for region in plan.stacks.iter().map(|stack| &stack.key().region).collect::<BTreeSet<_>>() {
                 survey.regions.push(view.missing_extracts(region).await?);
             }

@@ -3,6 +3,8 @@
 //! resource equals an added one (a *newcomer*).
 //!
 //! The core's `Mover` decides. This file evaluates the templates and plans for it, which needs reads from AWS.
+//!
+//! `PlannedStacks` collects the outputs and exports that each stack will have (its *listing*), so that later stacks can import them.
 
 use cdkd_aws::references::View;
 use cdkd_core::references::export_state::DroppedExports;
@@ -49,7 +51,7 @@ pub(super) async fn search(
     mover.move_listed()?;
     move_equal(reader, view, stacks, &mut mover).await?;
 
-    // `unmade` are the moves in the input that were not made.
+    // `unmade` are the listed moves that were not made. One that looks like a mistake is an error.
     let unmade = mover.account_for_entries(account)?;
 
     // If automatic moves are off, find the moves that they would make, to suggest them to the user.

@@ -3,7 +3,8 @@
 //! one, so the whole pass repeats until the plans agree.
 //!
 //! An `UnplannedStack` has everything from which a stack's plan is made. `PlanFeedback` is what one pass has
-//! learned for the next. A *leftover* is an old resource that still has to be deleted.
+//! learned for the next, for example that one stack writes an SSM parameter which a later stack has looked up with its old value.
+//! A *leftover* is an old resource that an earlier run failed to delete.
 
 use std::collections::BTreeMap;
 
@@ -107,8 +108,10 @@ async fn plan_stacks<'c>(
     let paths = if needs_paths { construct_paths(reader, run, &stacks).await? } else { Vec::new() };
     let allowed = qualified_names(&task.guards.data.allowed, &stacks, &paths);
     let moves = Box::pin(moves::search(reader, run, view, task, &allowed, &mut stacks)).await?;
+    // A new stack inherits the expiry date of the stacks from which its resources move.
     expiring_stacks::inherit(&mut stacks, &moves.decided);
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
+    // The input may allow the delete of a leftover. One that stays keeps the resources of other stacks whose values it has imported.
     mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
     mark_held_by_leftovers(&mut stacks);
     let paths = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
@@ -131,6 +134,7 @@ async fn plan_stacks<'c>(
         planner.add(stack, outcome);
     }
 
+    // A former producer is a stack whose values the run stops using.
     for key in planner.keys_of_former_producers() {
         if let Some(record) = reader.former_producer(&key).await? {
             planner.former_producers.insert(key, record);
@@ -172,6 +176,7 @@ pub(crate) async fn unchanged(
     plan: &RunPlan<'_>,
     stacks: &[StackRef],
 ) -> UnchangedStacks {
+    // An idle commit is the summary and the report of a stack that would change no resource, record or revision.
     let mut idle_commits = BTreeMap::new();
     if may_have_unchanged(plan) {
         for Deployment { stack, planned } in plan.deployments() {

@@ -4,7 +4,11 @@
 //!
 //! Only the locks decide which stacks are unlocked: a lock has to name the execution. The run's documents in the runs
 //! bucket are used only for reporting. They cannot be relied on here, because a changed document may be why the run
-//! failed, and digests may be missing.
+//! failed, and digests may be missing. So `ignore_if_changed` turns a changed document into `None`, and the `read_own` methods
+//! read what this execution has written without a digest.
+//!
+//! `Keep` says what a record keeps of the run. `Journal` is only the journal's changes. `JournalWithoutClaims` also gives up the
+//! export names that the run has claimed. `Attempt` does both, and records the state in which the failed deploy left the stack.
 
 use std::rc::Rc;
 
@@ -101,6 +105,7 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
     let summaries =
         abort_all(invocation, run, config.as_deref(), &stacks, &error, Cause::from(&error)).await?;
     let keys: Vec<RecordKey> = stacks.iter().map(StackRef::key).collect();
+    // Delete the responses of custom resource handlers that nobody waits for any more.
     tidy(invocation, run, &keys).await?;
 
     Ok(AbortResponse::new(&error, &summaries))
@@ -134,6 +139,7 @@ pub(crate) async fn end_stack(
 
     let plan = ignore_if_changed(documents.read_of::<PlanDocument>(&stack).await)?;
     let report = steps_to_report(documents, &key).await?;
+    // The plan's warning about a pending delete is dropped if that resource is in use again.
     let mut warnings =
         without_revived_leftovers(plan.map(|plan| plan.warnings).unwrap_or_default(), &report.steps);
     warnings.extend(report.steps.iter().filter_map(|step| step.warning.clone()));
@@ -233,7 +239,7 @@ pub(crate) async fn close_unfinished(
     let key = stack.key();
     let Some(nonce) = held_by(invocation, run, &key).await? else {
         // The run does not hold the lock, so there is no nonce. An earlier try may have removed the lock, but died
-        // before it removed its old versions.
+        // before it removed the old S3 versions of the lock.
         return unlock_stack(invocation, &key, &run.execution, "").await;
     };
 
@@ -276,6 +282,7 @@ async fn save_actual_state(session: &Session, stack: &StackRef, keep: Keep) -> R
         _ => None,
     };
 
+    // This is the core's function, which changes the records only in memory. If it restores exports, the index needs them again.
     let closed = abort::close_unfinished(&mut records, state, begun.as_ref(), &session.found.open);
     if closed.exports_again {
         records.index().await;

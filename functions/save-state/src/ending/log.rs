@@ -105,7 +105,8 @@ struct FoundInLog {
     way_back: Option<WayBack>,
 }
 
-/// Looks in the log for the earlier attempts that lead up to this run, and for the way back from them.
+/// Looks in the log for the earlier attempts, and for the way back from them. These are the incomplete runs directly before this
+/// one that share a stack with it.
 async fn read_attempts(invocation: &Invocation, run: &Run) -> Result<FoundInLog> {
     let state = &invocation.state;
     let log = state.log().await?;
