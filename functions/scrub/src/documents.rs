@@ -3,7 +3,10 @@
 //!
 //! A stack may also contain secrets of its *producers*, the stacks from which it imports, so their documents are read
 //! too, even from another batch. A *unit* is all objects of one stack or run, and an object is *known* if an earlier
-//! scrub found it clean.
+//! scrub found it clean. A large unit is divided into its *recent* objects and a *backlog* of old ones, which `unit` reads in slices.
+//!
+//! `Documents::new_objects` reads a unit for its own examination, and `Documents::add_passed_on` adds the secrets of its producers.
+//! Both use one cache, because a producer may also be a unit of the batch.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +59,7 @@ impl Mentions {
         match Kind::classify(&object.key, prefix) {
             Some(Kind::Record(key)) => {
                 self.add_record(&parsed(object, record::parse(body))?, region);
+                // A stack does not count as its own producer.
                 self.producers.remove(&root_stack_of(&key));
             }
             Some(Kind::OldRecord(_)) => self.add_record(&parsed(object, record::parse(body))?, region),
@@ -192,6 +196,7 @@ impl<'d> Documents<'d> {
         let settings = &self.invocation.settings;
 
         let read = async |object: &StoredObject| {
+            // Only the objects of the state bucket have versions.
             let found = match &object.version {
                 Some(version) => store.get_listed(&settings.state_bucket, &object.key, version).await?,
                 None => store.get(&settings.runs_bucket, &object.key).await?,

@@ -28,6 +28,7 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         let uncorrected = correct_indexes(invocation, &plan, &examined, &mut warnings).await;
         remember_clean_stacks(invocation, &plan, &examined, &uncorrected).await?;
     }
+    // Remove the fields that only the scrub itself needs from the report.
     examined.iter_mut().for_each(Examined::drop_notes);
     let report = Report { dry_run: plan.dry_run, examined, unchanged: plan.unchanged, warnings };
     let secrets = report.found();
@@ -80,6 +81,7 @@ async fn correct_indexes(
     warnings: &mut Vec<String>,
 ) -> BTreeSet<Region> {
     let mut uncorrected = BTreeSet::new();
+    // With `Left`, a secret was found and had to stay. `plan.indexes` are the regions that `list` has already chosen for this.
     let cleaned =
         examined.iter().filter(|examined| matches!(examined.outcome, Outcome::Cleaned | Outcome::Left));
     let regions = cleaned.filter_map(|examined| match &examined.owner {
@@ -120,8 +122,9 @@ async fn remember_clean_stacks(
         }
     }
 
-    // The documents of runs count as searched only after a complete scrub that left nothing open. The installation's
-    // own region stores that time.
+    // `runs_until` is the time before which all documents of runs were searched. It is stored for the installation's own region,
+    // and advances only after a scrub of all stacks in which every result is final. A result is not final if a document was
+    // skipped because a run is using it (`postponed`), or a value stayed only because the app deploys it (`depends_on_app`).
     let is_settled = |result: &Examined| {
         result.outcome != Outcome::NotExamined && !result.postponed && !result.depends_on_app
     };

@@ -65,6 +65,7 @@ impl Knowledge {
                 }
             }
 
+            // The evaluation has noted the lookups that it could not answer. A `Token` among them is a dynamic reference to `ssm`.
             let asked = lookups.take_asked();
             for lookup in &asked {
                 if let Lookup::Token(token) = lookup {
@@ -86,7 +87,8 @@ impl Knowledge {
         Ok(Self { secrets, evidence: Evidence::new(account, region), wanted })
     }
 
-    /// Whether there is no secret to search for.
+    /// Whether there is no secret to search for. The redactor has the values that were read, and `lost` has the secrets whose
+    /// values cannot be read any more.
     pub fn is_empty(&self) -> bool {
         self.secrets.redactor.is_empty() && self.secrets.lost.is_empty()
     }
@@ -155,7 +157,8 @@ fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, (Record
         let Kind::Record(key) = kind else { continue };
         let kept_template = current().find(|(object, ..)| object.key == key.kept_template(prefix));
 
-        // A template that is stored beside the record takes precedence over the one in the revision.
+        // Versions of cdkd without revisions stored the deployed template as `template.json`. This *kept template* takes
+        // precedence over the one in the revision.
         let of_revision =
             || revision.templates.get(&StackPath::below(&root_stack_of(&key), &key).unwrap_or_default());
         let template = kept_template.map(|(_, _, template)| template.to_vec());

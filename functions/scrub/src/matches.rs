@@ -35,7 +35,7 @@ pub(crate) async fn find_matches(
     }
 
     // Usually there is no match, or only a chance match in a document that cdkd itself wrote. Then no evidence has to
-    // be read.
+    // be read. But if another tool has written a record (a *foreign* one), a seeming chance match may be a leak.
     let matches = search(bodies, prefix, region, knowledge)?;
     let may_have_leaked =
         matches.findings.has_matches_by_chance() && knowledge.evidence.has_foreign_records();
@@ -68,7 +68,8 @@ fn search(bodies: &[Body], prefix: &str, region: &Region, knowledge: &mut Knowle
     Ok(matches)
 }
 
-/// Reads the records, the revisions and the kept templates of a stack and its nested stacks.
+/// Reads the records and the revisions of a stack and its nested stacks, and the templates that versions of cdkd without
+/// revisions have kept.
 async fn current_documents(invocation: &Invocation, root: &RecordKey) -> Result<Vec<(String, Vec<u8>)>> {
     let store = &invocation.aws.store;
     let settings = &invocation.settings;

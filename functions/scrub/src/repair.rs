@@ -65,6 +65,7 @@ pub(crate) async fn repair_exposed_credentials(
 }
 
 /// Describes which secrets can have reached a custom resource. Its handler may echo any credential of its stack.
+/// `shown` are the values that the app has in its outputs, and `visible` is what the record has in plain text anyway.
 fn flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
     let mut flow =
         SecretFlow { reads_secrets: true, shown: declared_outputs(key, record), ..SecretFlow::default() };
@@ -84,6 +85,7 @@ async fn exposing_resources(
         .resource_states()
         .filter(|(_, state)| is_custom(state.type_name()) && !state.attributes().is_empty())
     {
+        // The redactor can only mask the secrets that the reader has read. A `minted` secret is one that AWS has generated.
         for secret in secrets_of(record).iter().filter(|secret| secret.minted.is_none()) {
             reader.try_read([secret]).await?;
         }

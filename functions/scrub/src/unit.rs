@@ -94,7 +94,8 @@ impl<'s> UnitSearch<'s> {
         }
         self.add_producers().await?;
 
-        // A value that was no secret when the known objects were examined may be one now.
+        // The known objects are searched again if a secret has a new value, or if a secret is mentioned for which the earlier scrub
+        // did not look. `unit.secrets` are those for which it did.
         let searches_known = self.unit.rotated || !self.mentions.are_among(&self.unit.secrets, &self.region);
         if searches_known {
             let known: Vec<&StoredObject> =
@@ -115,7 +116,8 @@ impl<'s> UnitSearch<'s> {
         let examined = &mut self.progress.examined;
         examined.warnings.extend(findings.warning(&self.unit.owner));
 
-        // Remember a clean stack, so that the next scrub can skip its known objects.
+        // Remember a clean stack, so that the next scrub can skip its known objects. That is not safe if a value stayed only because
+        // the app deploys it (`depends_on_app`), or if the secrets changed during the search (`has_other_secrets`).
         let is_stack = matches!(self.unit.owner, Owner::Stack(_));
         let stays_clean = !examined.depends_on_app && !self.progress.has_other_secrets;
         if is_stack && examined.outcome == Outcome::Clean && stays_clean {
@@ -225,7 +227,8 @@ impl<'s> UnitSearch<'s> {
         examined.add(&findings, run.dry_run);
         examined.warnings.extend(uploads::warnings(invocation, &with_secrets).await?);
 
-        // An earlier try may have removed secrets, and then died.
+        // An earlier try may have removed secrets, and then died. So each try saves its findings as `BeforeRemoval` first, and the
+        // next one adds them to its own.
         let documents = invocation.runs.documents(run);
         if self.examiner.has_removed_before(&self.part)
             && let Some(earlier) = documents.read_own_part::<BeforeRemoval>(&self.part).await?

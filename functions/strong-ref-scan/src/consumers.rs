@@ -74,6 +74,7 @@ async fn check_importers(
     proxied.retain(|name| exports.is_none_or(|asked| asked.contains(name)));
     let in_cloudformation = invocation.cloudformation.importers(producer, proxied).await?;
 
+    // The list of withdrawn exports is empty, because this is only a query and no deploy removes any.
     let intent = if exports.is_some() { Intent::Withdraw(&[]) } else { Intent::Destroy };
     let mut errors = Vec::new();
     errors.extend(refuse(producer, in_cdkd, intent).err());

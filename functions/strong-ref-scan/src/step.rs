@@ -40,7 +40,8 @@ pub(crate) async fn handle(payload: Value, invocation: &Invocation) -> Result<Va
     }
 }
 
-/// Runs the three checks: for imports, for outputs that other stacks read, and for later stacks of the run.
+/// Runs the three checks: for imports (`check_holders`), for `Fn::GetStackOutput` (`check_readers`), and for dependent stacks of the
+/// run (`check_users`). The last two apply only if the plan makes the deletes wait for such stacks (`awaits_dependents`).
 async fn check(invocation: &Invocation, run: &Run, stack: &StackRef) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
@@ -76,7 +77,8 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
     downstream.check(&view.outputs(downstream.sources()).await?)
 }
 
-/// Refuses the clean-up while a later stack of the run still names an old resource.
+/// Refuses the clean-up while a dependent stack of the run still refers to a resource that it would delete. For each such stack,
+/// `prepare` has listed the resources that have to be updated first (the *users*).
 async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
     let prepared = invocation.runs.documents(run).read_if_written::<Prepared>().await?;
     let all_users = prepared.map(|prepared| prepared.for_stack(&plan.key).users).unwrap_or_default();
@@ -114,7 +116,8 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
     documents.recall_locks().await;
     let mut found = View::new(invocation).dependents(key, &deleted).await?;
     if run.operation == RunOperation::Destroy && !found.dependents.is_empty() {
-        // The consumers among the destroyed stacks are gone by now, unless they hold each other's resources in a cycle.
+        // Consumers that this run destroys too are removed from `found`. They are left only if they hold each other's resources in
+        // a cycle, which must not block the destroy.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
         found.take(|dependent| destroyed.contains(&root_stack_of(&dependent.consumer.key)));
     }

@@ -7,7 +7,7 @@
 //! Methods that most functions call return a boxed future, because an `async fn` is compiled again in each crate that awaits it.
 //!
 //! A handler gets an `Invocation`, through which it reaches the state, the indexes, the documents of runs, assets and CloudFormation.
-//! `edge` connects it to Lambda, and `store::protocol::drive` makes the requests that the core's state machines ask for.
+//! `edge` connects it to Lambda, and `store::protocol::drive` makes the requests that the core's protocols, such as locking, ask for.
 
 pub mod assets;
 pub mod clients;
@@ -42,6 +42,7 @@ pub struct Aws {
     pub executions: clients::executions::Executions,
     /// The credentials of the roles that this process has assumed to read records.
     roles: RefCell<BTreeMap<RoleArn, references::through_role::Assumed>>,
+    /// Caches the last long run document of each type that this process has read.
     long_documents: store::run::LongDocuments,
     /// The `ETag`s of the locks that belong to cdkd's own executions, as of the last scan for consumers. The next scan need not read them.
     known_locks: RefCell<BTreeSet<String>>,

@@ -67,7 +67,7 @@ pub(crate) struct BeginResponse {
     levels: Option<Vec<Vec<StackOfLevel>>>,
     /// Whether an earlier run left calls open in any of the stacks.
     recover: bool,
-    /// Whether the stacks have to be planned together before the first one changes, even if there is only one.
+    /// Whether the run needs the step `prepare`, which plans all stacks before the first one changes, even if it has only one stack.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     reviews: bool,
     /// If this is not 0, no stack is locked, because the run has to wait for others. `begin` is invoked again after so many
@@ -146,7 +146,8 @@ async fn begin_deploy(
         }
     };
 
-    // The clean-up of a stack comes after that of the stacks which use it.
+    // The clean-up of a stack comes after that of the stacks which use it. `and` adds two more kinds of dependencies to the
+    // imports: those of removed stacks that may move resources to another stack (`emptied_stacks`), and indirect ones.
     let order = imports_among_stacks(invocation, &locked).await.and(task.emptied_stacks(config.order()));
     let order = order.and(shortcuts(&View::new(invocation), &task.leaving_stacks()).await);
 
@@ -156,7 +157,7 @@ async fn begin_deploy(
     };
     let reviews = task.needs_preparing() || locked.iter().any(concerns_others);
 
-    // Publishing may have written documents about some of the stacks.
+    // `publish-assets` may have written documents about some of the stacks. The response has to pass their digests on.
     let mut earlier_documents: BTreeMap<RecordKey, _> =
         stacks.into_iter().map(|stack| (stack.key(), stack.documents)).collect();
 
@@ -304,7 +305,7 @@ async fn begin_all(
     }
 
     if let Some(error) = first_error {
-        // The changes in these journals are on record by now.
+        // `load` has written the changes in these journals to the records. A journal stays if its stack still needs recovery.
         let on_record: Vec<&LockedStack> = locked.iter().filter(|loaded| !loaded.recover).collect();
         let _cleared = each(&on_record, |loaded| remove_journal(invocation, loaded.stack.key())).await;
         give_back(invocation, run, &held).await;
@@ -346,12 +347,13 @@ async fn load(
     };
     let (locked, journal) =
         Session::take_over(invocation, run, key, taken, &new_id, async |session, mut records| {
+            // `session.found` is the journal as this invocation found it, and `open` are its open calls.
             let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
 
             // A deploy extends the expiry of a stack at once. A rollback needs the earlier one.
             let new_expiry = config.and_then(|config| config.extended_expiry(&records.record));
             let earlier_expiry = match new_expiry {
-                // An earlier try of this step has extended it.
+                // An earlier try of this step has extended it, so only the `Begun` of that try has the earlier expiry.
                 Some(_) if new_expiry == records.record.expiry() => invocation
                     .runs
                     .documents(run)

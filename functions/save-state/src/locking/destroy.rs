@@ -190,7 +190,7 @@ async fn find_stack(
 
     let of_name = catalog.records.iter().filter(|(key, _)| key.stack == *name);
     let mut regions: Vec<Region> = of_name.map(|(key, _)| key.region.clone()).collect();
-    // The list lacks stacks whose first deploy died before it saved a record. What such a deploy created is
+    // The catalog lacks stacks whose first deploy died before it saved a record. What such a deploy created is
     // in its journal.
     let likely_region = asked_region.unwrap_or(&invocation.settings.region);
     if !regions.contains(likely_region)
@@ -213,7 +213,8 @@ async fn find_stack(
         regions.retain(|known| known == region);
     }
 
-    // If the stack's record is lost, say so instead of reporting that there is no such stack.
+    // If the record is lost (deleted or replaced outside cdkd), say so instead of reporting that there is no such stack.
+    // *Traces* are the revisions and history entries that its deploys have left.
     if regions.is_empty() {
         let lost_records = invocation.state.lost_records();
         for region in lost_records.regions_with_traces(name).await? {

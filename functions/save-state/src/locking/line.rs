@@ -4,6 +4,9 @@
 //!
 //! [`cdkd_core::run::queue::line`] decides whose turn it is. This module reads and writes the documents of the
 //! waiting runs, and takes the locks.
+//!
+//! A deploy calls `reserve_position` before it reads its assembly, `Line::join` once it knows its stacks, and `Line::take_turn`
+//! in each try of the action `begin`. With the locks, it calls `Line::leave`. A destroy starts at `Line::take_turn`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -119,8 +122,8 @@ impl Line {
         let mut liveness_by_run = BTreeMap::new();
         let mut refusal = None;
 
-        // `decide` makes no requests. Each round fetches the one fact that it asks for, until it has a
-        // result.
+        // `decide` makes no requests, so each round fetches the one fact that it asks for: whether an earlier run in the line is
+        // still alive (`Ask`), or whether the locks are free (`TakeLocks`). If they are not, `refusal` has the `StackLocked` error.
         loop {
             match decide(&this_run, &before, &liveness_by_run, refusal.as_ref(), settings::now()) {
                 Turn::Ask(_)

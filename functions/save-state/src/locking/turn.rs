@@ -38,7 +38,7 @@ pub(crate) struct SignalPayload {
 #[derive(Deserialize)]
 pub(crate) struct Turn {
     pub phase: Phase,
-    /// The ids of the stacks that wait for it, or will.
+    /// The ids of the stacks that wait for it, or will. These need not be followers in the sense of being redeployed.
     pub followers: Vec<String>,
 }
 

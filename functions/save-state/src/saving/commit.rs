@@ -72,15 +72,15 @@ pub(crate) async fn publish(invocation: &Invocation, run: &Run, stack: StackRef)
     Ok(PublishResponse { stack: stack.with_journal(journal) })
 }
 
-/// Like [`publish()`], for a caller that already has the stack's session.
+/// Like [`publish()`], for a caller that already has the stack's session, through which an invocation works on a locked stack.
 pub(crate) async fn publish_in(session: &Session, stack: &StackRef) -> Result<()> {
     let Session { invocation, run, .. } = session;
     let config = invocation.runs.documents(run).read::<RunConfig>().await?;
     let mut records = session.record().await?;
     let (PlannedStack { plan, .. }, evaluation) = evaluate(session, &config, stack, &records).await?;
 
-    // With nothing to publish, the outputs and the revision are left to the commit, whose write then shows whether a
-    // setting of the stack has changed.
+    // If the plan changes no resource and publishes nothing, `commit` writes the outputs and the revision. It reports the stack as
+    // changed only if its own write changes the record, so writing them here would hide a changed setting.
     if !plan.has_steps() && !plan.publishes {
         return records.save().await.map(drop);
     }
@@ -160,7 +160,8 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     };
 
     let save_and_unlock = Session::work_and_close(invocation, &run, &stack, async |session| {
-        // If the journal still ends where the step before left it, no earlier try of this commit has entered the stack.
+        // Both are the number of the next journal object: as the previous step reported it, and as this invocation found it.
+        // An earlier try of this commit would have added a fence, so its result is looked for only if they differ.
         if stack.journal != Some(session.found.next)
             && let Some(earlier) = documents.read_earlier_try::<Ended>(&stack).await?
         {
@@ -194,6 +195,7 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         }
     };
 
+    // The documents of the stack are prefetched during the commit, except for that of its assets.
     let is_needed = |document: &str| document != StackAssets::NAME;
     let committed = documents.while_reading_ahead(&stack, is_needed, Box::pin(save_and_unlock));
 
@@ -250,6 +252,7 @@ async fn commit_deploy(
 
     // `left_over` says whether resources still wait to be deleted.
     let left_over = commit::commit(&mut records, plan, &evaluation, cleaned);
+    // The handlers meant here are those of custom resources.
     let without_handlers = !begun.may_call_handlers(plan);
 
     // A stack that is pruned, or whose resources have all moved away, ends once nothing is left to delete.

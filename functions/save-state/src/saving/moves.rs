@@ -101,6 +101,7 @@ async fn carry_out(
     // run dies.
     let in_transit =
         &Error::collect(departures.await)?.into_iter().flat_map(|(states, _)| states).collect::<Vec<_>>();
+    // Only moves from another stack need an arrival. `changes::departures` has already completed those within one stack.
     let is_target = |key: &RecordKey| moves.iter().any(|moved| moved.enters(key) && !moved.leaves(key));
     let targets: Vec<&StackRef> = involved.iter().copied().filter(|stack| is_target(&stack.key())).collect();
     let arrivals = each(&targets, |stack| {
@@ -113,6 +114,7 @@ async fn carry_out(
                 change.apply(&mut records.record);
             }
 
+            // A new stack inherits the expiry date of the stacks whose resources move into it.
             if let Some(expires_at) = prepared.for_stack(&session.key).inherited_expiry {
                 let config = invocation.runs.documents(run).read::<RunConfig>().await?;
                 note_first_deploy(&mut records, &session.stack_id);

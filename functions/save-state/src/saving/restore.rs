@@ -2,7 +2,7 @@
 //! has deleted or replaced outside cdkd. Runs refuse such a stack until a person invokes this.
 //!
 //! By default it brings back the version that cdkd wrote last. With `accept`, it declares the present records to be
-//! correct instead. Either way it looks for resources that another stack has by now.
+//! correct instead. Either way it checks whether the record of another stack has one of the same physical resources by now.
 
 use cdkd_aws::store::stack::{take_lock, unlock_stack};
 use cdkd_aws::{Invocation, settings};
@@ -54,7 +54,7 @@ pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result
     Ok(Restored { key, records: written? })
 }
 
-/// Finds the region of a stack, which may have no record.
+/// Finds the region of a stack. If its record is gone, the revisions and history entries of its deploys (*traces*) show the region.
 async fn find_stack(invocation: &Invocation, name: &StackName, asked: Option<Region>) -> Result<RecordKey> {
     let (mut regions, catalog) = futures::try_join!(
         invocation.state.lost_records().regions_with_traces(name),

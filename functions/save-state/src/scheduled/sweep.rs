@@ -151,7 +151,7 @@ async fn sweep_dead(invocation: &Invocation, execution: &str, keys: &[RecordKey]
 /// written one itself. Returns the number of unlocked stacks.
 async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[RecordKey]) -> Result<usize> {
     // The run's document names all of its stacks, also those without a lock. They belong in the result, and
-    // the responses of their handlers have to be deleted.
+    // `tidy` has to delete the responses that their custom resources have left in S3.
     let config = config(invocation, run).await?;
     if config.is_none() && held.is_empty() {
         return Ok(0);
@@ -172,7 +172,8 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
         let stacks: Vec<StackRef> = stacks.iter().map(StackRef::from).collect();
         abort_all(invocation, run, config.as_deref(), &stacks, &error, cause).await?;
     } else {
-        // A run that only examines stacks, such as a drift check, leaves no changes to complete.
+        // No result has to be written. `close_unfinished` saves the changes in the journal, and unlocks the stack. It also gives up
+        // the export names that the run has claimed, unless the run only examines stacks, as a drift check does.
         let keep = if only_examines { Keep::Journal } else { Keep::JournalWithoutClaims };
         let held: Vec<StackRef> = held.iter().map(StackRef::from).collect();
         all_of(each(&held, |stack| close_unfinished(invocation, run, stack, keep)).await)?;

@@ -64,12 +64,14 @@ struct WavePayload {
     /// Whether alarms have to be watched before the first clean-up.
     #[serde(default)]
     watch: bool,
-    /// Whether all deletes wait for the next run.
+    /// Whether all deletes wait for the next run. No stack of the wave then gets `cleaned`, which allows it to delete.
     #[serde(default, rename = "holdsBack")]
     holds_back: bool,
 }
 
-/// Returns `{run, phase, items}` with the stacks of the next wave, or with `watch` if the alarms come first.
+/// The action `wave`. Returns `{run, phase, items}`, where `items` are the stacks of the next wave, and `phase` is the pass over the
+/// stacks to which it belongs, such as the deploy or the clean-up. If the alarms have to be watched before the next pass, `items` is
+/// empty and `watch` is true.
 pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value> {
     let WavePayload { run, phase, results, watch, holds_back } = parse_payload(payload, "save-state")?;
     let mut queue: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;

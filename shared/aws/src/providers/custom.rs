@@ -157,7 +157,8 @@ impl<'i> Handlers<'i> {
     /// Sends a call to the handler of a custom resource, unless the handler has answered it already. The call's
     /// intent must be in the journal before. `stack_id` is the id of the stack that has the resource.
     ///
-    /// If the handler cannot be invoked, this is returned as a response and not as an error.
+    /// If the handler cannot be invoked, that is the inner error, which concerns only this call. The outer error is a failure of
+    /// cdkd's own work, such as reading from S3.
     pub async fn ask(
         &self,
         secrets: &SecretReader,
@@ -290,6 +291,7 @@ impl<'i> Handlers<'i> {
 
         let mut data = Value::Object(response.data);
         if response.no_echo && data.as_object().is_some_and(|data| !data.is_empty()) {
+            // The model has no other place for `NoEcho`, so it becomes the field `cdkd:noEcho` of the data.
             data[NO_ECHO] = json!(true);
         }
         Ok(progress(Status::Success, response.physical_id, Some(data)))

@@ -62,7 +62,7 @@ impl ServiceApis {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Progress>> {
-        // The snapshot of a volume cannot be found without its id.
+        // Only a volume has an `end` request. Its delete is followed through its snapshot, whose id is not known here.
         let request =
             if end(type_name, identifier).is_none() { poll_request(type_name, identifier, "") } else { None };
         let Some(request) = request else { return Ok(None) };

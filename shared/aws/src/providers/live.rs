@@ -57,6 +57,7 @@ impl LiveResources<'_> {
         resource: &Resource,
         schedule: Option<&Schedule>,
     ) -> Result<Option<Value>> {
+        // All reads of a region share one rate, so the region takes the place of the service in `rates`.
         let region = self.region.as_str();
         let mut tries = 0;
         loop {

@@ -3,6 +3,9 @@
 //! cdkd creates a change set for an empty stack, reads the processed template, and deletes the stack without executing the change set.
 //! Values that are not known yet are sent as placeholders. The results are cached in the runs bucket, where runs keep their documents.
 //!
+//! A result is only valid if the macros copy the placeholders and compute nothing from them. `expand` tests that with a second set
+//! of placeholders, and `confirm` tests it again during the deploy, when the real values are known.
+//!
 //! Source: AWS CloudFormation API Reference, `CreateChangeSet` and `GetTemplate`.
 
 use std::time::Duration;
@@ -93,7 +96,7 @@ pub async fn confirm(
 /// The form in which the result of macros is needed.
 #[derive(Clone, Copy)]
 enum Form {
-    /// The placeholders are references again.
+    /// The placeholders are replaced by the references for which they stood.
     Deployable,
     /// The template is as CloudFormation has returned it, except that the name and id of the empty stack are normalized.
     Processed,

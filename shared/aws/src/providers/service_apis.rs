@@ -86,7 +86,7 @@ impl ServiceApis {
         }
     }
 
-    /// Refuses to change a resource with more permissions than its stack has.
+    /// Refuses a change if cdkd cannot assume the stack's role. With another role, it might do more than the stack is allowed to.
     pub fn check_may_change(&self, type_name: &ResourceType) -> ProviderResult<()> {
         let Some(role) = &self.unassumable_role else { return Ok(()) };
         let message = format!(
@@ -154,6 +154,7 @@ impl ServiceApis {
             }
 
             let mut response = self.ask(request, task.region).await;
+            // Only reads need a result. A change that is refused after a lost response may have taken effect, so its outcome is unknown.
             if !http::needs_result(request.action) {
                 response = response.map_err(Failure::for_change);
             }
@@ -173,7 +174,7 @@ impl ServiceApis {
         call_service(task, next, ask, settings::now).await
     }
 
-    /// Does the same as [`http::validation::explain`], with this role.
+    /// Adds the findings of CloudFormation's template validation to `reason`. See [`http::validation::explain`].
     pub(crate) async fn explain(&self, operation: FailedOperation<'_>, reason: String) -> String {
         http::validation::explain(&clients::retrying(&self.config, operation.region), operation, reason).await
     }
@@ -401,6 +402,9 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, service: Service,
 
 /// Sends a request about a function, with the protocol REST-JSON. Only a few fields are passed on, because the response also has
 /// the environment variables, which may be secrets.
+///
+/// The result has the same fields for every action. Two are cdkd's own, and serve to diagnose a failed custom resource: `Secrets` has
+/// the ARNs of secrets and SSM parameters in the environment, and `OnEventFunction` is the handler behind CDK's provider framework.
 async fn send_to_lambda(
     config: &SdkConfig,
     region: &Region,

@@ -90,8 +90,8 @@ impl SingleResourceStacks<'_> {
     /// Refuses an update that requires a replacement, as Cloud Control does. CloudFormation would delete the old resource at once, and
     /// a rollback could not bring it back.
     ///
-    /// Only types from the registry are checked here, because the plan already knows the schemas that are built into cdkd. `state` is the
-    /// current state of the resource.
+    /// The plan has already checked the types whose schemas are built into cdkd (`schema::is_listed`). So this checks only the others,
+    /// with their schemas from the CloudFormation registry. `state` is the current state of the resource.
     pub async fn check_update(
         &self,
         intent: &Intent,
@@ -118,6 +118,7 @@ impl SingleResourceStacks<'_> {
         if schema.delete_then_create {
             return Ok(());
         }
+        // The update is refused either way. `check_identity` gives another error if a fixed name would also block the replacement.
         let (code, message) = match check_identity(&schema, state, desired, &because) {
             Ok(()) => {
                 ("NotUpdatable", format!("changing {} requires replacing the resource", because.join(", ")))
@@ -127,7 +128,8 @@ impl SingleResourceStacks<'_> {
         Err(refused(&Failure::new(400, code, message), &format!("update a resource of type {type_name}")))
     }
 
-    /// Returns the name of the stack in which a call creates or changes a resource.
+    /// Returns the name of the stack in which a call creates or changes a resource. That is the fixed name to which EC2 instances
+    /// refer, as with `cfn-signal` (`known_name`), or else the identifier of the call, which is a stack name, or else a new name.
     fn stack_name_for(&self, intent: &Intent, desired: &Value) -> String {
         let Intent { type_name, address: logical_id, client_token, .. } = intent;
         let existing_name = single_resource_stack::known_name(type_name, desired);
@@ -429,7 +431,7 @@ impl SingleResourceStacks<'_> {
         }
     }
 
-    /// Waits for the end of a change that Cloud Control makes to a resource in such a stack.
+    /// Waits for a request to Cloud Control that reverts the drift of a resource in a single-resource stack.
     pub async fn wait(&self, cloud: &CloudControl, mut progress: Progress) -> ProviderResult<Status> {
         while progress.status == Status::InProgress {
             if self.invocation.time_left(self.margin).is_zero() {

@@ -41,6 +41,7 @@ impl StackUpdate<'_> {
 
         let sent = match stage.next(status) {
             Action::End => return Ok(None),
+            // The `Note…` actions change nothing in AWS. They only advance the stage, which the caller stores in the journal.
             Action::NoteImport => return Ok(Some(Stage::Deleting)),
             Action::NoteSuccess => return Ok(Some(Stage::Changed)),
             Action::NoteFailure => {
@@ -112,6 +113,7 @@ impl StackUpdate<'_> {
             .map(drop)
     }
 
+    /// Begins to delete the stack. If an earlier delete has failed, the resource is retained, so that the stack can still be deleted.
     async fn delete(&self, status: &str) -> ProviderResult<()> {
         let retained = (status == "DELETE_FAILED").then_some(self.stack.resource.logical_id.as_str());
         self.with_context(self.stacks.driver(&self.stack.name).delete_retaining(retained).await, "delete")

@@ -120,6 +120,7 @@ impl UnadoptedResource<'_> {
         let logical_id = self.address.logical_id;
         let call_mark = mark(&intent.client_token);
         let mut resource_template = self.stacks.template(intent, desired);
+        // A *probe* copies an attribute that the app uses into a secret, from which cdkd reads it.
         self.address.add_probes(&mut resource_template, &intent.used_attributes);
 
         // If CloudFormation refuses an output because the type lacks that attribute, the update is repeated without
@@ -148,7 +149,8 @@ impl UnadoptedResource<'_> {
         }
     }
 
-    /// Removes the resource from the template, which may take several updates. Returns when the last update has begun.
+    /// Removes the resource from the template. CloudFormation applies the `DeletionPolicy` of the previous template, so a first update
+    /// may have to set `deletion_policy`, and a second one removes the resource. Returns when the last update has begun.
     async fn take_out(&self, deletion_policy: &str) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
         let mut last_sent = None;
@@ -224,7 +226,8 @@ impl UnadoptedResource<'_> {
             return Ok(call.progress(failure_in(status, self.failure_reason().await), None));
         }
 
-        // The template was read after the status, so it may be that of an update that is still under way.
+        // The template was read after the status, so it may be that of an update that is still under way. Therefore
+        // `delete_empty_stack` waits until the stack is idle, and checks again that it is empty.
         if stack.as_ref().is_some_and(HostStack::is_empty) {
             self.delete_empty_stack().await?;
         }

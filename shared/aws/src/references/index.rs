@@ -2,7 +2,8 @@
 //! the stack that exports it.
 //!
 //! A run updates the index after it has saved a state record, and imports use it to find their record. The index is
-//! only a cache, and can be rebuilt from the records at any time.
+//! only a cache, and can be rebuilt from the records at any time. That needs only their *extracts*, the parts about exports and
+//! imports, which `references.json` caches for each region.
 
 use std::rc::Rc;
 

@@ -54,7 +54,7 @@ use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 use crate::{Invocation, settings, system};
 
 /// Carries out the reads of other stacks that the [handshake](cdkd_core::protocol::handshake) asks for. The run has
-/// already written its intent into its own record by then, so these reads use a fresh [`View`].
+/// written its intent (what it will import, export and remove) into its own record by then, so these reads use a fresh [`View`].
 pub struct CatalogEffects<'a> {
     view: View<'a>,
     /// Makes scans run one after the other. They need the same records, and so each record is read only once.
@@ -133,7 +133,7 @@ pub struct View<'a> {
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
     /// Set if CloudFormation is asked for what no record has. Its answers are kept in the documents of this run.
     fallback: Option<&'a Run>,
-    /// The outputs that the deploy of another account, started by the same command, creates or changes.
+    /// If one command deploys to several accounts: the outputs that its deploy in another account creates or changes.
     pending: PendingOutputs,
     /// Whether the other account is not deployed yet, so that the pending outputs are still unknown.
     is_before_pending: bool,
@@ -169,12 +169,13 @@ impl<'a> View<'a> {
         Self { pending: task.pending_outputs.clone(), ..Self::before_task(invocation, run, &task.options) }
     }
 
-    /// Does the same as [`Self::for_run`] for a run that has no task yet.
+    /// Like [`Self::for_run`], for `read-assembly`, which has the options of the run but not yet its `DeployTask`.
     pub fn before_task(invocation: &'a Invocation, run: &'a Run, options: &Options) -> Self {
         Self { fallback: options.cfn_fallback.then_some(run), ..Self::new(invocation) }
     }
 
-    /// Creates the view for the plans of a whole run, which may be made before other accounts are deployed.
+    /// Like [`Self::for_run`], for planning the whole run in advance, as `prepare` and a dry run do. Other accounts may not be
+    /// deployed yet, so their pending outputs count as unknown.
     pub fn ahead_of_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
         Self { is_before_pending: true, ..Self::for_run(invocation, run, task) }
     }
@@ -575,7 +576,7 @@ impl<'a> View<'a> {
         self.catalog.get_or_try_init(|| self.invocation.catalog.list()).await
     }
 
-    /// Returns what the records of a region say about references.
+    /// Returns the extracts of a region's records.
     pub fn extracts_of<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
         Box::pin(async move {
             if let Some(known) = self.extracts.borrow().get(region) {
@@ -590,7 +591,7 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Returns what all records say about references, with one element for each region.
+    /// Returns the extracts of all records, with one element for each region. May update their cache in S3, `references.json`.
     pub async fn all_extracts(&self) -> Result<Vec<Rc<RegionReferences>>> {
         let all = self.catalog().await?.regions().into_iter().map(|region| async move {
             let is_first_use = !self.extracts.borrow().contains_key(region);
@@ -635,7 +636,7 @@ impl<'a> View<'a> {
         let locks = self
             .locks
             .get_or_init(|| async {
-                // A lock with the `ETag` of one that was found to be cdkd's own is not read again.
+                // Locks of cdkd's own executions do not matter here. Their `ETag`s are remembered, so that they are not read again.
                 let known = &self.invocation.aws.known_locks;
                 let (of_cdkd, unknown): (Vec<_>, Vec<_>) =
                     catalog.locks.iter().partition(|(_, etag)| known.borrow().contains(etag));
@@ -663,7 +664,8 @@ impl<'a> View<'a> {
         Ok(held)
     }
 
-    /// Returns what all records say, unless another tool may be about to change one.
+    /// Returns the extracts of all records, and of the lost ones in the producer's region. Fails if the lock of another tool shows that
+    /// it may be about to change a record.
     async fn extracts_for_scan(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
         scan::check_locks(producer, self.locks().await?, settings::now())?;
         let (mut records, missing) =

@@ -89,7 +89,7 @@ impl ProxyStack<'_> {
             return Err(not_a_proxy(key));
         }
 
-        // Unadopted resources may have macros.
+        // Unadopted resources may have macros, and an update needs the template from before their expansion.
         let response = self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await;
         let response = response.map_err(|failure| self.error_for(failure, "read"))?;
         let template: Value =

@@ -77,7 +77,8 @@ impl CloudFormation {
             })?;
         }
 
-        // If other stacks import from the stack, CloudFormation accepts the delete but does nothing
+        // `proxy` is what has to stay in CloudFormation: the kept outputs, and with `keeps_id` the stack itself, which preserves its
+        // `AWS::StackId`. If other stacks import any other export, CloudFormation accepts the delete but does nothing
         // (<https://github.com/aws/aws-cdk/issues/604>). So the importers are checked first.
         let key = RecordKey::new(stack.stack_name().unwrap_or_default().parse()?, region.clone());
         let keeps_id =
@@ -114,7 +115,7 @@ impl CloudFormation {
                 return Err(Error::new(Code::CannotAdopt, message).hint(hint));
             }
 
-            // The template has the exact values of the outputs, including characters outside ASCII.
+            // Prefer the literal values in the template to those of `DescribeStacks`, because they are exact also outside ASCII.
             for (name, literal) in Proxy::from_template(&template).outputs {
                 proxy.outputs.entry(name).and_modify(|output| output.value = literal.value);
             }

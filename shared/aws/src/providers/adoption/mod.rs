@@ -311,7 +311,7 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
             || StackProtection::from_template(&template).termination_protection;
 
-        // The deployed values of the parameters that come from Parameter Store, by their names there.
+        // The deployed values of the parameters that come from Parameter Store, by their names in Parameter Store.
         let fetched = ssm_parameter_values(&stack, &template)
             .filter_map(|(parameter, value)| Some((parameter.parameter_value.clone()?, value)))
             .collect();
@@ -329,8 +329,9 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
             }
         });
 
-        // CloudFormation hides the values of `NoEcho` parameters. Pins and probes are left out below: they are the
-        // parameters, outputs and the secret that an earlier adoption has added to the template.
+        // CloudFormation hides the values of `NoEcho` parameters. What an earlier adoption has added to the template is left out
+        // below: *pins*, the parameters that freeze values from Parameter Store, and *probes*, the outputs and the temporary
+        // secret through which cdkd reads attributes.
         let (hidden, given): (Vec<&Parameter>, Vec<&Parameter>) =
             stack.parameters().iter().partition(|parameter| parameter.parameter_value() == Some(HIDDEN));
         let given = given
@@ -409,7 +410,7 @@ fn status(stack: &Stack) -> &str {
     stack.stack_status().map_or("", StackStatus::as_str)
 }
 
-/// Lists the existing resources of a stack. Nested stacks that are not in its [`template`] are left out.
+/// Lists the existing resources of a stack. Nested stacks that macros have made are left out, as they are in its [`template`].
 async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<Vec<StackResourceSummary>> {
     let listed = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
     let listed: Result<Vec<StackResourceSummary>, _> = listed.try_collect().await;

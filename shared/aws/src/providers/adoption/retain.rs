@@ -71,8 +71,10 @@ impl<'r> Retention<'r> {
         self.cloudformation.runs.documents(self.run).write(&self.probed).await
     }
 
-    /// Begins the next update that a stack or one of its nested stacks needs. If `tree` has no `last_update`, cdkd has recorded the
-    /// stack already, and it must still be as the earlier adoption left it.
+    /// Begins the next update that a stack or one of its nested stacks needs. The caller repeats this until it returns `Done`.
+    ///
+    /// `tree.ids` are the ARNs of the stacks, with the root first. If `tree` has no `last_update`, an interrupted adoption has
+    /// written the state record already, and the stack must still be as that adoption left it.
     ///
     /// # Errors
     /// Fails if CloudFormation refuses an update, or cannot finish it.
@@ -93,6 +95,7 @@ impl<'r> Retention<'r> {
             }
 
             let Self { cloudformation, run, survey, .. } = *self;
+            // CloudFormation returns characters outside ASCII as question marks. `survey.texts` has the app's original strings.
             texts::restore(&mut template, &survey.texts);
             let update = Update {
                 region: &tree.region,
@@ -124,7 +127,8 @@ impl<'r> Retention<'r> {
     /// Begins the update after which a stack retains its resources. Returns `false` if the stack has had that update already.
     /// `tree_if_root` is `None` for a nested stack.
     ///
-    /// The exports that stay get literal values in the same update. If CloudFormation refuses that, the stack is unchanged.
+    /// Exports that other stacks use stay in CloudFormation after the resources have left. So the same update replaces their
+    /// expressions with literal values. If CloudFormation refuses that, the stack is unchanged.
     async fn begin_retaining(
         &mut self,
         update: &Update<'_>,
@@ -170,6 +174,7 @@ impl<'r> Retention<'r> {
         if let Some(tree) = tree_if_root {
             check_unchanged(stack, tree)?;
         }
+        // The adoption changes both settings, so it saves the user's in the template, from which they can be restored.
         let protection = StackProtection {
             policy: stack_policy::set_by_owner(&policy(update.client, stack_id).await?, template),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),

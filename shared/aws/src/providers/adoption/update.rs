@@ -73,7 +73,7 @@ impl Update<'_> {
         format!("update the CloudFormation stack `{}`", self.name())
     }
 
-    /// Begins the update, unless CloudFormation refuses the template.
+    /// Begins the update and returns `None`, or returns why CloudFormation refuses the template.
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if this would change a resource, also in nested stacks.
@@ -105,7 +105,8 @@ impl Update<'_> {
         self.update_directly(&template).await
     }
 
-    /// Returns a template in which the parameters of Parameter Store keep the values that were deployed.
+    /// Returns a template in which the parameters of Parameter Store keep the values that were deployed. Each is replaced in the
+    /// references by a *pin*, another parameter with that value as its default.
     fn pinned(&self, template: &Value) -> Value {
         let values = ssm_parameter_values(self.stack, template);
         let values =
@@ -313,6 +314,7 @@ async fn changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Ve
 /// Dynamic changes are ignored. Such a value depends on another resource, and stays the same unless that resource changes.
 fn changed_properties(change: &ResourceChange, template: &Value) -> Vec<String> {
     let id = change.logical_resource_id().unwrap_or_default();
+    // cdkd itself adds and removes this temporary secret, through which it reads attributes.
     if id == probes::SECRET {
         return Vec::new();
     }
