@@ -1,6 +1,6 @@
 //! This module maps the names of the asset storage in a manifest to those of the storage in which cdkd
 //! publishes the assets. Publishing, the rewrite of templates and the audit of values all use the same
-//! [`AssetRedirections`], so they cannot disagree. The *audit* checks that no evaluated value still has an old name.
+//! [`AssetRedirections`] (the *table*), so they cannot disagree. The *audit* checks that no evaluated value still has an old name.
 //!
 //! For example, `cdk-hnb659fds-assets-123456789012-eu-west-1` becomes `cdkd-assets-123456789012-eu-west-1`. Keys and tags stay.
 //!
@@ -72,7 +72,8 @@ pub struct AssetRedirections {
     /// the assembly. Each is a name, a `/` and a key or tag.
     #[serde(default, rename = "left", skip_serializing_if = "BTreeSet::is_empty")]
     kept: BTreeSet<String>,
-    /// The object keys and image tags of all assets. It is `None` after deserializing.
+    /// The object keys and image tags of all assets. It is `None` after deserializing. Then every reference that is not in
+    /// `kept` counts as one to an asset.
     #[serde(skip)]
     keys: Option<Keys>,
     #[serde(skip)]
@@ -295,7 +296,7 @@ impl AssetRedirections {
         }
     }
 
-    /// Replaces the names of the old storage in values of the last deploy. Returns `None` if there are none.
+    /// Returns a copy of a value of the last deploy in which the names of the old storage are replaced, or `None` if it has none.
     pub fn repoint(&self, value: &Value) -> Option<Value> {
         if self.is_empty() {
             return None;

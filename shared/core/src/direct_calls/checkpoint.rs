@@ -80,8 +80,9 @@ impl Calls<'_> {
     /// Runs `begin` once, and then `is_done` at each poll until it returns true. `begin` returns a note, such as an
     /// ARN, which is stored in the checkpoint and passed to `is_done`.
     ///
-    /// Returns the note. It is empty if an earlier poll has already passed this wait, so only the next wait's `begin`,
-    /// or the end of the task, may use it. A task that waits must make all of its calls through this function.
+    /// Returns the note, or an empty text if an earlier poll has already gone on to a later wait. So only the next wait's `begin`,
+    /// or the code after the last wait, may use it. A task that waits must make all of its calls through this function,
+    /// because each poll would send any other call again.
     pub(super) fn begin_and_wait(
         &mut self,
         timeout: Timeout,

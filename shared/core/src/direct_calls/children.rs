@@ -61,7 +61,7 @@ pub(crate) fn removes_mark(type_name: &str) -> bool {
     [api_gateway_deployment::TYPE.name, api_gateway_v2::INTEGRATION.name].contains(&type_name)
 }
 
-/// Returns a model without the mark at the end of its description. That stays in AWS if the role may not remove it.
+/// Returns a model without the mark at the end of its description. The mark stays in AWS if cdkd's role may not update the resource.
 pub(crate) fn without_mark<'m>(type_name: &str, model: &'m Value) -> Cow<'m, Value> {
     let description = text(model, "Description");
     let (unmarked_description, last_word) = description.rsplit_once(' ').unwrap_or(("", description));

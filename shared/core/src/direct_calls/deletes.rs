@@ -8,6 +8,9 @@
 //! support. cdkd would delete these with their [single-resource stack](crate::provider::single_resource_stack), but the
 //! tool's resources have none.
 //!
+//! The type's `service_delete` in `resource_types` says how it is deleted: `Action` is one action of its service, `Volume` is the
+//! snapshot and delete of an EC2 volume, `Rule` revokes an inbound rule of a security group, and `Nothing` needs no request.
+//!
 //! Source: AWS CloudFormation Template Reference, "`DeletionPolicy` attribute", which lists the types with snapshots.
 
 use serde_json::{Map, Value, json};
@@ -16,7 +19,7 @@ use super::ec2_security_group::permission;
 use super::{ServiceRequest, ServiceResult};
 use crate::resource_types::{DeleteAction, Service, ServiceDelete, facts};
 
-/// Returns parameters of a delete that Cloud Control does not know, because they are write-only.
+/// Returns the parameters of a delete that come from write-only properties, which Cloud Control cannot read back.
 /// Returns `null` if there are none.
 pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Value {
     facts(type_name)
@@ -47,7 +50,7 @@ pub fn rule(type_name: &str, physical_id: &str, properties: &Value) -> Option<St
     Some(format!("{}|{permission}", group.as_str()?))
 }
 
-/// Whether an identifier is one of [`rule`].
+/// Whether an identifier has the form that [`rule`] returns.
 pub(crate) fn is_rule(type_name: &str, identifier: &str) -> bool {
     is_deleted_as(type_name, ServiceDelete::Rule) && identifier.contains("|{")
 }

@@ -28,6 +28,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     }),
 };
 
+/// What `ec2::create` needs for this type. `element` is empty, because the response has the group's id at its top level.
 const KIND: Kind = Kind {
     create: "CreateSecurityGroup",
     describe: "DescribeSecurityGroups",
@@ -130,7 +131,7 @@ fn normalized(rule: &Value) -> Value {
 
 pub(crate) const EGRESS: &str = "SecurityGroupEgress";
 
-/// The property with the rules of one direction, and the actions that add, remove and describe them.
+/// The property with the rules of one direction, and the actions that add them, remove them and change their descriptions.
 const DIRECTIONS: [[&str; 4]; 2] = [
     [
         "SecurityGroupIngress",
@@ -154,7 +155,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     }
 
     let id = change.identifier;
-    // The new rules of each direction, which are added in one request.
+    // For each direction: the action that adds rules, the one that revokes them, and the new rules, which are added in one request.
     let mut added = Vec::new();
     // The changes that take one request per rule, each with the error codes to ignore.
     let mut single_requests = Vec::new();
@@ -165,7 +166,8 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
             |rule: &Value, list: &[Value]| list.iter().any(|other| normalized(other) == normalized(rule));
 
         // The first outbound rules of a template take the place of the default rules. Another resource may have revoked those already,
-        // so a default rule that the template wants may or may not be there. No update brings them back by itself.
+        // so a default rule that the template wants is added, and may be a duplicate. The default rules do not return when a template
+        // drops its last outbound rule.
         if property == EGRESS && before.is_empty() && !desired.is_empty() {
             before = rules_of_new_group().to_vec();
             for rule in desired.iter().filter(|rule| is_default_rule(rule)) {

@@ -242,7 +242,7 @@ pub fn log_group_of_function(type_name: &str, name: &str, properties: &Value) ->
     })
 }
 
-/// Returns the parameters that give a function its new code. There are none if the old or the new code has further settings.
+/// Returns the parameters that give a function its new code, or `None` if the old or the new code has to be left to Cloud Control.
 fn new_code(change: &Change<'_>) -> Option<Map<String, Value>> {
     plain_code(change.before)?;
     code_of(change.desired)
@@ -257,7 +257,7 @@ fn code_of(function: &Value) -> Option<Map<String, Value>> {
     Some(code)
 }
 
-/// Returns the property `Code` of a function, unless it has further settings.
+/// Returns the property `Code` of a function, unless it has a member other than the location or the text of the code.
 fn plain_code(function: &Value) -> Option<&Map<String, Value>> {
     let known = ["ImageUri", "S3Bucket", "S3Key", "S3ObjectVersion", "ZipFile"];
     function["Code"].as_object().filter(|code| code.keys().all(|name| known.contains(&name.as_str())))

@@ -14,8 +14,13 @@
 //! request to send, and later runs again from its beginning with one more response. So it is a pure function, and a run
 //! that has died makes the same calls again.
 //!
-//! A request declares whether it may be sent twice (`request`). `errors` translates a failure into a code of Cloud Control, by which
-//! `protocol::call` decides on a retry. `deletes` has the deletes with a final snapshot.
+//! A request declares whether it may be sent twice: `Iam.idempotent("GetRole")` is repeated if its response is lost, and
+//! `Iam.action("CreateRole")` is not. `errors` translates a failure into a code of Cloud Control, by which `protocol::call` decides
+//! on a retry. `deletes` has the deletes with a final snapshot. A *model* is the properties and attributes of a resource in one object.
+//!
+//! A type is registered in one or more of four tables. `TYPES` has its create, update and delete. `EVERYDAY_UPDATES` has an update
+//! that covers only common changes. `ONLY` has the read of a type that Cloud Control lacks. `EXISTENCE_CHECKS` has a read that precedes
+//! the create.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -111,7 +116,7 @@ pub struct Task<'t> {
     pub desired: &'t Value,
     /// Whether this is a repeat: an earlier try may have begun the task, and its response was lost.
     pub again: bool,
-    /// What [`next_of_existence_check`] has found before the first try of a create that `may_return_latest`.
+    /// For the create of a Lambda version: the ARN of the function's latest version before the first try (see `may_return_latest`).
     pub latest: Option<&'t str>,
     /// The value of the tag `cdkd:token`. It tells whether a resource was made by an earlier try of the same create.
     pub mark: &'t str,
@@ -122,6 +127,7 @@ pub struct Task<'t> {
 /// What the caller has to do next for a task.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
+    /// Send this request, and call again with its response appended to the others.
     Ask(ServiceRequest),
     /// The same request again after a pause, because the service does not know the new resource yet.
     AskLater(ServiceRequest),
@@ -222,8 +228,8 @@ const EVERYDAY_UPDATES: &[(&str, EverydayUpdate)] = &[
 /// What is needed beside the [`ServiceType`] of a type that Cloud Control does not support.
 struct ServiceOnly {
     name: &'static str,
-    /// The properties that the code knows of objects, separated by spaces. Each object is named by the
-    /// property that has it, also in a list.
+    /// The known members of nested objects, as in `("PortRange", "From To")`. The first text is the property whose value is the
+    /// object or a list of such objects. The second has the members, separated by spaces.
     objects: &'static [(&'static str, &'static str)],
     /// Whether the resource with this identifier exists.
     exists: fn(&mut Calls<'_>, &str) -> OrStop<bool>,
@@ -303,7 +309,7 @@ pub fn knows(type_name: &str) -> bool {
     TYPES.iter().any(|known| known.name == type_name)
 }
 
-/// Whether the service gets only some updates of a type.
+/// Whether the most common updates of a type are direct calls, while its other updates go through Cloud Control.
 pub fn has_everyday_updates(type_name: &str) -> bool {
     EVERYDAY_UPDATES.iter().any(|(name, _)| *name == type_name)
 }
@@ -373,7 +379,8 @@ pub fn next_to_find(task: &Task<'_>, responses: &[ServiceResult]) -> Next {
     }
 }
 
-/// Returns the identifier of a resource whose type only its service supports, also if CloudFormation has given it the physical id.
+/// Returns the identifier of a resource whose type Cloud Control does not support, or `None` for any other type. `physical_id` may be
+/// one that CloudFormation has made up.
 pub(crate) fn identifier_of_only_way(
     type_name: &str,
     physical_id: &str,
@@ -382,8 +389,8 @@ pub(crate) fn identifier_of_only_way(
     ONLY.iter().find(|only| only.name == type_name).map(|only| (only.identifier)(physical_id, properties))
 }
 
-/// Diverts a task that has a value of the wrong JSON type, which the code here would read as false or as absent. Cloud
-/// Control converts such a value as CloudFormation does.
+/// Hands a task to Cloud Control if it has a value of the wrong JSON type, which the code here would read as false or as absent.
+/// Cloud Control converts such a value as CloudFormation does. If it does not support the type, the task fails.
 fn refuse_misfit(task: &Task<'_>) -> Option<Next> {
     if task.operation == Operation::Delete {
         return None;

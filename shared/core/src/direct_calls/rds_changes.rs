@@ -46,8 +46,8 @@ impl<'d> Database<'d> {
         CHANGING.contains(&status) || status.starts_with("configuring-")
     }
 
-    /// Returns the pending changes that an update of the `changed` properties would not cancel, each as `{name}
-    /// {value}`.
+    /// Returns the pending changes that an update of the `changed` properties would not cancel, each as a property and its pending
+    /// value, such as `AllocatedStorage 200`.
     pub fn pending_against(&self, changed: &[String], desired: &Value) -> Vec<String> {
         let mut staying = Vec::new();
 

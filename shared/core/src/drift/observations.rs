@@ -42,8 +42,8 @@ pub struct Observations {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Observed {
     identifier: PhysicalId,
-    /// The digest of the deployed properties, and of the drift that was marked for undoing since. If it changes, the
-    /// baseline no longer applies.
+    /// The digest of the deployed properties, and of the names of the drifted ones that the next deploy is to revert. If it
+    /// changes, the baseline no longer applies.
     deployed: Digest,
     model: Value,
     /// The hash that a function had when its code was last found to be as deployed.

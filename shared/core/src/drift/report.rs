@@ -41,6 +41,8 @@ pub struct ChangedResource {
     /// Whether the resource does not exist any more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
+    /// `deployed` has the drift: properties whose value in AWS is not the template's. `others` has the changes that do not count
+    /// as drift, such as those of properties that no template sets.
     #[serde(flatten)]
     pub differences: Differences,
     /// Create-only properties that lack the current values of their secrets. A revert could not update them, so they
@@ -71,13 +73,14 @@ pub struct CheckedStack {
     pub compared: usize,
     pub changed: Vec<ChangedResource>,
     pub not_compared: Vec<NotCompared>,
-    /// Whether this check has marked the changes in the record, so that the next deploy reverts them.
+    /// Whether this check has marked the changes in the record, so that the next deploy reverts them. To *accept* drift means to
+    /// record it, not to keep it.
     pub accepted: bool,
     /// Whether the next deploy reverts changes that an earlier check has found.
     pub accepted_earlier: bool,
     /// The stacks that import from this one, if anything has changed.
     pub consumers: Vec<RecordKey>,
-    /// Whether a run was running on the stack, so that it was not compared.
+    /// Whether a deploy or destroy was in progress, so that the stack was not compared.
     pub busy: bool,
     /// Why the stack could not be checked.
     pub error: Option<Cause>,

@@ -71,13 +71,15 @@ impl OutdatedText {
     }
 }
 
-/// Returns the references of a difference that [`OutdatedText::difference`] has made.
+/// Returns the references of a difference that [`OutdatedText::difference`] has made, or `None` for any other difference. `HEAD` is
+/// `{{resolve:`, with which each dynamic reference begins.
 pub(super) fn references_in(difference: &Difference) -> Option<&str> {
     let references = difference.before.as_ref()?.as_str()?;
     (references.starts_with(HEAD) && *difference.now.as_ref()? == HIDDEN).then_some(references)
 }
 
-/// Returns the texts of a resource with dynamic references, apart from those that the next deploy sends anyway.
+/// Returns the texts of a resource with dynamic references, apart from those that the next deploy sends anyway. `lifted` gives the
+/// recorded properties with these references parsed.
 pub fn secret_texts(state: &ResourceState) -> Vec<SecretText> {
     let mut texts = Vec::new();
     let root_pointer = "";
@@ -106,7 +108,8 @@ fn collect_texts(node: &Node, pointer: &str, texts: &mut Vec<SecretText>) {
     }
 }
 
-/// Returns the dynamic references of the app behind a secret. Nobody rotates what AWS or a handler has generated.
+/// Returns the dynamic references of the app behind a secret. There are none for a secret that AWS has generated (`minted`), or that
+/// the handler of a custom resource has returned (`is_kept`), because nobody rotates those.
 fn references(secret: &Secret) -> Vec<String> {
     // The secret may stand for the Base64 of a text, which has references itself.
     if let Some(encoded) = text_to_encode(secret) {
@@ -138,7 +141,7 @@ pub struct SecretComparison<'c> {
 
 impl<'c> SecretComparison<'c> {
     pub fn new(state: &'c ResourceState, resource: &'c Resource, model: &Value) -> Self {
-        // Nobody can change a create-only property, but its secret can change.
+        // Create-only properties are compared too. Nobody can change them in AWS, but their secrets can be rotated.
         let mut schema = schema::lookup(&resource.type_name).unwrap_or_default().into_owned();
         schema.create_only.clear();
 
@@ -233,6 +236,7 @@ impl<'c> SecretComparison<'c> {
 
 /// Whether a revert can give a resource the current value of a text: by an update, or by a replacement that is known to lose nothing.
 pub fn can_be_delivered(state: &ResourceState, text: &SecretText) -> bool {
+    // A type that cdkd deploys in parts, such as `AWS::IAM::Policy`, gets its parts written again.
     if schema::is_expanded(state.type_name()) {
         return true;
     }
@@ -244,6 +248,8 @@ pub fn can_be_delivered(state: &ResourceState, text: &SecretText) -> bool {
     accepted.add_changed_by_hand([text.property().as_str()]);
     let before = comparable(&accepted, &state.lifted());
     if schema.may_replace(&before, properties) || !schema.mutable() {
+        // The type has to allow the replacement. The resource must not be in a CloudFormation stack, and must have no fixed name
+        // that its successor would need too.
         return facts(state.type_name()).drift.is_replaced_for_secrets
             && state.stack().is_none()
             && fixed_identity(&schema, properties, properties).is_empty();

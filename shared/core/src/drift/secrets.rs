@@ -52,6 +52,7 @@ impl StackSecrets {
             Some(redactor) => {
                 redactor.find(text).into_iter().filter_map(|found| text.get(found.range)).any(is_new)
             }
+            // A common text is a plain word or number, such as `postgres` or `5432`.
             None => !is_common(text) && is_new(text),
         }
     }

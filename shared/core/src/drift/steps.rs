@@ -76,6 +76,7 @@ pub fn batches(stacks: impl IntoIterator<Item = RecordKey>) -> Vec<StackGroup> {
     regions.into_values().flat_map(divide).collect()
 }
 
+// Each line gives a document its name in S3, and names the field that has its execution.
 document!(CheckPlan, "drift/plan.json", execution);
 
 document!(Batch, "drift/batch", execution);

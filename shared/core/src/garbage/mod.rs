@@ -29,7 +29,8 @@ pub struct StoredAsset {
     /// The key of the object. An image is called `repository:tag`, or `repository@digest` if it has no tag.
     pub name: String,
     pub is_image: bool,
-    /// The names of the images that are kept or deleted together with this one. An object has none.
+    /// The names whose use keeps this image too: its other names, and those of the indexes that list it and of the image that it
+    /// signs or describes (see `images`). An object has none.
     pub related: Vec<String>,
     pub bytes: u64,
     /// The time at which it was published.

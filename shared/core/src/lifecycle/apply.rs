@@ -6,7 +6,7 @@
 //!
 //! `apply` first recovers an *open* call (one that the journal has without an outcome) and locks the physical resource.
 //! Then `converge` chooses between `create`, `update` and `replace`. Throughout, `step.before` is the resource state
-//! that the plan has seen, and `state` is the one that the record has now.
+//! that the plan has seen, and `state` is the one that the record has now. `Work::Note` means that only the record has changed.
 
 use std::collections::BTreeSet;
 
@@ -134,7 +134,8 @@ impl<'d> Deploy<'d> {
             };
         }
 
-        // Two kinds of failure of the earlier call can lead to a replacement. Any other kind ends the step.
+        // Two kinds of failure of the earlier call can lead to a replacement: the provider needed one that cdkd had not allowed yet
+        // (`ReplacementDenied`), or AWS cannot make the change in place (`NotUpdatable`). Any other kind ends the step.
         let target = self.target(step, resource).await;
         let mut replacement_was_denied = false;
         let mut refused_update = None;
@@ -164,7 +165,8 @@ impl<'d> Deploy<'d> {
         }
 
         // Two logical ids can stand for one physical resource. Locking the identities (type and name) of the current
-        // and the desired resource keeps their steps from running at the same time.
+        // and the desired resource keeps their steps from running at the same time. `embedded` adds the list items that another
+        // resource could write too, such as the `Policies` of a role.
         let mut wanted = identity::described(target.type_name(), &target.desired);
         if let Some(state) = engine.resource(address) {
             wanted.extend(identity::embedded(&state, &target.desired));
@@ -227,7 +229,8 @@ impl<'d> Deploy<'d> {
             return engine.adopt(step, target, resource, self.run, self.adoption).await;
         }
 
-        // An earlier invocation may have done a part of the step. Its create may also have failed since.
+        // An earlier invocation may have recorded the resource while its create still ran. If that create has failed since, the
+        // resource is deleted first.
         return_if_unfinished!(engine.discard_unfinished(target.address).await?);
         let work_if_new = if step.before.is_some() { Work::Replace } else { Work::Create };
 
@@ -282,8 +285,9 @@ impl<'d> Deploy<'d> {
         }
     }
 
-    /// Updates a resource. If the target `may_be_imported` by other stacks, its provider may replace it only after
-    /// [`Self::allow_replacement`] has agreed.
+    /// Updates a resource. Some providers, such as CloudFormation, replace a resource within an update. If `may_be_imported` is set,
+    /// that needs the consent of [`Self::allow_replacement`]: other stacks may use the resource through an export, or the step
+    /// refuses a replacement to protect its data.
     async fn update(&self, step: &Step, target: &Target<'_>, state: &ResourceState) -> Result<StepEnd> {
         let engine = self.engine;
         let provider = engine.host.provider(engine.provider_for_patch(target, state, &target.patch(state)));
@@ -321,7 +325,7 @@ impl<'d> Deploy<'d> {
         let engine = self.engine;
 
         // AWS also says `NotUpdatable` if it does not like a patch. So the refusal leads to a replacement only if the
-        // schema agrees that the change may need one (requirement P32).
+        // schema agrees that the change may need one, or if cdkd has no schema of the type (requirement P32).
         let is_explained = !schema::is_listed(target.type_name())
             || target.schema.may_replace(&target.comparable_properties(state), &target.desired)
             || !Safeguard::ReplaceAsPlanned.is_on();
@@ -500,7 +504,8 @@ impl<'d> Deploy<'d> {
             })
             .await?;
 
-        // Some resources cannot be adopted, and stay in their CloudFormation stack. Only these have an `Address`.
+        // Some resources cannot be adopted, and stay in their CloudFormation stack. Only these have an `Address`. During an
+        // adoption, all resources are still in that stack.
         let was_left_unadopted =
             step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
         let is_unadopted =

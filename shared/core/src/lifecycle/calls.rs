@@ -82,6 +82,7 @@ impl Engine<'_> {
     }
 
     /// Makes a call and follows it until it ends or the time budget is spent. `state` is the resource state that the call changes.
+    /// A direct call that IAM has denied may be repeated through Cloud Control.
     pub(super) fn call<'a>(
         &'a self,
         request: Request,
@@ -106,8 +107,8 @@ impl Engine<'_> {
         state: Option<&'a ResourceState>,
     ) -> Pending<'a, Result<End>> {
         Box::pin(async move {
-            // AWS refuses calls until it has finished the resource. If its status is unknown, the call is sent, and
-            // reports any problem.
+            // A resource is `stabilizing` if it was recorded while AWS still worked on it. AWS refuses calls until it has finished.
+            // If the status is unknown, the call is sent, and reports any problem.
             if let Some(token) = state.and_then(ResourceState::stabilizing)
                 && self.wait_for_stabilization(token).await? == Stabilization::No
             {
@@ -116,6 +117,7 @@ impl Engine<'_> {
 
             if let Some(state) = state {
                 return_if_unfinished!(self.wait_for_given_up_request(&request.address, state).await?);
+                // Until then a conflict is retried, because the service may still work on a request that cdkd stopped waiting for.
                 request.busy_until = state.busy_until();
             }
 
@@ -159,7 +161,8 @@ impl Engine<'_> {
     }
 
     /// Finds out the outcome of the open calls for an address. With `may_fail`, a call that has failed permanently
-    /// makes this function fail too. Without it, the failure is only recorded.
+    /// makes this function fail too. That suits a call of this run, which would otherwise be repeated forever. Without it, the
+    /// failure is only recorded.
     pub(super) async fn recover_calls(&self, address: &ResourceAddress, may_fail: bool) -> Result<End> {
         let is_for_address = |intent: &Intent| intent.address == address;
 
@@ -277,8 +280,8 @@ impl Engine<'_> {
     /// Returns the resource state that an open call changes. Returns `None` for a call that changes only one part of a
     /// resource, such as one inline policy of an `AWS::IAM::Policy`.
     fn state_of_call(&self, intent: &Intent) -> Option<ResourceState> {
-        // `then` has the changes of the record after a success. The state of a new resource or of a pending delete is
-        // only found there.
+        // `then` has the changes of the record after a success. The state of a new resource (`Put`) or of a pending delete
+        // (`Forget`) is only found there.
         let named = intent.then.iter().find_map(|change| match change {
             Change::Put { state, .. } if intent.operation == Operation::Create => Some(state.clone()),
             Change::Forget(pending) => Some(pending.state.clone()),
@@ -306,7 +309,8 @@ impl Engine<'_> {
 
             let mut replies = Vec::new();
             for effect in effects {
-                // Another invocation can take over a call that AWS has accepted, without sending it again.
+                // An interrupt may end the pause of a call that AWS has accepted, because another invocation can poll that call
+                // without sending it again.
                 if let Effect::Pause { duration, jitter } = effect
                     && running.journal.open.iter().all(|open| open.request_token.is_some())
                 {
@@ -342,6 +346,7 @@ impl Engine<'_> {
         let provider = self.host.provider(running.provider);
         let state = running.state.as_ref();
         match effect {
+            // The machine asks for the serial number of its next intent.
             Effect::Number => {
                 self.intents.set(self.intents.get() + 1);
                 return Ok(Reply::Number(self.intents.get()));

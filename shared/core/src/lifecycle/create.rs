@@ -6,6 +6,9 @@
 //! In this file, `old` is the resource that the new one replaces. `later` are changes of the record that are stored
 //! together with the new resource. They turn `old` into a *pending delete*, which stays in the record until the
 //! clean-up.
+//!
+//! An *opaque* provider is CloudFormation or the handler of a custom resource, whose calls to AWS cdkd does not see. A *child* is a
+//! resource that belongs to an API or to the policy of a function (see `direct_calls::children`).
 
 use serde_json::{Value, json};
 
@@ -75,9 +78,9 @@ impl Deploy<'_> {
         };
         Box::pin(engine.check_departures(target.address, &is_displaced)).await?;
 
-        // An earlier resource that still waits for its delete is reused, if it fits the template. A *spared leftover*
-        // is a resource whose delete has failed, and is not tried again. It is reused only if the plan has a step for
-        // it.
+        // An earlier resource that still waits for its delete is reused, if it fits the template. It is not if the step forces a new
+        // resource, or if it is a snapshot of an earlier state of its sources (`is_outdated`). A *spared leftover* is a resource
+        // whose delete has failed, and is not tried again. It is reused only if the plan has a step for it.
         let is_unfit = |state: &ResourceState| {
             let is_unknown_to_plan = self.plan.spared_leftovers.has(target.address, state)
                 && self.plan.delete_of(target.address, state).is_none();
@@ -94,6 +97,7 @@ impl Deploy<'_> {
         }
 
         let (mut state, name) = self.new_resource(step, target, old)?;
+        // An API deployment that takes over a stage remembers which deployment that stage has served so far.
         Box::pin(engine.note_served_deployment(&mut state)).await?;
         let later: Vec<Change> = old.map(|old| schedule_delete_of_old(target, old)).into_iter().collect();
         let refusal = match engine.create(target, state, name, later).await {
@@ -141,6 +145,8 @@ impl Deploy<'_> {
         // A stack policy protects a logical id, whichever resource has it.
         state.set_protected(step.before.as_ref().is_some_and(ResourceState::is_protected));
 
+        // This value identifies the resource even if an update changes its physical id. It is not the tag `cdkd:token`, and
+        // the resources of Cloud Control and of direct calls do not get it.
         let mark = if target.provider_of_type.can_import() {
             None
         } else {
@@ -148,6 +154,7 @@ impl Deploy<'_> {
         };
         state.set_origin(Some(Origin::Create { run: self.run.to_owned(), mark }));
 
+        // A snapshot stores a digest of what it captures. An API deployment notes that it is the last one to take its stage.
         self.note_sources(target, &mut state);
         engine.outrank_deployments(&mut state);
         // A type that cdkd splits into parts, such as `AWS::IAM::Policy`, gets no physical id from AWS.
@@ -274,8 +281,7 @@ impl Engine<'_> {
         let mut provider = Box::pin(self.provider_for_create(&request, new_ids)).await?;
 
         // A create must not overwrite a resource, or collide with one. `unused_name` notes that none has existed, so
-        // the clean-up after a failed create may delete what has this name. An "opaque" provider, such as
-        // CloudFormation, chooses the name by itself.
+        // the clean-up after a failed create may delete what has this name. An opaque provider chooses the name by itself.
         if !provider.is_opaque()
             && let Some(wanted) = wanted
         {
@@ -334,8 +340,8 @@ impl Engine<'_> {
             return Ok(ProviderKind::CloudControl);
         }
 
-        // A direct create of some children of an API is safe only if no equal child exists. That is certain in a new
-        // parent.
+        // A direct create of some children of an API is safe only if no child has the same place, such as a path. That is certain
+        // in a new parent.
         if !direct_calls::children::needs_vacancy(&request.type_name) {
             return Ok(provider);
         }
@@ -352,7 +358,9 @@ impl Engine<'_> {
         }
     }
 
-    /// Deletes the *tainted* resources (the remains of failed creates) that may have the name which a create needs.
+    /// Deletes the *tainted* resources (the remains of failed creates) that may have the name which a create needs. `wanted` is
+    /// `None` if the identity is known only after the create. Then those of the same logical id and type are deleted, unless
+    /// another try of their delete needs the user's consent.
     async fn make_room(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
         let is_in_the_way = |remnant: &RecordedResource| match wanted {
             Some(wanted) => identity::identities(&remnant.address, &remnant.state).contains(&wanted.identity),
@@ -445,7 +453,8 @@ impl Engine<'_> {
             return Ok(false);
         };
 
-        // A setting of an account or of another resource can always be read. Only its handler knows whether it is taken.
+        // A type without a name may be a setting of an account or of another resource, which can be read even if nobody has set it.
+        // So a successful read proves nothing, and Cloud Control decides whether the setting is taken.
         if exists && (overwrites || schema.name.is_some()) {
             return Err(self.name_is_taken(address, identity, "it already exists"));
         }

@@ -3,7 +3,8 @@
 //! it, and this stack owns it.
 //!
 //! A *pending delete* is an old resource that the record lists beside the current one of its logical id. A *tainted*
-//! resource is the remains of a failed create.
+//! resource is the remains of a failed create. An *attachment* is only a setting of another resource, such as a bucket policy. An
+//! *opaque* provider is CloudFormation or the handler of a custom resource, whose calls to AWS cdkd does not see.
 //!
 //! The order of the calls is `delete` (one step), `dispose` (one entry of the record, a [`RecordedResource`]),
 //! `dispose_physical` (each physical resource of that entry) and `send_delete`.
@@ -78,6 +79,7 @@ impl Engine<'_> {
         }
 
         match step.operation {
+            // The step changes only the record.
             stack_plan::Operation::Note => {
                 Ok(self.change_record(recorded.changes_to_remove()).await?.did(Work::Note))
             }
@@ -204,8 +206,7 @@ impl Engine<'_> {
         }
 
         let mut physical_resources = self.physical_resources(&recorded.address, &recorded.state);
-        // Shared parts go first, so that the last part says what the step has done, also if it takes several
-        // invocations.
+        // The step reports what it has done with its last part. So the parts that other entries share, and which stay in AWS, go first.
         physical_resources
             .sort_by_cached_key(|physical| self.other_entries_for(&physical.identity, &recorded).is_empty());
 
@@ -249,8 +250,8 @@ impl Engine<'_> {
         let mut request = Request::new(Operation::Delete, logical_id, &physical.type_name, then);
         request.identifier = Some(physical.identifier.clone());
         if Safeguard::DoubtFailedDeletes.is_on() && choose(Subject::Existing(state)).can_read() {
-            // A delete that fails may have taken effect all the same, so the state is then marked to be read
-            // again.
+            // `otherwise` is applied to the record if the call fails. The delete may have taken effect all the same, so the state
+            // is then marked to be read again.
             request.otherwise = recorded.changes_to_store(after_failed_delete(state, physical));
         }
 
@@ -279,6 +280,7 @@ impl Engine<'_> {
         Box::pin(self.check_former_stack(recorded)).await?;
         match Box::pin(self.ownership_for_delete(recorded, physical)).await? {
             Ownership::Own => {
+                // If other custom resources write the same setting as this one, their states mark it as changed.
                 Box::pin(self.note_shared_setting(logical_id, state)).await?;
                 let takes_snapshot = policy == DeletionPolicy::Snapshot;
                 Ok(Box::pin(self.send_delete(state, request, takes_snapshot)).await?.did(Work::Delete))
@@ -352,7 +354,7 @@ impl Engine<'_> {
         };
 
         // Two concurrent runs may both have written a setting of a resource that belongs to neither stack, such as the
-        // policy of an external bucket.
+        // policy of an external bucket. For that, and for a doubtful resource, all stacks are searched, not only those of this run.
         let is_setting_outside = physical.identity.is_attachment()
             && direct_calls::has_existence_check(&physical.type_name)
             && !state.depends_on().any(is_parent);
@@ -405,8 +407,8 @@ impl Engine<'_> {
             return self.call(request, Some(state)).await;
         }
 
-        // Some options of a delete work only through CloudFormation. The request has another type than the state if it
-        // is for one part.
+        // Some options of a delete work only through CloudFormation. If the delete would go to Cloud Control (`patches_live_model`),
+        // the resource is then deleted in a temporary stack. The request has another type than the state if it is for one part.
         let is_whole = request.type_name == state.type_name();
         let request = Request { body, ..request };
         if is_whole

@@ -56,7 +56,7 @@ pub struct Engine<'h> {
     pub(super) open: RefCell<Vec<Open>>,
     /// How many intents of calls have been numbered so far.
     pub(super) intents: Cell<u64>,
-    /// See [`TimeBudget::in_use_until`].
+    /// Until when a delete is repeated while something still uses the resource. See [`TimeBudget::in_use_until`].
     pub(super) in_use_until: Cell<Timestamp>,
     /// When this run has last changed a role or policy.
     pub(super) permissions_changed: Cell<Timestamp>,
@@ -323,8 +323,8 @@ impl<'h> Engine<'h> {
         locked
     }
 
-    /// Returns the physical resources that a step for a logical id may write. An update of a role writes all
-    /// of its policies back as it has read them, also those of other resource states.
+    /// Returns the physical resources that a step for a logical id may write. These include the items of an `embedded` list: an
+    /// update of a role writes all of its `Policies` back as it has read them, also those of other resource states.
     pub(super) fn identities_of(&self, address: &ResourceAddress) -> BTreeSet<ResourceIdentity> {
         let mut identities = BTreeSet::new();
         for RecordedResource { state, .. } in self.resources_of(address) {

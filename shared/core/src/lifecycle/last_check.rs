@@ -35,15 +35,16 @@ pub(super) fn check(provider: ProviderKind, request: &Request) -> Result<()> {
 fn writes_placeholder(provider: ProviderKind, operation: Operation, body: &Node) -> bool {
     if provider == ProviderKind::TemporaryStack {
         // The template that imports the resource into the temporary stack may be written to AWS, even for a delete.
-        // That template has the recorded properties, in which a secret is only the text of its reference.
+        // That template has the recorded properties (`Before`), in which a secret is only the text of its reference. `lift` parses
+        // these references, and `fits_template` says whether CloudFormation would resolve them to the right values.
         let imported = body.pointer("/Before").map(Node::preview).unwrap_or_default();
         let desired = body.pointer("/Desired");
         return !fits_template(&lift(&imported, None))
             || desired.is_some_and(|desired| contains_placeholder(desired, provider));
     }
 
-    // Any other delete writes nothing, and has to work whatever the record contains. The old properties of a custom
-    // resource are exempt for the same reason.
+    // Any other delete writes nothing, and has to work whatever the record contains. Of the request for a custom resource, only the
+    // new properties are checked, because the old ones come from the record too.
     let written = body.pointer("/ResourceProperties").unwrap_or(body);
     operation != Operation::Delete && contains_placeholder(written, provider)
 }
@@ -58,7 +59,8 @@ fn contains_placeholder(node: &Node, provider: ProviderKind) -> bool {
         Node::List(items) => items.iter().any(|item| contains_placeholder(item, provider)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
             Piece::Plain(plain) => named_in(plain).is_some(),
-            // This provider puts the recorded form into a template, and a generated secret is recorded only as a mask.
+            // A provider with its own CloudFormation stack puts the recorded form into a template. A secret that AWS has
+            // generated (`minted`) is recorded only as a mask.
             Piece::Secret(secret) => provider.has_own_stack() && secret.minted.is_some(),
             Piece::Unknown(_) => true,
         }),

@@ -61,13 +61,14 @@ impl Deploy<'_> {
         let mut unknown = Vec::new();
         for (value, comparison) in values.into_iter().zip(comparisons) {
             match comparison {
-                // The last deploy has sent the reference itself. A handler got it as text, and any other resource got a
-                // possibly older value of the secret.
+                // The template no longer has a reference that the record has (`drops_reference`), and the last deploy has sent that
+                // reference. A handler got it as text, and any other resource got a possibly older value of the secret.
                 Comparison::SameToday
                     if value.drops_reference() && !state.cdkd_metadata().references_are_sent.is_absent() =>
                 {
                     unknown.push(value.pointer);
                 }
+                // Here a scrub may have written the reference in place of a plaintext, so the value is assumed to be unchanged.
                 Comparison::SameToday if value.drops_reference() => {
                     engine.log.warn(target.address, warning_of_assumption(target.address, &value.pointer));
                     same.push(value.pointer);
@@ -215,7 +216,7 @@ fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<Undecided
     let mut pointers = undecided_pointers(state.properties(), &target.desired);
 
     // Each response of a custom resource's handler is treated as a new secret. That must not cause a replacement if the
-    // value is the same.
+    // value is the same. `texts` has, by JSON pointer, the notes about secrets that the recorded values alone do not show.
     if let Some(Value::Object(notes)) = &state.cdkd_metadata().texts
         && matches!(target.required_change(state), RequiredChange::Replace { .. })
     {

@@ -81,7 +81,7 @@ pub struct DeployOptions<'a> {
     pub rollback_resources: Option<&'a RollbackResources>,
     /// How the results of macros are checked once the real values of their parameters are known.
     pub macro_check: MacroCheck,
-    /// See [`crate::protocol::journal::Journal::run_in_rollback`].
+    /// The run whose rollback the journal has noted, with its cause. See [`crate::protocol::journal::Journal::run_in_rollback`].
     pub run_in_rollback: Option<&'a RunInRollback>,
 }
 
@@ -235,6 +235,7 @@ impl Engine<'_> {
     }
 
     /// Rolls back what the run has applied of a plan, because of an error. It goes on where an earlier invocation has stopped.
+    /// A rollback first restores the earlier resources, and then deletes the new ones. `RollbackExtent::Restore` ends after the former.
     pub async fn roll_back(
         &self,
         plan: &Plan,
@@ -302,11 +303,13 @@ impl Engine<'_> {
         if self.wait_for_imports(&plan.imports).await? == End::Unfinished {
             return Ok(End::Unfinished);
         }
+        // Before any step, the record gets the attributes that were masked by coincidence, and the missing digests of snapshots.
         Box::pin(self.repair_masked_attributes(plan)).await?;
         deploy.complete_snapshots().await?;
 
         // Later stacks that start early get each output as soon as its resources exist.
         let offers = Offers::begin(&deploy).await?;
+        // The requests to the macros, by the path of each stack whose template has used any.
         let expansions = Expansion::kept_in(tree);
         let apply_step = async |address: &ResourceAddress| {
             self.host.check_alarms().await?;

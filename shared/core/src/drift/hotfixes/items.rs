@@ -19,11 +19,14 @@ const KEYS: [&str; 3] = ["Key", "PolicyName", "Id"];
 pub(super) struct WrittenItems<'u> {
     list: &'u str,
     items: Vec<Value>,
+    /// Whether the items are rules of a security group, which are compared as EC2 compares them.
     are_traffic_rules: bool,
 }
 
 impl PlannedUpdate<'_> {
-    /// Returns the items that the update writes, unless it sends the property as a whole.
+    /// Returns the items that the update writes in the property `list`, unless it sends the property as a whole. The items count
+    /// one by one in tags, in a *shared* list (to which other resources add items, such as the policies of a role), and in a list
+    /// that a direct call changes item by item.
     pub(super) fn written_items<'u>(&self, schema: &TypeSchema, list: &'u str) -> Option<WrittenItems<'u>> {
         let facts = facts(&schema.type_name);
         let is_direct = self.step.provider == Some(ProviderKind::Service);

@@ -4,6 +4,9 @@
 //! There are two cases. In an *adoption*, cdkd takes over a whole CloudFormation stack, so the resources match the
 //! template. In an *import*, the user names a single resource, which may differ from the template. The next deploy
 //! corrects the differences.
+//!
+//! An adoption also records the *unadopted* resources, which stay in their CloudFormation stack and are changed through it. Their
+//! state has an `Address`: the name of that stack and their logical id in it.
 
 use serde_json::{Map, Value, json};
 
@@ -96,6 +99,7 @@ impl Engine<'_> {
         }
 
         state.set_origin(Some(Origin::Import { run: run.to_owned() }));
+        // Only a resource of Cloud Control or of direct calls is read here. One with parts is checked below.
         if step.provisioner.can_import() {
             match self.adopted_model(target, &state).await? {
                 Some(model) => {
@@ -149,7 +153,8 @@ impl Engine<'_> {
                 .hint("change the app to match the existing resource, and import it again"));
         }
 
-        // A required property that AWS does not return, such as code, cannot be set back.
+        // The record gets the values that AWS has, so that a failed deploy can roll back to them. A required property that AWS does
+        // not return, such as code, keeps the template's value.
         let recordable: Vec<&String> = names
             .iter()
             .filter(|name| model.get(name).is_some() || !target.schema.required.contains(name))
@@ -159,6 +164,7 @@ impl Engine<'_> {
             on_demand.record_in(&mut properties);
         }
 
+        // `set_marked` stores properties that have placeholders for their secrets. The next deploy sets those "changed by hand".
         state.set_marked(&properties, &target.placeholders);
         state.add_changed_by_hand(names.iter().map(String::as_str));
         let warning = format!(
@@ -241,10 +247,9 @@ impl Engine<'_> {
         }
 
         // CloudFormation passes a dynamic reference in the template to the handler unresolved, but resolves one in a
-        // parameter.
+        // parameter. So each secret of a property has to stand in its template as a reference, which begins with `HEAD`. The secret
+        // attributes of other custom resources (`is_kept`) are exempt.
         let properties = state.lifted();
-        // So each secret of a property has to stand in its template as a reference. Secrets in cdkd's own attribute
-        // stores (`is_kept`) are exempt.
         let has_same_references =
             resource.properties.as_object().into_iter().flatten().all(|(name, expression)| {
                 let secrets =
@@ -279,10 +284,12 @@ impl Engine<'_> {
         adoption: Adoption<'_>,
     ) -> Result<()> {
         state.set_protected(adoption.stack.protected.contains(address));
+        // `handles` are the handles of wait conditions. They stay, because CloudFormation cannot give a condition another handle.
         let is_unadopted = is_unadoptable(state.type_name(), state.id(), state.properties())
             || adoption.stack.handles.contains(address)
             || self.remains_for_its_handler(address, resource, state, adoption);
 
+        // `adopt` has set one of these flags if the resource or one of its parts is missing in AWS.
         if state.is_doubtful() || state.is_incomplete() {
             self.log.warn(address, warning_of_missing(address, state.type_name(), state.id()));
         } else if is_unadopted {

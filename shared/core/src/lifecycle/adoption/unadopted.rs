@@ -90,6 +90,8 @@ impl Engine<'_> {
         let Some(before) = step.before.as_ref().filter(|before| schema::is_custom(before.type_name())) else {
             return Ok(End::Done);
         };
+        // The resource is still in its CloudFormation stack and has a new physical id. `undone_by` is set if a rollback has
+        // discarded that replacement already, or has itself received the id.
         let is_replacement = |current: &ResourceState| {
             current.stack().is_some()
                 && current.type_name() == before.type_name()
@@ -145,7 +147,8 @@ impl Engine<'_> {
     }
 }
 
-/// Whether cdkd has no way to carry out the operation without CloudFormation.
+/// Whether cdkd has no way to carry out the operation without CloudFormation. `is_needed` says that the resource needs a
+/// CloudFormation stack because of its type or its attributes.
 fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
     let type_name = state.type_name();
     if schema::is_custom(type_name) {

@@ -80,8 +80,8 @@ impl Deploy<'_> {
                 ..state.used_attribute(address.logical_id(), &name)
             };
 
-            // AWS shows names to everybody, so an attribute in a name is no secret. If the attribute is split, its
-            // other pieces may still be secret.
+            // AWS shows names to everybody, so an attribute in a name is no secret. That includes the name of a secret in a dynamic
+            // reference (`names_secret`). If `Fn::Split` cuts the attribute at `delimiters`, its other pieces may still be secret.
             let is_in_name =
                 used_in_names.contains(&Reason::Pending { address: address.clone(), attribute: Some(name) });
             if analysis.names_secret || is_in_name && used.delimiters.is_empty() {
@@ -101,7 +101,8 @@ pub(crate) fn on_record(address: &ResourceAddress, state: &ResourceState) -> Vec
 
     let mut used: Vec<_> =
         state.attributes().keys().map(|name| state.used_attribute(address.logical_id(), name)).collect();
-    // A handler that cdkd calls returns all of them anyway.
+    // Only a resource in a CloudFormation stack needs all names. A handler that cdkd calls returns all attributes anyway, so only
+    // the split ones matter.
     used.retain(|attribute| state.stack().is_some() || !attribute.delimiters.is_empty());
     used
 }

@@ -16,7 +16,8 @@ use crate::references::imported::Imported;
 use crate::stack_plan::values::provenance::fingerprint;
 
 impl Engine<'_> {
-    /// Waits until AWS has finished the resources behind the imported values, and fails if it could not finish one.
+    /// Waits until AWS has finished the resources behind the imported values, and fails if it could not finish one. The `provenance`
+    /// of an import lists these resources. While AWS works on one, its state has a request token of Cloud Control (`stabilizing`).
     pub(crate) async fn wait_for_imports(&self, imported: &Imported) -> Result<End> {
         for (export, import) in &imported.exports {
             if import.provenance.as_ref().is_some_and(|provenance| provenance.has_failed) {

@@ -62,7 +62,7 @@ impl Engine<'_> {
     }
 
     /// Refuses to create a resource under a logical id whose earlier resource has moved to another stack, together with
-    /// its data.
+    /// its data. A departure for which `is_exempt` returns true is ignored.
     pub(crate) async fn check_departures(
         &self,
         address: &ResourceAddress,
@@ -82,7 +82,7 @@ impl Engine<'_> {
     }
 
     /// Refuses to delete a moved resource while its former stack still lists the departure. Resources and exports of
-    /// that stack may still refer to it.
+    /// that stack may still refer to it. An attachment, which is only a setting of another resource, may always be deleted.
     pub(crate) async fn check_former_stack(
         &self,
         RecordedResource { address: logical_id, state, .. }: &RecordedResource,

@@ -72,9 +72,11 @@ impl GivingUp {
         match intent.operation {
             // Only the polls keep a direct create going, so there is nothing to cancel.
             Operation::Create if can_be_found && provider == ProviderKind::Service => Ending::Leave,
+            // Only Cloud Control finishes a call by itself, and tells a later run the outcome.
             _ if !provider.works_unattended() => Ending::Await,
             Operation::Create if can_be_found => Ending::Cancel,
             Operation::Update if facts(&intent.type_name).update.takes_overlapping_updates => Ending::Cancel,
+            // The update of an earlier run would delay the plan. One for only a part of a resource is awaited all the same.
             Operation::Update if self.is_recovering.get() && intent.part.is_empty() => Ending::Leave,
             _ => Ending::Await,
         }

@@ -5,7 +5,8 @@
 //! from the record.
 //!
 //! A deploy calls `delete_or_postpone` for each delete, and a destroy calls `delete_or_abandon`. A leftover
-//! `needs_consent` if its delete is not tried again unless the user asks for it.
+//! `needs_consent` if another try could lose something, as with a bucket or a custom resource. A deploy then repeats its delete only
+//! if the user asks for it.
 
 use serde_json::Value;
 

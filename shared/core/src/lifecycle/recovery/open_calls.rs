@@ -38,7 +38,8 @@ pub fn needs_recovery(record: &Record) -> bool {
     !unconfirmed(record).is_empty() || !exposed_credentials::resources_to_repair(record).is_empty()
 }
 
-/// Returns the resources whose recorded state has to be checked against AWS.
+/// Returns the resources whose recorded state has to be checked against AWS. They include the retained resources that only failed
+/// deploys have had (`left_by_failed_deploys`), because users delete those by hand before they try again.
 fn unconfirmed(record: &Record) -> BTreeSet<ResourceAddress> {
     let mut addresses = left_by_failed_deploys(record);
     addresses.extend(record.unanswered_updates().into_iter().map(|(address, _)| address));
@@ -282,6 +283,7 @@ impl Engine<'_> {
             return Ok(End::Done);
         }
 
+        // The resource becomes a pending delete (`Later`), as the remains of a create that is proven to be this stack's.
         Taint::Proven.note(&mut state);
         let remove = Change::Remove { address: address.to_owned() };
         self.change_record(vec![remove, Change::Later(pending(address, &state))]).await?;
