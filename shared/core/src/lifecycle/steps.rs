@@ -68,7 +68,7 @@ struct StepResults {
 }
 
 impl Engine<'_> {
-    /// Ends all calls that only wait for signals. Otherwise a rollback would begin only when their time is over.
+    /// Ends all calls that only wait for signals, such as wait conditions. Otherwise a rollback would begin only after their timeouts.
     pub(super) async fn stop_waiting(&self) {
         for kind in ProviderKind::ALL {
             self.host.provider(kind).stop_waiting().await;
@@ -77,7 +77,8 @@ impl Engine<'_> {
 
     /// Runs `work` for each step as soon as its dependencies are done or usable, for at most [`MOST_STEPS`] at a time.
     /// Each of the `steps` is an id, its dependencies and its weight in the schedule. Near the time limit, no new step
-    /// starts. `others` says what the other steps do after a failure.
+    /// starts. `others` says what the other steps do after a failure. A resource is *usable* if others can use it although AWS still
+    /// works on it. Its step reports that through the channel `self.usable`.
     pub(super) async fn run_steps<N: Into<Needs>>(
         &self,
         others: OtherSteps,
@@ -177,6 +178,7 @@ impl Engine<'_> {
         };
         schedule.borrow_mut().finish(address, may_dependents_start);
 
+        // After a failure, the rollback can begin without the `dispensable` steps. If only those still run, the wait for them ends.
         if !results.errors.is_empty() && self.log.runs_only(&self.dispensable.borrow()) {
             self.interrupt();
         }

@@ -56,11 +56,11 @@ pub(crate) struct Target<'a> {
     pub wait: Wait,
     /// Whether other stacks may import an export that names the resource. A replacement then needs a check first.
     pub may_be_imported: bool,
-    /// The resource state to which a rollback returns.
+    /// The recorded state from which `from_state` has built the target, as for a rollback. A target from a template has none.
     pub restores: Option<&'a ResourceState>,
     /// Whether a replaced resource stays in AWS, whatever the template says.
     pub keeps_old: bool,
-    /// Whether the properties are those of an earlier deploy. A change that is
+    /// Whether the properties are those of an earlier deploy. Unlike `restores`, this may also hold for a template. A change that is
     /// [irreversible](stack_plan::rollback::irreversible) may then stay.
     pub goes_back: bool,
     /// See [`Request::used_attributes`].
@@ -181,7 +181,8 @@ impl<'a> Target<'a> {
         forget_found_values(&mut state, &self.desired);
 
         if self.restores.is_none() {
-            // The flag tells these dynamic references from those that a scrub has put in the place of plain secrets.
+            // `HEAD` is the beginning of a dynamic reference. The flag says that these references come from the template. A scrub also
+            // writes references into a record, in the place of secrets that were stored in plain text.
             let has_references = json::strings(&self.desired).any(|text| text.contains(HEAD));
             state.change_cdkd_metadata(|metadata| {
                 metadata.references_are_sent.set(has_references.then_some(true));

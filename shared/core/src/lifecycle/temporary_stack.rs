@@ -51,7 +51,7 @@ impl Engine<'_> {
     pub(super) async fn route_update(&self, update: &Update<'_>) -> Result<End> {
         let Update { target, state, patch, .. } = update;
         let id = target.address;
-        // This function sends a patch only if no temporary stack can follow it.
+        // Only `patch_first` sends a patch that may fall back to a temporary stack. The patches that are sent from here never do.
         let has_fallback = false;
 
         let before = target.comparable_properties(state);
@@ -244,9 +244,10 @@ impl Engine<'_> {
     /// `live` resource.
     fn properties_of_templates(&self, update: &Update<'_>, live: &Value) -> Result<Templates, String> {
         let Update { target, state, patch, .. } = update;
+        // `found` describes the resource as it is in AWS. `carry_over` copies the values that differ from the record into `desired`.
         let found = import_template::before_update(&target.schema, state, &target.desired, live)?;
 
-        // A patch leaves the other properties as they are, and the plan has named no change of them.
+        // It skips the patched properties. All others have to keep their live values, because the plan has named no change of them.
         let patched: Vec<String> = patch.iter().filter_map(schema::patched).collect();
         let mut desired = target.body.clone();
         found.carry_over(&mut desired, &patched);
@@ -261,7 +262,8 @@ impl Engine<'_> {
                 before[&name] = live[&name].clone();
                 desired[&name] = live[&name].clone();
             } else if operation["op"] == "add" && desired.get(&name).is_none() {
-                // The handler would keep the value of this property, so it gets the default.
+                // The patch resets a removed property to its default. The template has to set that default too, because the resource
+                // handler would otherwise keep the old value.
                 desired[&name] = operation["value"].clone();
             }
         }

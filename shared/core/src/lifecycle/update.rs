@@ -45,6 +45,7 @@ impl Target<'_> {
     /// Returns the patch for a resource on record, with placeholders for secrets.
     pub(super) fn patch(&self, state: &ResourceState) -> Vec<Value> {
         let mut patch = stack_plan::patch(&self.schema, &self.comparable_properties(state), &self.desired);
+        // Unchanged properties with secrets are sent too, as by CloudFormation, because the secrets may have been rotated.
         stack_plan::refresh_secrets(&self.schema, &self.desired_node(), &mut patch);
         // The patch was computed from the stored form. The values to send come from `body`, which has the
         // placeholders.
@@ -64,6 +65,7 @@ impl Target<'_> {
     /// knows. The resource has it already (requirement S18).
     fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
         let changed = schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired);
+        // `minted` names the resource that has generated a secret.
         let is_of_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
         patch.retain(|operation| {
             let value = self.placeholders.node(&operation["value"]);
@@ -73,7 +75,8 @@ impl Target<'_> {
     }
 }
 
-/// Whether a patch for Cloud Control has to be fitted to the model that AWS has.
+/// Whether a patch for Cloud Control has to be fitted to the *model*, the properties that the resource has in AWS. A *refused echo* is a
+/// value that a service returns in a read, but refuses when Cloud Control sends it back in an update.
 fn needs_model(target: &Target<'_>, patch: &[Value]) -> bool {
     if patch.is_empty() {
         return false;
@@ -91,8 +94,8 @@ impl Engine<'_> {
     /// Brings a resource on record to the desired state.
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         return_if_unfinished!(Box::pin(self.wait_for_earlier_changes(target, state)).await?);
-        // A resource that has stayed in an adopted CloudFormation stack may have to leave that stack, or has left it
-        // already.
+        // A resource that has stayed in an adopted CloudFormation stack leaves it if CloudFormation cannot make the update. If that
+        // stack no longer has the resource, `outside` is the state without the stack.
         return_if_unfinished!(Box::pin(self.take_out_for_update(target, state)).await?);
         let outside = Box::pin(self.state_if_stack_has_lost_it(state, Operation::Update)).await?;
         if let Some(state) = &outside {
@@ -167,8 +170,8 @@ impl Engine<'_> {
     ) -> Request {
         Request {
             identifier: Some(self.identifier(state)),
-            // A rollback may undo a replacement with another replacement, because the importing stacks were checked
-            // before the first one.
+            // CloudFormation must not replace a resource that other stacks may import. But a rollback may undo a replacement with
+            // another one, because the importing stacks were checked before the first.
             denies_replacement: target.may_be_imported
                 && target.restores.is_none_or(|before| before.has_same_id(state)),
             ..target.request(Operation::Update, patch.into(), then.to_vec())
@@ -198,7 +201,7 @@ impl Engine<'_> {
         Box::pin(self.route_update(&Update { target: &sent, state: &state, after, patch })).await
     }
 
-    /// Sends the patch of an update. See [`Request::has_fallback`].
+    /// Sends the patch of an update. `has_fallback` says that a temporary stack may get the update if Cloud Control refuses the patch.
     pub(super) async fn send_patch(&self, update: &Update<'_>, has_fallback: bool) -> Result<End> {
         let Update { target, state, .. } = update;
         let mut patch = update.patch.clone();
@@ -215,12 +218,12 @@ impl Engine<'_> {
             return self.change_record(vec![put(target.address, after)]).await;
         }
 
-        // The call waits until AWS has finished the resource.
+        // An earlier run may have left the resource stabilizing. This call waits until AWS has finished it, so that note is removed.
         after.set_stabilizing(None);
         let request = self.patch_request(target, state, &patch, &[put(target.address, after)]);
         let request = Request { has_fallback: has_fallback && provider.patches_live_model(), ..request };
         match self.call_provider(provider, request.clone(), Some(state)).await {
-            // The patch for Cloud Control has to be fitted to the model first.
+            // The direct call has failed, and is repeated through Cloud Control. This function starts over to fit the patch to the model.
             Err(error) if self.goes_to_cloud_control(provider, &request, Some(state), &error) => {
                 Box::pin(self.send_patch(update, has_fallback)).await
             }

@@ -28,6 +28,8 @@ use crate::references::scan::{self, Consumer, Scan, refuse_destroy};
 use crate::timestamp::Timestamp;
 
 /// What a stack of the run is about to do that concerns other stacks.
+///
+/// `takes` is about export names and their values, and `deleted` about the physical resources to which such values may refer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackIntent {
     pub key: RecordKey,
@@ -181,6 +183,7 @@ impl Handshake {
             let lock = found.map(|found| found.lock).transpose()?;
             let names: Vec<&ExportName> = source.exports.iter().map(|(name, _)| name).collect();
 
+            // A source without exports is a stack that is only read with `Fn::GetStackOutput`.
             if names.is_empty() {
                 check_source_lock(&source.key, lock.as_ref())?;
             } else {
@@ -251,6 +254,8 @@ impl Handshake {
                 ExportLoss::Some { lost, changed } => {
                     changes_values = !(lost.is_empty() && changed.is_empty());
                     if !lost.is_empty() {
+                        // An export that only refers to a deleted resource is left to `Query::Dependents`, because it affects
+                        // only the stacks that hold that resource.
                         let affecting_all =
                             lost.iter().filter(|withdrawal| withdrawal.affects_all_importers());
                         ask(

@@ -70,6 +70,7 @@ pub fn choose(subject: Subject<'_>) -> ProviderKind {
         return ProviderKind::Custom;
     }
 
+    // `is_needed` says whether a type with these properties needs a single-resource stack.
     let (needs_stack, usual_provider) = match subject {
         // Another tool may have created the resource without a stack, although its type would get one.
         Subject::Existing(_) => (false, ProviderKind::CloudControl),
@@ -131,12 +132,13 @@ impl ProviderCall<'_> {
     fn needs_live_model(&self, body: &Value) -> bool {
         let is_unrecorded = || match self.state {
             Some(state) => {
-                // For types with only a few common ("everyday") direct updates, such an update sends only its patch,
-                // and so none of the recorded secrets.
+                // A direct update may send recorded properties again, including their secrets. The exception is a type of which the
+                // service gets only a few common ("everyday") updates, because these send only the patch.
                 let may_send_secrets = !direct_calls::has_everyday_updates(self.type_name);
                 may_send_secrets && !state.lifted().secrets().is_empty() || state.may_deviate()
             }
             None => {
+                // A call for a part has no state, so the value that a `remove` takes away is not on record.
                 body.as_array().is_some_and(|patch| patch.iter().any(|operation| operation["op"] == "remove"))
             }
         };

@@ -38,7 +38,8 @@ pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -
         || returns_credential(properties, attribute, data)
 }
 
-/// Whether a recorded attribute contains a known secret, and not only a value that is hidden as a precaution.
+/// Whether a recorded attribute refers to a known secret in an attribute store. A store also has values that are not known to be
+/// credentials, and that are kept there only as a precaution ("on suspicion"). Those do not count.
 fn is_hidden(value: &Value) -> bool {
     json::strings(value)
         .any(|text| attribute_store::pieces(text).secrets().any(|secret| !is_kept_on_suspicion(secret)))
@@ -73,7 +74,7 @@ pub(crate) fn replace_credential(text: &str, plain: &str, reference: &str) -> St
 
 /// The context of a handler's response.
 pub struct Response<'r> {
-    /// The resource with its new properties, and with the attributes of the response before.
+    /// The resource with its new properties, and with the attributes of the handler's previous response.
     pub state: &'r ResourceState,
     /// The attributes that the templates read.
     pub used: &'r [UsedAttribute],
@@ -122,7 +123,7 @@ impl Response<'_> {
         concealed
     }
 
-    /// Whether a template uses the attribute in a name, which AWS shows to everybody.
+    /// Whether the attribute may be recorded in plain text, for example because a template uses it in a name, which AWS shows to everybody.
     fn is_in_name(&self, attribute: &str) -> bool {
         self.used.iter().any(|used| used.name == attribute && used.visibility == Visibility::Plain)
     }
@@ -175,13 +176,14 @@ impl ResourceState {
     }
 
     /// Decides how to record the next value of an attribute that is read through CloudFormation, which does not say
-    /// whether the value is a secret.
+    /// whether the value is a secret. The recorded value is the guide. `IfVisible` is the cautious default, with which only the parts that
+    /// are visible elsewhere anyway are recorded in plain text.
     pub(crate) fn used_attribute(&self, logical_id: LogicalId, name: &str) -> UsedAttribute {
         let recorded = self.stored_attributes().and_then(|attributes| attributes.get(name));
         let texts = || recorded.into_iter().flat_map(json::strings);
 
-        // An address or an empty text was recorded in plain text only because it looked harmless. The next value may
-        // contain a password.
+        // An address (such as an ARN, a host or a URL) or an empty text was recorded in plain text only because it looked harmless. The
+        // next value may contain a password.
         let has_harmless_form = texts().all(|text| text.is_empty() || is_address(text));
 
         let visibility = match recorded {

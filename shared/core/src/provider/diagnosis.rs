@@ -106,6 +106,8 @@ async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Opt
     let mut secrets = secret_arns(&intent.body);
     // At most two functions are read: the handler, and the function to which it passes the event.
     for _ in 0..2 {
+        // The response is cdkd's own summary of `GetFunction`. `Secrets` has the ARNs of the secrets and SSM parameters in the function's
+        // environment, and `OnEventFunction` has its variable `USER_ON_EVENT_FUNCTION_ARN`.
         let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function }));
         let configuration = &sources.ask(request, &region).await.unwrap_or_default()["Configuration"];
         let name = Arn::parse(&function).and_then(|arn| arn.resource_name()).unwrap_or(&function);
@@ -241,6 +243,7 @@ fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
     let id = client_token.get(..32).unwrap_or(client_token);
     let names_call =
         |invocation: &Invocation| invocation.lines.iter().any(|line| line.replace('-', "").contains(id));
+    // An invocation that logs a request without this call's id has handled another one.
     let names_other =
         |invocation: &Invocation| invocation.lines.iter().any(|line| line.contains("LogicalResourceId"));
 

@@ -15,7 +15,7 @@ use crate::state::ResourceState;
 use crate::value::MASK;
 
 /// Returns the type and identifier of each physical resource of a state. Most have one, but an `AWS::IAM::Policy` has
-/// one per role. States before version 7 do not say which API has created the resource.
+/// one per role. In a record before version 7, a state does not say which API has created the resource, and so which form its id has.
 pub fn identifiers(state: &ResourceState) -> Vec<(ResourceType, PhysicalId)> {
     let properties = state.properties();
     let after_updates = |(type_name, identifier): (ResourceType, PhysicalId)| {
@@ -59,9 +59,10 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
     let stack = state.stack();
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
         let recorded = match stack {
+            // A wait condition is deleted with the stack of its handle, and has no physical resource of its own.
             Some(_) if single_resource_stack::is_in_stack_of_handle(state) => None,
             Some(stack) => Some(vec![stack.to_owned()]),
-            // The command line tool has made it.
+            // The command line tool has made the resource without a stack. Its identifiers are those that a direct delete needs.
             None => deletes::identifiers(type_name, physical_id, properties),
         };
         return recorded
@@ -82,7 +83,8 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
         return vec![(type_name.to_owned(), arn.into())];
     }
 
-    // Any other resource that Cloud Control has not created.
+    // For any other resource that Cloud Control has not created, the identifier comes from the tool's form of the id, from the recorded
+    // properties and attributes (`model`), or from these together with the physical id.
     if !state.is_by_cloud_control()
         && !facts(type_name).migration.physical_id_is_identifier
         && let Some(schema) = schema::lookup(type_name)
@@ -127,7 +129,7 @@ fn unrecorded_arn(state: &ResourceState, model: &Value) -> Option<String> {
     (model.get(attribute).is_none() && !id.starts_with("arn:")).then_some(arn)
 }
 
-/// Returns an identifier with the region and the account, if it has `*` or masks in their places.
+/// Fills in the region and the account of an ARN that was recorded with masks in their places, or as `arn:aws:appsync:*:*:…`.
 pub fn located(identifier: &PhysicalId, account: &Account, region: &Region) -> PhysicalId {
     let here = format!("arn:{}:appsync:{region}:{account}:", region.partition().name);
     let identifier = identifier.replacen(UNLOCATED_APPSYNC, &here, 1);

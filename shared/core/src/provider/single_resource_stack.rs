@@ -6,6 +6,10 @@
 //! `Fn::GetAtt`. cdkd keeps resource attributes such as `UpdatePolicy` among the properties, and this module moves them
 //! back.
 //!
+//! So "attribute" has two meanings here. `is_attribute` and `without_attributes` are about resource attributes such as `UpdatePolicy`.
+//! `attributes`, `has_attribute` and `secret_attribute` are about the values of `Fn::GetAtt`. A `mark` is the value of the tag
+//! `cdkd:token`, which identifies one create.
+//!
 //! Sources: AWS CloudFormation User Guide, "Resource attribute reference", and API Reference, `CreateStack`, `Stack`.
 
 use indexmap::IndexMap;
@@ -67,10 +71,10 @@ pub(crate) fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<
 pub const REFERENCE: &str = "Reference";
 /// The output with what `Ref` returns for a wait condition, which may be in the stack of its handle.
 const CONDITION: &str = "ConditionReference";
-/// The identifiers that schemas have for types without handlers. CloudFormation has no such attributes.
+/// The read-only properties that schemas list as the identifiers of types without handlers. `Fn::GetAtt` cannot read them.
 const NO_ATTRIBUTES: [&str; 2] = ["Id", "StackId"];
 
-/// Whether CloudFormation makes resources of this type.
+/// Whether only CloudFormation can make resources of this type, because neither Cloud Control nor a direct call supports it.
 pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
     type_name != NESTED
         && !schema::is_custom(type_name)
@@ -85,7 +89,8 @@ pub fn handle<'p>(type_name: &ResourceType, properties: &'p Value) -> Option<&'p
     if type_name == WAIT_CONDITION { properties["Handle"].as_str() } else { None }
 }
 
-/// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle.
+/// Whether a resource is a wait condition that is deleted with the single-resource stack of its handle. One that has stayed in an
+/// adopted CloudFormation stack is not. `Address::from_state` returns its place in that stack.
 pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
     handle(state.type_name(), state.properties()).is_some() && Address::from_state(state).is_none()
 }
@@ -249,7 +254,7 @@ pub fn nested_stack<'a>(type_name: &ResourceType, attributes: &'a Value) -> Opti
 /// requires a deletion policy. An update then gives the stack the result of [`template`].
 pub fn template_of_import(address: &ResourceAddress, state: &ResourceState) -> Value {
     let mut resource = imported_resource(state);
-    // The stack may stay with this template, and the resource has to go with it.
+    // The stack may never get another template, and deleting it still has to delete the resource.
     resource["DeletionPolicy"] = json!("Delete");
     json!({ "Resources": { id_in_stack(address, state): resource } })
 }
@@ -276,7 +281,8 @@ fn is_attribute(name: &str) -> bool {
 }
 
 /// Returns the properties to put on record for a resource that somebody has deleted, so that the next deploy makes it again in its
-/// stack. Returns `None` if the new one would have another identifier.
+/// stack. Only the create-only properties and the resource attributes remain, so that the next plan is an update and no replacement.
+/// Returns `None` if the new one would have another identifier.
 pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
     let is_fixed = |name: &str| schema.create_only.iter().any(|path| path.top() == name);
     properties.as_object_mut()?.retain(|name, _| is_fixed(name) || is_attribute(name));
@@ -292,9 +298,9 @@ pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &PhysicalI
     properties
 }
 
-/// Returns the operations of a patch that would change the `live` resource, without those that only CloudFormation
-/// understands. They undo a manual change. CloudFormation itself would not, because it does nothing while its template
-/// stays the same.
+/// Returns the patch that reverts drift of the `live` resource. CloudFormation would not revert it, because it does nothing while its
+/// template stays the same. The result has the operations of `patch` that would change the resource, except those on resource
+/// attributes and on the settings of a macro, which only CloudFormation understands.
 pub fn rollback_patch(patch: &Value, live: &Value) -> Value {
     let is_needed = |operation: &&Value| {
         patched(operation).is_some_and(|name| {
@@ -389,7 +395,7 @@ pub(crate) fn secret_attribute(state: &ResourceState, attribute: &str) -> Option
 
 /// Reads the outputs of the stack. Returns the attributes, and under [`REFERENCE`] what `Ref` returns.
 pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<String, Value> {
-    // `Fn::GetAtt` also finds a name with dots.
+    // A nested attribute such as `Endpoint.Address` is stored under that whole name, where `Fn::GetAtt` finds it too.
     let reference = reference_output(&schema.type_name).to_owned();
     let attributes = attributes(schema).chain([(reference, REFERENCE.to_owned())]);
     let read = |(output, name): (String, String)| {

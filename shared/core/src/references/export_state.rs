@@ -123,7 +123,8 @@ pub fn roll_back_intent(record: &mut Record, at_start: Option<&Record>, earlier:
 }
 
 /// Keeps the export values that a deploy changes or removes in the field `superseded`, if they are `untraced`: a
-/// consumer has imported the value, and does not know which resources it refers to (requirement E48).
+/// consumer has imported the value, and does not know which resources it refers to (requirement E48). Later checks then
+/// search the text of the value for the resources that are to be deleted.
 pub(crate) fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
@@ -144,7 +145,8 @@ fn add_superseded(superseded: &mut Map<String, Value>, name: &ExportName, value:
     }
 }
 
-/// Removes the earlier values of exports from the record, except those that are still `untraced`.
+/// Removes the earlier values of exports from the record, except those that are still `untraced`: a consumer has imported the value,
+/// and does not know which resources it refers to.
 pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
     let mut superseded = Map::new();
     let current = record.importable();

@@ -4,6 +4,8 @@
 //! under both keys (`docs/contributing/decisions/references.md#outputs-and-exports-share-their-names`). Both the plan
 //! and the deploy get the keys from [`listing`], so a plan shows exactly the entries that the deploy publishes
 //! (requirement E3). [`difference`] finds the exports that a deploy adds, changes or takes away from importing stacks.
+//!
+//! A record below version 9 does not list which of its outputs are exports (`says_exports` is false), so all of them can be imported.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -298,6 +300,7 @@ pub fn difference(
     deleted: &DeletedResources,
 ) -> Difference {
     let exported = before.importable();
+    // `origins` has the provenance of each exported value: the resources that it was computed from.
     let origins = before.origins();
 
     // A name that an interrupted run was withdrawing is not owned. It is claimed again if the template still has it.
@@ -340,7 +343,8 @@ pub fn difference(
             let stored = now.entries.get(name).and_then(|entry| entry.value.stored().ok());
             let is_same_value = stored.is_some_and(|stored| strictly_equal(&stored, value));
 
-            // An earlier run may have replaced the resource, and ended before it published the new value.
+            // An earlier run may have replaced the resource, and ended before it published the new value. So a changing value without a
+            // provenance is taken to refer to an old resource that is still to be deleted, if its output names that address.
             let replaced = if is_same_value || origins::find(origins, name, value).is_some() {
                 None
             } else {

@@ -56,7 +56,7 @@ pub struct RecordReferences {
     pub withdrawing: Vec<ExportName>,
     /// The names that a run is about to export.
     pub claims: Vec<ExportName>,
-    /// The exports whose earlier values some consumers may still use.
+    /// The exports whose earlier values some consumers may still use. The values are in `earlier`.
     pub superseded: Vec<ExportName>,
     /// The values of the exports in `withdrawing`, by name.
     pub withdrawn: ExportValues,
@@ -65,7 +65,7 @@ pub struct RecordReferences {
     /// The resources that each exported value was computed from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub origins: Provenances,
-    /// The other names that the stack owns: exports without an output.
+    /// The names that the stack owns, and that are not in `exports`, `withdrawing` or `claims`: export names without a recorded value.
     pub others: Vec<ExportName>,
     /// For each import, the [`digest`] of the value that the stack was deployed with, if that is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -76,7 +76,8 @@ pub struct RecordReferences {
     /// For resources that have moved into this stack, the outputs of their former stacks that referred to them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_outputs: ReadValues,
-    /// Whether CloudFormation may have a proxy stack of the same name.
+    /// Whether the stack may have a *proxy stack*: a CloudFormation stack of the same name, through which CloudFormation stacks can
+    /// import its exports.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_proxy: bool,
     /// The name of the app to which the stack belongs.
@@ -181,7 +182,7 @@ pub struct References {
     entries: BTreeMap<StackName, (String, RecordReferences)>,
 }
 
-/// A record whose extract has an export that the index of exports lacks.
+/// A record whose extract has an export that the index of exports lacks. That index is `exports.json`, not `references.json`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnindexedRecord {
     pub key: RecordKey,

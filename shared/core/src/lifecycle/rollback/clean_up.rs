@@ -7,6 +7,8 @@
 //! `delete_created` plans the steps with `plan_deletes`, and carries out each with `delete`. The id of a step is its
 //! address, except that a *pending delete* (an old resource beside the current one of its logical id) has a number
 //! added.
+//!
+//! `Engine::dispose` removes a resource from the record, and deletes or retains it in AWS as the given policy says.
 
 use super::{Rollback, RollbackExtent, earlier_delete, is_reused};
 use crate::address::ResourceAddress;
@@ -92,6 +94,8 @@ impl Rollback<'_> {
                 created.put_resource(&step.id, with_needs(state));
             }
             for added in self.added_deletes(&step.id) {
+                // Either a failed create has left the resource, or `restore` has undone this replacement, and has stored the
+                // nonce of the run in `undone_by`.
                 if added.taint().is_some()
                     || added.state.cdkd_metadata().undone_by.as_str() == Some(self.nonce())
                 {
@@ -112,7 +116,8 @@ impl Rollback<'_> {
         Ok(deletes)
     }
 
-    /// Returns the resource of a step if the run has created it, and no policy retains it.
+    /// Returns the resource of a step if the run has created it, and no policy retains it. A step with a `before` has created its
+    /// resource as a replacement, so `UpdateReplacePolicy` can retain that too.
     pub(super) fn created_resource_to_delete(&self, step: &Step) -> Option<RecordedResource> {
         let state = self.engine.resource(&step.id)?;
         let has_existed = step.operation == Operation::Adopt
@@ -177,6 +182,7 @@ impl Rollback<'_> {
         // create of the same name may delete it if this delete fails. A resource that can hold data gets no such mark,
         // because it may have received data by now. A later deploy reuses it.
         if !holds_data(&step.type_name) {
+            // The field `remnant` stores the taint. `Proven` says that cdkd has certainly created the resource.
             recorded.state.change_cdkd_metadata(|fields| fields.remnant.set(Some(Taint::Proven)));
             engine.change_record(recorded.changes_to_store(recorded.state.clone())).await?;
         }

@@ -83,7 +83,8 @@ impl Rollback<'_> {
             );
         }
 
-        // The rollback has created the resource again, and AWS has given it another id.
+        // The generation counts replacements. So the same generation with another physical resource means that the rollback has
+        // created the resource again, and AWS has given it another id.
         let is_recreated = before.generation() == current.generation()
             && self.engine.physical_resources(address, before)
                 != self.engine.physical_resources(address, &current);
@@ -108,7 +109,8 @@ fn is_named(address: &ResourceAddress, errors: &[Error]) -> bool {
     all.any(|error| error.details().get("logicalId").is_some_and(|named| named == address))
 }
 
-/// Returns a property that an imported resource had with an unknown value, and that the run has set.
+/// Returns a property that an imported resource had with an unknown value, and that the run has set. `changed_by_hand` lists the
+/// properties whose values in AWS differ from the record. If the resource no longer has any such deviation, the run has written them.
 fn overwritten_since_import<'s>(before: &'s ResourceState, now: &ResourceState) -> Option<&'s str> {
     let is_unknown = |name: &&str| before.properties().get(name).is_some_and(|value| !can_be_recorded(value));
     before.changed_by_hand().find(is_unknown).filter(|_| before.is_imported() && !now.may_deviate())

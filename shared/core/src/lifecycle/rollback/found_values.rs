@@ -26,6 +26,7 @@ impl Engine<'_> {
     ) -> Result<ResourceState> {
         let mut state = state.clone();
         let names = properties_to_read(&target.schema, &state, &target.desired);
+        // `restores` is set for the updates of a rollback, which are not rolled back themselves.
         if target.restores.is_some() || names.is_empty() {
             return Ok(state);
         }

@@ -51,12 +51,13 @@ pub enum RollbackExtent {
 pub(super) struct Rollback<'r> {
     engine: &'r Engine<'r>,
     plan: &'r Plan,
-    /// What the run was to go back to, if it is a rollback itself.
+    /// If the failed run is itself a rollback to an earlier deploy, the resources of that deploy which it has planned to reuse.
     earlier_resources: Option<&'r RollbackResources>,
     extent: RollbackExtent,
-    /// The errors of rollback calls that an earlier invocation has begun. These calls are not repeated.
+    /// The errors of rollback calls that an earlier invocation has begun. `recover_open_calls` stores them, and `check_earlier_call`
+    /// fails the step of the resource with its error, so that the call is not repeated.
     failed_calls: RefCell<BTreeMap<ResourceAddress, Error>>,
-    /// Why resources could not be restored, by their ids.
+    /// The errors of the resources that the latest pass of the restore could not bring back.
     unrestored: RefCell<BTreeMap<ResourceAddress, Error>>,
 }
 
@@ -122,6 +123,7 @@ impl<'r> Rollback<'r> {
             return_if_unfinished!(set_failure_aside(Box::pin(self.delete_created()).await, &mut errors)?);
         }
 
+        // The delete of a custom resource may have removed a setting that other custom resources share. They write it again.
         return_if_unfinished!(Box::pin(engine.write_shared_settings()).await?);
 
         // AWS may have deleted a retained resource together with its parent.
@@ -140,6 +142,7 @@ impl<'r> Rollback<'r> {
     async fn recover_before_restore(&self, is_resumed: bool) -> Result<End> {
         let engine = self.engine;
         let is_awaited = |step: &Step| !is_slow_create(step);
+        // `giving_up` is on once the invocation has begun to give running calls up, as after a cancellation.
         if !engine.giving_up.is_on() {
             return self.recover_open_calls(is_resumed, is_awaited).await;
         }
@@ -160,7 +163,7 @@ impl<'r> Rollback<'r> {
             let open_calls =
                 Some(engine.open.borrow().iter().map(|open| open.intent.id.clone()).collect::<Vec<_>>());
             if open_calls != previous_open_calls {
-                // The restore after the last call tries again what fails here, and reports it.
+                // Errors are dropped here. Once all calls have ended, `run` restores everything again, and reports what still fails.
                 return_if_unfinished!(set_failure_aside(
                     Box::pin(self.restore_idle()).await,
                     &mut Vec::new()
@@ -170,7 +173,8 @@ impl<'r> Rollback<'r> {
         }
     }
 
-    /// Whether a restore has found its name taken, and one of the resources that the rollback has seen is gone by now.
+    /// Whether a restore may have failed because its name was taken, and one of the `seen_resources` has left the record since. The
+    /// signs of a taken name are the words of the error, or that the logical id has no resource at all.
     fn may_have_made_room(&self, seen_resources: &[RecordedResource]) -> bool {
         let has_collided = |(id, error): (&ResourceAddress, &Error)| {
             let message = error.message().to_lowercase();
@@ -234,7 +238,8 @@ impl<'r> Rollback<'r> {
         })
     }
 
-    /// Returns the pending deletes that this run has added for a logical id.
+    /// Returns the pending deletes that this run has added for a logical id. The older ones are either among the deletes of the plan,
+    /// or among its `spared_leftovers`, which it does not try to delete.
     fn added_deletes(&self, address: &ResourceAddress) -> Vec<RecordedResource> {
         let is_added = |recorded: &RecordedResource| {
             recorded.is_pending

@@ -8,6 +8,14 @@
 //! `restore_where` plans one [`RollbackStep`] per logical id, and `carry_out` runs each. A *pending delete* is an old
 //! resource that the record lists beside the current one. A resource is *shared* if several entries of the record stand
 //! for it.
+//!
+//! | step | the failed run has | the rollback calls |
+//! |---|---|---|
+//! | `Restore` | updated the resource in place | `restore`, which updates it back |
+//! | `Return` | replaced it | `roll_back_replacement` |
+//! | `Recreate` | deleted it to make room for a replacement | `recreate` |
+//! | `Note` | changed only its recorded state | `restore_state`, which does not call AWS |
+//! | `Delete` | created it | `hand_stage_over` or `roll_back_create`, if it overrides an earlier resource |
 
 use super::clean_up::state_of_retained;
 use super::{Rollback, changed_generator, earlier_delete, is_reused};
@@ -47,11 +55,14 @@ impl Rollback<'_> {
     async fn restore_where(&self, is_selected: impl Fn(&ResourceAddress) -> bool) -> Result<End> {
         let engine = self.engine;
         for step in self.plan.applies.iter().filter(|step| is_selected(&step.id)) {
+            // If CloudFormation has replaced a custom resource in an adopted stack, the resource has to leave that stack first, because
+            // CloudFormation no longer knows its old physical id.
             return_if_unfinished!(Box::pin(engine.take_out_replacement(step)).await?);
         }
 
         // The failures of an earlier pass are forgotten, because this pass tries again.
         self.unrestored.take();
+        // This deletes nothing. It tells companions and API stages which resources are about to go.
         engine.to_delete.replace(
             self.plan.applies.iter().filter_map(|step| self.created_resource_to_delete(step)).collect(),
         );
@@ -86,13 +97,15 @@ impl Rollback<'_> {
 
         for step in &self.plan.applies {
             let Some(mut state) = step.before.clone() else { continue };
+            // The generation counts the replacements that cdkd has made, so the filter passes a resource that cdkd has not replaced.
             // CloudFormation may have replaced the resource in a stack into which only this run has imported it.
             if let Some(current) = self.engine.resource(&step.id).filter(|current| {
                 (current.type_name(), current.generation()) == (state.type_name(), state.generation())
             }) {
                 keep_stack(&mut state, &current);
 
-                // An earlier invocation of the rollback may have created it again, or got another id from its handler.
+                // An earlier invocation of the rollback may have restored the resource under another id, which has to stay. Either it has
+                // created the resource again, which changes its `token`, or a handler has returned that id, which sets `undone_by`.
                 let is_created_again =
                     current.token() != state.token() && !schema::is_expanded(state.type_name());
                 if is_created_again || current.cdkd_metadata().undone_by.as_str() == Some(self.nonce()) {
@@ -117,8 +130,8 @@ impl Rollback<'_> {
     async fn carry_out(&self, step: &RollbackStep, record_before: &Record) -> Result<StepEnd> {
         let engine = self.engine;
         let id = step.logical_id();
-        // A failed call is ignored if the resource is as it was before this run. That call was only to undo a change of
-        // an earlier run.
+        // The step fails if an earlier invocation has begun its call, and that call has failed. A `Note` ignores such a failure,
+        // because its resource is as it was before this run, and the call was only to undo a change of an earlier run.
         if !matches!(step, RollbackStep::Note { .. }) {
             self.check_earlier_call(id)?;
         }
@@ -155,7 +168,9 @@ impl Rollback<'_> {
         }
     }
 
-    /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback.
+    /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback. A property refers to such a
+    /// value by the id of the handler's response. A custom resource (`source`) that was rolled back has a new response, so these
+    /// references are redirected to it.
     fn with_present_responses(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
         for step in &self.plan.applies {
@@ -232,7 +247,7 @@ impl Rollback<'_> {
             && (before.is_doubtful()
                 || stack_plan::is_deleted_first(replace_policy, before, replacement.type_name()));
         if old_pending.is_none() && !is_gone && state::is_same(before, replacement) {
-            // The create has changed the resource that was there (requirement P8).
+            // The create of the replacement has only overwritten the old resource, so an update undoes it (requirement P8).
             return self.restore(address, before).await;
         }
 
@@ -284,7 +299,8 @@ impl Rollback<'_> {
     }
 
     /// Makes a replacement a pending delete, and stores that together with `changes`. A shared attachment gets its
-    /// earlier content back at once.
+    /// earlier content back at once. `is_in_the_way` says that the old resource is gone, and cannot be created again while the
+    /// replacement exists.
     async fn discard_replacement(
         &self,
         new: RecordedResource,
@@ -352,10 +368,13 @@ impl Rollback<'_> {
             }
             state.set_attributes(attributes);
             if !current.attributes().is_empty() {
+                // The id of the handler's response has to match the attributes, which are the current ones.
                 state.set_answered_as(&current);
             }
 
             state.change_cdkd_metadata(|metadata| {
+                // These fields describe what AWS has now. `residue` lists the properties that the rollback could not remove, and
+                // `attempted` those that a failed update may have changed.
                 metadata.parts.clone_from(&current.cdkd_metadata().parts);
                 metadata.residue.clone_from(&current.cdkd_metadata().residue);
                 metadata.attribute_store.clone_from(&current.cdkd_metadata().attribute_store);

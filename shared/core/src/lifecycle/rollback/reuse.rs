@@ -51,6 +51,8 @@ impl Deploy<'_> {
     ) -> Result<Option<ReusableResource>> {
         let engine = self.engine;
         let id = target.address;
+        // The plan names the resource in one of two ways. `reused` has the retained resources that any deploy may reuse, and
+        // `step.restores` has the physical id to which a rollback returns.
         let retained = self.plan.reused.get(id);
         if step.restores.is_none() && retained.is_none() {
             return Ok(None);
@@ -101,6 +103,7 @@ impl Deploy<'_> {
             RequiredChange::Replace { .. } if retained.is_some() || !holds_data(target.type_name()) => {
                 Ok(None)
             }
+            // A resource is dispensable if the app does not need its data, and it stays in AWS.
             RequiredChange::Replace { because } if earlier.is_dispensable() => {
                 let because = because.join(", ");
                 engine.log.warn(
@@ -253,6 +256,7 @@ impl Engine<'_> {
         retained: &ResourceState,
     ) -> Result<Option<ResourceState>> {
         let earlier = Earlier::Retained(retained);
+        // If only the id of the resource is known, the comparison below starts from the desired properties.
         let mut state = if earlier.has_properties() {
             target.state_with_new_policies(retained)
         } else {
@@ -304,6 +308,8 @@ impl Engine<'_> {
             return Ok(Some(format!("{owner} manages it")));
         }
 
+        // A resource that cdkd has marked must still have its mark, or it may be another one of the same name. An id that AWS has
+        // generated needs no such proof.
         let needs_mark = can_be_marked(&target.schema, state.properties())
             && state.token().is_some()
             && !has_generated_id(state);

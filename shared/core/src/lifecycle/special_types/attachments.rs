@@ -9,7 +9,8 @@
 //! The entry points are `write_shared_attachment` (a resource that is one attachment), `write_parts` (a resource of
 //! several attachments), `merge_shared_items` (a resource with attachments in a list) and `leave_to_other_users` (a
 //! delete). In a request, `then` are the changes of the record after a success, and `otherwise` those after a failure.
-//! A *stale* part may not have the recorded properties.
+//! A *stale* part may not have the recorded properties, and an *incomplete* resource may be only partly written. The argument `later`
+//! has further changes of the record, which are stored together with the state of the resource.
 
 use serde_json::{Value, json};
 
@@ -33,6 +34,7 @@ use crate::value::Node;
 fn properties_of_attachment(state: &ResourceState, identity: &ResourceIdentity) -> Option<Node> {
     let (body, placeholders) = with_placeholders(&state.lifted()).ok()?;
 
+    // `described` lists the physical resources that some properties describe, and `embedded` the attachments in a list property.
     // The identity comes from the recorded properties, and the content from the body, which has placeholders for secrets.
     let as_stored = identity::described(state.type_name(), state.properties());
     let as_sent = identity::described(state.type_name(), &body);
@@ -168,7 +170,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let id = target.address;
 
-        // The parts that the template wants, each with its key.
+        // The parts that the template wants, each with the key under which the state lists it.
         let parts = schema::expand(target.type_name(), &target.desired).unwrap_or_default();
         let mut wanted: Vec<(String, PhysicalResource)> = parts
             .into_iter()
@@ -397,6 +399,9 @@ impl Engine<'_> {
     /// Prepares the update of a resource that has attachments in a list property, such as the `Policies` of a role. A
     /// new item must not overwrite an attachment that the stack does not own. A shared item gets the properties with
     /// the highest rank, and stays in the list even if this resource drops it.
+    ///
+    /// All three arguments are changed: `sent` gets the merged list, `after` (the state after a success) gets its new rank, and `state`
+    /// (the current one) notes that the list in AWS may differ from the record.
     pub(crate) async fn merge_shared_items(
         &self,
         sent: &mut Target<'_>,

@@ -48,7 +48,7 @@ impl Engine<'_> {
     /// Whether the delete of a companion would empty or delete a resource that has to stay.
     pub(crate) async fn would_empty_what_stays(&self, companion: &RecordedResource) -> Result<bool> {
         let state = &companion.state;
-        // The companion deletes its target, such as a log group.
+        // The companion deletes its target, such as a log group. A successor is another companion of that target which stays.
         if let Some(target) = deleted_target(state) {
             let has_successor = self.record().resource_states().any(|(id, other)| {
                 let other = RecordedResource::live(id, other);
@@ -57,7 +57,8 @@ impl Engine<'_> {
                     && !self.is_about_to_be_deleted(&other)
             });
 
-            // After a failed create, nobody knows whether the resource has existed before.
+            // If the create of the companion has failed, nobody knows whether the target has existed before. The target is no entry of
+            // the record, so it is looked up under the empty (`detached`) address.
             return Ok(companion.taint().is_some()
                 || has_successor
                 || self

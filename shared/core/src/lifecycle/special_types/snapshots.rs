@@ -35,8 +35,8 @@ impl Deploy<'_> {
         }
     }
 
-    /// Gives snapshots the digests that they lack, before a step changes one of their sources. If the run dies after that step,
-    /// the next plan still finds them outdated.
+    /// Stores the digests that the states of snapshots lack, before a step changes one of their sources. If the run dies after that
+    /// step, the next plan can then still tell that the snapshots are outdated.
     pub(crate) async fn complete_snapshots(&self) -> Result<()> {
         let changes = self.missing_digests();
         if !changes.is_empty() {
@@ -57,7 +57,7 @@ impl Deploy<'_> {
         for (address, state) in record.resource_states() {
             let Some(facts) = snapshot(state.type_name()) else { continue };
 
-            // A source that is only removed has no step here, but its snapshot has one.
+            // The snapshot's own type counts too, because a source that is only removed has no step in `applies`, but its snapshot has.
             if !facts.sources.iter().any(|source| is_changed(source)) && !is_changed(state.type_name()) {
                 continue;
             }
@@ -134,7 +134,8 @@ impl Engine<'_> {
         plan: &Plan,
         options: &DeployOptions<'_>,
     ) -> Result<Worked> {
-        // An earlier invocation may have made the deployment, and not yet given it to the stage.
+        // An earlier invocation may have replaced an API deployment, and not yet pointed the stage at the new one. That has to happen
+        // before the old one, which is a pending delete, is deleted.
         let is_of_api =
             |state: &ResourceState| snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
         if self.pending_deletes().iter().any(|recorded| is_of_api(&recorded.state))

@@ -5,8 +5,12 @@
 //! is somebody else's. Among the stack's deployments for one stage, the latest has the highest
 //! [rank](ResourceState::rank), and the stage has to serve it.
 //!
-//! Before a create, `note_served_deployment` stores the deployment that the stage has served so far, among the *found
-//! values* of the new state. Before a delete, `hand_stage_over` chooses a successor with `next_deployment`.
+//! Before a create, `note_served_deployment` stores the deployment that the stage served before this stack took it. It goes under the
+//! key `StageName` into the *found values* of the new state, which hold what AWS had before cdkd changed it. Before a delete,
+//! `hand_stage_over` chooses a successor with `next_deployment`.
+//!
+//! For example, a stage serves `x`, and this stack creates the deployments `a` and then `b`. The state of `a` stores `"x"`, and that of
+//! its successor `b` stores `{"inherited": "x"}`.
 
 use serde_json::{Map, Value, json};
 
@@ -158,9 +162,12 @@ impl Engine<'_> {
         Ok(competing.iter().rev().map(|rival| self.deployment_id(rival)).chain(declared).collect())
     }
 
-    /// Chooses the deployment that gets the stage of `leaving`. The first choice is the one from which `leaving` has
-    /// taken the stage directly, then this stack's latest, and then any that a stack declares or that the stage served
-    /// originally. `returning` is an earlier deployment that a rollback is about to restore.
+    /// Chooses the deployment that gets the stage of `leaving`, in this order:
+    ///
+    /// 1. the deployment from outside of this stack from which `leaving` itself has taken the stage
+    /// 2. the latest one of this stack that stays, including `returning`, which a rollback is about to restore
+    /// 3. one that this or another stack wants the stage to serve
+    /// 4. the one that the stage served before this stack first took it
     async fn next_deployment(
         &self,
         leaving: &ResourceState,

@@ -8,6 +8,9 @@
 //! A successful try goes through `try_to_send`, `on_accepted`, then `pause` and `on_poll_response` in turns, then
 //! `on_request_ended`, `read_attributes` and `succeed`. A failed one ends in `fail`. The argument `tries` counts the
 //! earlier tries of the same request, so it begins with 0.
+//!
+//! `intent.then` has the changes of the record for a success, and `intent.otherwise` those for a failure that may have changed something.
+//! `intent.part` is empty unless the call is for one part of a resource, such as one inline policy of an `AWS::IAM::Policy`.
 
 use std::time::Duration;
 
@@ -69,7 +72,7 @@ pub struct Carry {
     is_on_record: bool,
     /// Whether the call was sent without a response. A refusal then does not prove that nothing has happened.
     may_have_arrived: bool,
-    /// See [`super::Request::wait`].
+    /// Whether a create ends as soon as other resources can use its resource (`Usable`), or only when AWS has finished it (`Settled`).
     wait: Wait,
     state: CarryState,
 }
@@ -124,8 +127,9 @@ enum CarryState {
         error: Error,
         leftover: Option<Box<PendingDelete>>,
     },
+    /// Deletes the `leftover`, and then fails with the error of the create.
     Discarding(Error),
-    /// AWS cannot delete the resource, and does not need to.
+    /// Warns that AWS has refused a delete for an expected reason. The resource then counts as deleted.
     Leaving {
         identifier: PhysicalId,
     },
@@ -315,7 +319,7 @@ impl Carry {
             return self.on_request_ended(progress);
         }
 
-        // Such a provider says exactly when to ask again, and begins each stage of its work with a new token.
+        // A direct call or a temporary stack says exactly when to poll again, and begins each stage of its work with a new token.
         if self.intent.provider.is_some_and(ProviderKind::directs_polls) {
             if progress.request_token != request.request_token {
                 return self.on_accepted(progress);
@@ -381,6 +385,7 @@ impl Carry {
     /// Whether dependent resources may use the resource before its create has ended. A replacement is never used early, because it
     /// would overwrite the recorded state of the old resource, which is still needed if the create fails.
     fn may_be_used_early(&self) -> bool {
+        // The generation counts replacements, so 0 is the first resource of its logical id.
         let is_first =
             |change: &Change| matches!(change, Change::Put { state, .. } if state.generation() == 0);
         !self.is_on_record
@@ -409,7 +414,8 @@ impl Carry {
         self.wait_in(CarryState::PuttingOnRecord(request), Effect::Append(entries))
     }
 
-    /// Returns the changes that record a resource which AWS is still creating, if its model has the mark of this create.
+    /// Returns the changes that record a resource which AWS is still creating, if its model has the mark of this create. It is recorded
+    /// as *stabilizing* if the call ends now and a scheduled job polls the request, and as *unfinished* if this call goes on polling.
     fn changes_for_early_use(&self, request: &AcceptedRequest, model: &Value) -> Option<Vec<Change>> {
         let schema = schema::lookup(&self.intent.type_name)?;
         let identifier = request.identifier.as_ref()?;
