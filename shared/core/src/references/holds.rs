@@ -6,7 +6,9 @@
 //! it only when none of its *users*, the resources that were given the value, is left.
 //!
 //! Each value is a [`Provenance`]: the digest of the value, its source resources and its users. `Provenance::unknown(None)` has
-//! no digest, and stands for any value that the export has ever had.
+//! no digest, and stands for any value that the export has ever had. `Provenances` lists such values by export name.
+//!
+//! A save has three steps: `with` computes the values from the old record, the lists of imports are updated, and `set` stores the values.
 
 use std::collections::BTreeSet;
 
@@ -50,13 +52,14 @@ fn imported_names(record: &Record) -> BTreeSet<ExportName> {
 /// Combines the values in the record with those that this deploy imports (`now`). Call it before the new imports are
 /// added to the record.
 ///
-/// `leftovers` is `None` until the deploy is applied, and then all earlier values are kept. Afterwards it lists the
-/// resources that may still have an earlier value, and only their values are kept.
+/// `leftovers` are the resources that may still have an earlier value, and only the earlier values that they use are kept. While
+/// any resource may have one, as before the deploy is applied, `leftovers` is `None`, and all earlier values are kept.
 pub(super) fn with(
     record: &Record,
     now: &Reads,
     leftovers: Option<&BTreeSet<ResourceAddress>>,
 ) -> Provenances {
+    // Only tests switch a safeguard off.
     let leftovers = if Safeguard::ForgetEarlierValues.is_on() { leftovers } else { None };
     let mut earlier_holds = on_record(record);
     let mut combined = now.holds.clone();

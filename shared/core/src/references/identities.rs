@@ -4,7 +4,7 @@
 //!
 //! The difficulty is that many resources repeat the id of their parent. A bucket policy has the name of its bucket as
 //! its physical id, and a deployment has the id of its API as an attribute. Such a text identifies the parent, and
-//! stays valid when the child is deleted.
+//! stays valid when the child is deleted. It is called a *borrowed* text here.
 
 use serde_json::Value;
 
@@ -46,6 +46,7 @@ impl KeptResources {
         // Some resources are made of several Cloud Control resources, their parts.
         texts.extend(state.cloud_control_parts().into_iter().map(|(_, identifier)| identifier.into()));
 
+        // A resource with data or with a name property has an id of its own. Any other may only repeat the id of its parent.
         let has_own_name = holds_data(state.type_name())
             || schema::lookup(state.type_name()).is_some_and(|schema| schema.name.is_some());
         if has_own_name {
@@ -104,7 +105,8 @@ fn has_text(value: &Value, text: &str) -> bool {
 }
 
 /// Whether a property holds the resource's own name, judging by the name of the property. Examples are `Name`, the
-/// `StageName` of a stage, and the `Domain` of a user pool domain.
+/// `StageName` of a stage, and the `Domain` of a user pool domain. The type name must end with what is left of the property after
+/// an ending such as `Name` is removed.
 fn is_own_name(type_name: &ResourceType, property: &str) -> bool {
     let endings = ["Name", "Identifier", "Id", "Input"];
     type_name.ends_with(endings.iter().find_map(|ending| property.strip_suffix(ending)).unwrap_or(property))

@@ -38,11 +38,12 @@ pub struct Imported {
     /// Exports that are known only after the deploy of another stack of this run (requirement E37).
     pub later_exports: BTreeMap<ExportName, RecordKey>,
     pub later_outputs: IndexMap<OutputRead, RecordKey>,
-    /// The exports and outputs, by producer and name, whose current value may change when the producer is deployed.
+    /// The exports and outputs, by producer and name, that are planned with their current value, although the producer's deploy may
+    /// change it.
     pub may_change: BTreeMap<(RecordKey, String), ChangeLikelihood>,
     /// The retired exports: they have left the producer's template, and only their existing importers may use them.
     pub retired: BTreeSet<ExportName>,
-    /// The producers of outputs that have an expiry time, after which cdkd destroys them.
+    /// The stacks whose outputs are read, and that cdkd will destroy at their expiry time.
     pub expiring: BTreeSet<RecordKey>,
 }
 
@@ -119,7 +120,8 @@ impl Imported {
             && self.later_outputs.is_empty()
     }
 
-    /// Returns the producers of the imported exports, each with the values that were read from its record.
+    /// Returns the producers to check again after the imports are recorded: those of the exports, each with the values that were read
+    /// from its record, and the `expiring` ones.
     pub fn sources(&self) -> Vec<ImportSource> {
         let mut sources: BTreeMap<&RecordKey, ImportSource> = BTreeMap::new();
         for (name, found) in &self.exports {
@@ -158,7 +160,8 @@ impl Imported {
         let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
         let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
 
-        // For each output that is read: its entry in the record, with the digest of its value.
+        // For each output that is read: its entry in the record, with the digest of its value. `crate::state::OutputRead` is the form
+        // in the record, which has no role.
         let entry = |output: &OutputRead| {
             let is_recorded = read.outputs.contains_key(output) && output.other_account(account).is_none();
             is_recorded.then(|| crate::state::OutputRead {
@@ -190,8 +193,8 @@ impl Imported {
         }
     }
 
-    /// Returns the `dependencies` from which this stack reads no value. The record of the root stack lists them
-    /// separately, because no import or read shows them.
+    /// Returns the `dependencies` from which this stack reads no value, as after CDK's `addDependency`. The record of the root stack
+    /// lists them separately, because no import or read shows them.
     pub fn unread(&self, dependencies: &BTreeSet<RecordKey>) -> BTreeSet<Dependency> {
         let found = self.exports.values().chain(self.outputs.values()).map(|found| &found.producer);
         let later = self.later_exports.values().chain(self.later_outputs.values());
@@ -203,7 +206,7 @@ impl Imported {
         dependencies.difference(&producers).map(entry).collect()
     }
 
-    /// Returns where the value of an import comes from.
+    /// Returns the digest of an imported value, and the resources from which the value was computed.
     pub fn provenance(&self, export: &ExportName) -> Option<Provenance> {
         if let Some(found) = self.exports.get(export) {
             return Some(found.passed_on());
@@ -214,7 +217,7 @@ impl Imported {
         Some(Provenance::unknown(Some(digest(&foreign.value.as_str().into()))))
     }
 
-    /// Returns the digests of the imported values, for the exports that the record lists as imports.
+    /// Returns the record's field `builtOn`: the digest of the imported value for each export that the record lists as an import.
     pub fn built_on(&self, record: &Record) -> Map<String, Value> {
         let imports = record.reads::<Import>().unwrap_or_default();
         let digests = imports.into_iter().filter_map(|import| {

@@ -4,6 +4,9 @@
 //!
 //! An entry stays as long as a resource may still use the value. With an entry too many, a destroy is refused
 //! that would be safe. With one too few, a producer is deleted under a live consumer (requirement E5).
+//!
+//! So a deploy first only adds entries (`Save::Midway`). Once all resources are updated, it forgets the earlier values that none of
+//! them has any more (`Save::Applied`). It removes entries only when the old resources are deleted (`Save::Success`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +27,11 @@ use crate::state::{
 #[serde(rename_all = "camelCase", default)]
 pub struct Reads {
     pub imports: BTreeSet<Import>,
+    /// All uses of `Fn::GetStackOutput`. In the record, `outputReads` lacks those that are in `cfnOutputReads`.
     pub output_reads: BTreeSet<OutputRead>,
     /// The entries of `output_reads` whose values came from a stack that CloudFormation manages.
     pub cfn_output_reads: BTreeSet<CfnOutputRead>,
+    /// The imports from stacks that CloudFormation manages. They are not in `imports`.
     pub cfn_imports: BTreeSet<CfnImport>,
     /// The imported values, as far as they are known.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -75,16 +80,16 @@ pub enum Save<'a> {
     /// Any save except those below: before provisioning, between the invocations of `provision`, or after a
     /// failure.
     Midway,
-    /// A save after all resources of the template have their new values. `leftovers` are the addresses through which a
-    /// resource may still have an earlier value.
+    /// A save after all resources of the template have their new values. `leftovers` are the resources that may still have an
+    /// earlier value, such as those that wait for their delete.
     Applied { leftovers: &'a BTreeSet<ResourceAddress> },
-    /// The last save of a successful run. `wanted` are the logical ids of its template. If the record has any
+    /// The last save of a successful run. `wanted` are the resources that are meant to stay. If the record has any
     /// other resource, or one that still has to be deleted, resources of an earlier template are left.
     Success { wanted: &'a BTreeSet<ResourceAddress> },
     /// The last save of a successful run that leaves only outdated *snapshots* behind: resources that capture others,
     /// such as Lambda versions. `users` are the resources whose imported values these snapshots have captured.
     Captured { users: &'a BTreeSet<ResourceAddress> },
-    /// The save after a rollback that has left nothing of the run. `now` is what the record has listed before the run.
+    /// The save after a rollback that has left nothing of the run. The caller passes the reads from before the run as `now`.
     RolledBack,
     /// The save after a run was refused before its first call, or after a first deploy was rolled back
     /// completely. `found` is the record as the run found it, if there was one.
@@ -132,7 +137,8 @@ pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> Recor
         }
         Save::Applied { leftovers } => update_lists(record, now, Some(leftovers), OldEntries::Keep),
         Save::Success { wanted } => {
-            // Old entries can go only if no resource of an earlier template is left that may use them.
+            // Old entries can go only if no resource of an earlier template is left that may use them. As in CloudFormation, a
+            // custom resource whose handler has refused the delete (a custom leftover) does not count.
             let nothing_left = record.pending_resources().all(|(_, state)| state.is_custom_leftover())
                 && record
                     .resource_states()

@@ -3,6 +3,9 @@
 //!
 //! The index is only a hint. An import is verified with the record of its producer, and a destroy does not
 //! use the index at all. It can be rebuilt from the records at any time.
+//!
+//! Since format version 9, a state record lists which of its outputs are exports (`says_exports`), and so *owns* these names.
+//! `RecordReferences` is the part of a record that lists its exports and imports.
 
 use std::sync::Arc;
 
@@ -237,7 +240,7 @@ impl Serialize for Index {
     }
 }
 
-/// Returns the sort key of a record that exports a name. The first record gives the name its value. Records
+/// Returns the sort key of a record that exports a name. The record with the lowest key gives the name its value. Records
 /// of version 9, which own their names, come before older ones. A record that only holds the export comes after its new
 /// owner. The scan for a missed import and the rebuilt index both use this key, so they agree.
 pub(super) fn precedence<'k>(key: &'k RecordKey, record: &RecordReferences, name: &ExportName) -> Rank<'k> {

@@ -58,8 +58,9 @@ pub(crate) fn dangling(record: &Record, existing: &BTreeSet<String>) -> Vec<Expo
     dangling
 }
 
-/// Stores a provenance for each export value of the record. It prefers the provenance that the deploy has `traced`,
-/// then the one that the record already has, and last the one that the plan has `inferred`.
+/// Stores a provenance for each export value of the record. It prefers the provenance that the deploy has `traced` for the values
+/// that it publishes, then the one that the record already has. The last choice is `inferred`: the resources from which the plan
+/// presumes a recorded value to come.
 pub fn update(record: &mut Record, traced: &Provenances, inferred: &Provenances) {
     let before = record.origins();
     let mut origins = Provenances::new();

@@ -4,6 +4,9 @@
 //! record has now. The export may be new, move to another stack or disappear (requirement E29), and its value may be
 //! known only after `Data` is deployed (requirement E37). So the lookup of an import asks [`PlannedStacks`] first, and
 //! the records second.
+//!
+//! To plan a run, `add` each stack, and then call `plan` or `fail` as each one is planned. `add_staged` and `add_pending` are for later
+//! in the run, when a stack is deployed before its producer has published its outputs. `export` and `output` answer the lookups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +34,7 @@ struct PlannedStack {
     names: BTreeSet<ExportName>,
     /// The names that the stack exports or claims now, and will not export after the run.
     dropped: BTreeSet<ExportName>,
-    /// Where the values on record come from.
+    /// For each exported value, the resources from which it was computed.
     origins: Provenances,
     progress: Progress,
 }
@@ -39,8 +42,9 @@ struct PlannedStack {
 /// How far a stack has come in the run, with the values that are known at that point.
 #[derive(Clone, Debug)]
 enum Progress {
+    /// The stack is not planned yet, so lookups use its record.
     NotYet,
-    /// The stack is planned, and will publish these entries.
+    /// The stack is planned, and will publish these outputs and exports. Their values may have unknown parts.
     Listing(OutputEntries),
     /// The resources are deployed. The stack publishes these values once the run has finished watching its alarms.
     Staged(Published),
@@ -96,7 +100,7 @@ impl PlannedStacks {
         });
     }
 
-    /// Adds a stack that will export `names`, and has only some values so far.
+    /// Adds a stack that is being deployed and will export `names`. `offered` has the values that early creates may already use.
     pub fn add_pending(&mut self, key: RecordKey, names: BTreeSet<ExportName>, offered: Published) {
         let origins = offered.origins.clone();
         self.stacks.push(PlannedStack {
@@ -246,6 +250,7 @@ fn offered_or_later(stack: &PlannedStack, offered: &Published, name: &ExportName
     published_value(stack, offered, name).unwrap_or_else(|| Ahead::After(stack.key.clone()))
 }
 
+/// Returns the value of an output or an export. `published.outputs` has both, each under its name.
 fn published_value(
     PlannedStack { key, origins, .. }: &PlannedStack,
     published: &Published,

@@ -5,6 +5,9 @@
 //! cdkd removes an export from the proxy stack before it changes the export's resource, and adds an export only after
 //! the state record has it. CloudFormation refuses to remove an export that one of its stacks imports, so there is no
 //! race with those stacks.
+//!
+//! `Proxy` is the content of the stack, and its methods compute the next content from the present one. A deploy applies `unexporting`
+//! before it changes resources, and then `publishing` if it succeeds, or `rolled_back` if it fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,12 +39,14 @@ pub(super) const HOW_TO_END: &str = "No action is needed. To remove the proxy st
 const OWNER_KEY: &str = "cdkd:proxy-of";
 /// CloudFormation needs at least one resource.
 const PLACEHOLDER: &str = "CdkdProxy";
-/// The metadata of that resource for [`Proxy::keeps_id`]. CloudFormation would ignore a change of the template's own metadata.
+/// The key that stores [`Proxy::keeps_id`] in the metadata of that resource. CloudFormation would ignore an update that changes only
+/// the metadata of the template.
 const KEEPS_ID: &str = "cdkd:keeps-id";
 
 /// What a deploy does with the proxy stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxyPlan {
+    /// What the proxy stack is for after this deploy: exports, imports, or outputs that other accounts read.
     pub settings: ProxySettings,
     /// The exports that leave the proxy stack before any resource is touched.
     pub leaving: Vec<ExportName>,
@@ -59,7 +64,8 @@ pub struct ProxyPlan {
     pub deployed: ProxySettings,
 }
 
-/// Returns the settings that a template asks for. Those that it does not name stay as they are.
+/// Returns the settings that a template asks for. `exports` and `imports` stay as they were `before`, unless its metadata names them.
+/// `outputs` is on if the template has the role that CDK generates for other accounts that use `Fn::GetStackOutput`.
 ///
 /// # Errors
 /// Returns `InvalidTemplate` if the request has another form.
@@ -90,7 +96,7 @@ pub fn settings(template: &Template, before: ProxySettings) -> Result<ProxySetti
 
 impl ProxyPlan {
     /// Plans the change from the settings on record to the wanted ones. `exported` are the exports of the whole tree before the
-    /// run, and `root` is what the root stack will publish.
+    /// run, `difference` says how the deploy changes them, and `root` is what the root stack will publish.
     pub fn new(
         before: ProxySettings,
         settings: ProxySettings,
@@ -131,7 +137,8 @@ pub struct Proxy {
     pub outputs: BTreeMap<String, ProxyOutput>,
     /// The names of the exports that the stack imports.
     pub imports: BTreeSet<ExportName>,
-    /// Whether resources were built on the `AWS::StackId` of this stack. A release into another stack would change or replace them.
+    /// Whether resources use the `AWS::StackId` of this stack. It then stays even without outputs and imports, because a release into
+    /// a stack with another id would change or replace them.
     pub keeps_id: bool,
 }
 
@@ -252,8 +259,8 @@ impl Proxy {
         next
     }
 
-    /// Adds the current values of the outputs that stacks of CloudFormation may read, without secrets. The record of the root
-    /// comes first.
+    /// Adds the current values of the outputs that CloudFormation stacks may read with `Fn::GetStackOutput`, except secrets. The first
+    /// of `records` is that of the root stack, which lists these outputs as `proxy_outputs`.
     #[must_use]
     pub fn with_read_outputs(mut self, plan: &ProxyPlan, records: &[&Record]) -> Self {
         let Some(root) = records.first() else { return self };
@@ -298,7 +305,7 @@ impl Proxy {
             outputs.insert(key, ProxyOutput { value, export: Some(name.into()) });
         }
 
-        // Add the outputs that other accounts read.
+        // Add the outputs that other accounts read. CDK begins their names with `READ_BY_OTHERS`.
         let root = if plan.settings.outputs { records.first() } else { None };
         for (key, value) in root.into_iter().flat_map(|record| plain_texts(record, record.outputs())) {
             if key.starts_with(READ_BY_OTHERS) {

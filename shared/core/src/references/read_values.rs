@@ -48,12 +48,13 @@ impl Reads {
         }
     }
 
-    /// Whether this stack may have got one of the `values` through `read`.
+    /// Whether this stack may have got one of the `values` through `read`. They are digests by the id of an output read.
     pub fn may_have(&self, read: &OutputRead, values: &ReadValues) -> bool {
         let id = read.id();
         let read_digests = self.read_values.get(&id);
 
-        // `values` may be listed under `*` instead of the name of an output. Then only an equal digest counts.
+        // The id and the attributes of a moved resource are listed under `*`, because any output may have had them. For these, only
+        // an equal digest counts, and an unknown one does not.
         let any_output = OutputRead { output_name: ANY_OUTPUT.to_owned(), ..read.clone() };
         if let Some(read_digests) = read_digests
             && let Some(digests) = values.get(&any_output.id())

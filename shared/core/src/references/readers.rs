@@ -3,6 +3,8 @@
 //! Unlike an import, a read does not keep the other stack (the *producer*) from changing the output. So cdkd finds the
 //! readers in order to deploy them with the new values, and [`Downstream`] holds back the deletion of the producer's
 //! old resources while a reader still has an old value.
+//!
+//! The functions get an `Extract` for each state record: its key, and its exports and imports or the error from reading it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,8 +41,10 @@ pub struct Reader<'r> {
     /// producer.
     #[serde(skip)]
     pub new_owner: Option<RecordKey>,
+    /// The entry for this output in the reader's record.
     #[serde(skip)]
     read: &'r OutputRead,
+    /// All that the reader's record says about other stacks, including the digests of the values that it has read.
     #[serde(skip)]
     reads: &'r Reads,
 }
@@ -86,6 +90,7 @@ pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>
     let mut found = Vec::new();
     for (key, record) in records {
         let Ok(record) = record else { continue };
+        // `former_outputs` has the output values with which other stacks referred to resources that have since moved to this one.
         if record.former_outputs.is_empty() {
             continue;
         }
@@ -120,8 +125,8 @@ pub(crate) fn check_complete(producer: &RecordKey, records: &[Extract<'_>]) -> R
     Ok(())
 }
 
-/// Refuses to read from a stack that a destroy has locked. An expiry looks for readers only after it has
-/// taken its lock (requirement G14).
+/// Refuses to read from a stack that a destroy has locked. The destroy of an expired stack looks for readers only after it has
+/// taken its lock, so either it sees the reader, or the reader sees the lock (requirement G14).
 ///
 /// # Errors
 /// Returns `ProducerBeingDestroyedError`.
@@ -152,7 +157,8 @@ fn being_destroyed(source: &RecordKey) -> Error {
 pub struct Downstream<'r> {
     producer: &'r RecordKey,
     records: &'r [Extract<'r>],
-    /// The edges along which a value may have spread to a stack that has to be current.
+    /// The references along which a value may have spread to a stack that has to be current. They are *unprotected*: each is an
+    /// `Fn::GetStackOutput` or an import after one, and only an unbroken chain of imports keeps a resource from being deleted.
     edges: BTreeSet<Edge>,
 }
 

@@ -26,9 +26,9 @@ pub struct FoundValue {
     pub producer: RecordKey,
     /// The value in stored form, as it is in the producer's record.
     pub value: Value,
-    /// The record's note about the secrets in the value. There is none if the value alone shows them.
+    /// The record's note that says which pieces of the value are secrets. There is none if its dynamic references alone show that.
     pub text: Option<Value>,
-    /// Where the value comes from, if the record says so.
+    /// The resources from which the value was computed, if the record says so.
     pub provenance: Option<Provenance>,
     /// Whether the index lacks this value and has to be corrected.
     pub needs_index_patch: bool,
@@ -89,7 +89,7 @@ impl FoundValue {
         provenance
     }
 
-    /// Returns the value for a consumer. `name` is that of the output or export, for errors.
+    /// Returns the value in the form in which the consumer's template is evaluated. `name` is that of the output or export, for errors.
     ///
     /// A dynamic reference in it becomes a secret again. The secret is in the producer's region (requirements S6, G5), or
     /// in the region from which the producer has it (requirement S19). A value that is not text stays as it is. Only
@@ -111,6 +111,7 @@ impl FoundValue {
         for piece in pieces.pieces() {
             match piece {
                 Piece::Plain(plain) if plain.contains(MASK) => return Err(self.masked(&name.into())),
+                // `None` names no account, because a `FoundValue` knows only the region of its producer.
                 Piece::Secret(secret) => {
                     out.push(Piece::Secret(secret.clone().located_in(None, self.producer.region.as_str())));
                 }
@@ -223,9 +224,11 @@ impl Resolver {
     /// Verifies the hits on a producer with its record, which is `None` if there is none. A name that the
     /// record does not confirm becomes a miss.
     ///
-    /// Two more kinds of hits become misses. A record below version 9 owns no names, and a stack that owns the name
-    /// takes precedence (requirement E1). A held export, which stays only until its consumers are deployed, may have
-    /// moved to another stack (requirement E29).
+    /// Two more kinds of hits become misses, because the scan may find a better producer:
+    ///
+    /// - The record is below format version 9, and so does not list which of its outputs are exports (`says_exports`). A stack that
+    ///   lists the name takes precedence (requirement E1).
+    /// - The export is held: it stays only until its consumers are deployed, and may have moved to another stack (requirement E29).
     pub fn verify(&mut self, key: &RecordKey, record: Option<&Record>) {
         let held_exports = record.and_then(Record::deploy).unwrap_or_default().held_exports;
 

@@ -37,14 +37,14 @@ pub struct Scan {
     /// The consumers in the order of their keys.
     pub consumers: Vec<Consumer>,
     /// Records of the producer's region that do not say what their stacks import, because they are below
-    /// version 4. The response of the run names them (requirement E35).
+    /// format version 4. The response of the run names them (requirement E35).
     pub cannot_say: Vec<RecordKey>,
 }
 
 /// Finds the stacks that import from `producer` or from a stack nested in it: any export, or one of
 /// `exports`. Stacks of that same tree are not consumers, because they are deleted with it (requirement E27).
 ///
-/// If CloudFormation provided the value of an import, the import counts if the producer exports that name.
+/// An import that got its value from CloudFormation counts too if the producer exports that name, as it does after its adoption.
 ///
 /// # Errors
 /// Returns [`Code::StrongReferenceScanIncomplete`], which names the record that cannot be read (requirement E21).
@@ -104,7 +104,8 @@ pub fn consumers<'r>(
     Ok(Scan { consumers: consumers.into_iter().collect(), cannot_say })
 }
 
-/// Whether the command line tool has hidden a name because a secret went into it. It may then stand for any name.
+/// Whether the npm tool `cdkd`, which writes the same records, has hidden a name because a secret went into it. It may then stand for
+/// any name.
 pub(super) fn is_redacted(name: &str) -> bool {
     name.contains(MASK) || name.contains("{{resolve:")
 }
@@ -141,7 +142,7 @@ impl Scan {
     }
 }
 
-/// Returns the warning about records below version 4, if there are any. `subject` is its beginning, such as
+/// Returns the warning about records below version 4, if there are any. `subject` is what cdkd does not know, such as
 /// "what these stacks import".
 pub(crate) fn cannot_say(subject: &str, records: &[RecordKey]) -> Option<String> {
     let names: Vec<String> = records.iter().map(ToString::to_string).collect();
@@ -296,7 +297,7 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
     let messages: Vec<String> = errors.iter().map(|error| error.message().to_owned()).collect();
     let mut combined = Error::new(first.code(), abridged(&messages, 20, "; "));
 
-    // The command in the hint has to clear the way for all stacks.
+    // The first error's hint may have a command that destroys its consumers. Replace it with one for the consumers of all errors.
     if let Some(hint) = first.hint_text() {
         combined = if first.advises_to_destroy_consumers() {
             let advising = errors.iter().filter(|error| error.advises_to_destroy_consumers());

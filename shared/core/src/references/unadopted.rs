@@ -6,7 +6,10 @@
 //! deletes none of them.
 //!
 //! A *single-resource stack* is the CloudFormation stack through which cdkd otherwise provisions such a resource. An
-//! unadopted resource is described by the same template, which is merged into the shared stack.
+//! unadopted resource is described by the same template, which is merged into the template of the proxy stack.
+//!
+//! To change the stack, read its `UnadoptedResources` with `from_template`, edit them with `insert` or `take_out`, and write them into
+//! the next template with `add_to`. The adoption gets the first set from `after_adoption`.
 
 use serde_json::{Map, Value, json};
 
@@ -22,8 +25,8 @@ use crate::template::for_cloudformation::probes::{self, Probe};
 use crate::value::MASK;
 use crate::value::{Node, Secret};
 
-/// The key in a resource's metadata that names the unadopted resource it belongs to (`of`), and the update that wrote
-/// it last (`call`).
+/// The key in the metadata of an unadopted resource and of its helpers, such as its probe secret. The object there has the logical id
+/// of the unadopted resource (`of`), the update that wrote it last (`call`), and the macro that it needs, if any (`macro`).
 const OWNER_KEY: &str = "cdkd:remains";
 /// The key in the metadata of an import template that keeps the unadopted resources as they were before macros ran, as
 /// JSON text.
@@ -57,7 +60,7 @@ impl<'a> Address<'a> {
     }
 
     /// Adds the [`Self::probe_secret`] to the single-resource template, with a *probe* for each attribute in `used`: an
-    /// expression that copies the attribute into the secret.
+    /// expression that copies the attribute into the secret. The prefix of the resource's outputs serves as the secret's logical id.
     pub fn add_probes(self, template: &mut Value, used: &[UsedAttribute]) {
         if used.is_empty() {
             return;
@@ -113,11 +116,13 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
         .filter(|written| !refers_to_attribute_store(written))
 }
 
+/// Whether a value has a dynamic reference to an *attribute store*, a secret in which cdkd keeps secret attributes.
 fn refers_to_attribute_store(value: &Value) -> bool {
     crate::json::strings(value).any(|text| named_in(text).is_some())
 }
 
-/// Replaces recorded attributes by the expressions that return them.
+/// Replaces recorded attributes by the expressions that return them. `attributes` pairs each recorded value with its `Fn::GetAtt`. A
+/// string that only contains such a value becomes an `Fn::Join`.
 fn with_expressions(value: &Value, attributes: &[(Value, Value)]) -> Value {
     if let Some((_, expression)) = attributes.iter().find(|(recorded, _)| recorded == value) {
         return expression.clone();
@@ -217,8 +222,8 @@ impl UnadoptedResources {
         self.resources.contains_key(logical_id)
     }
 
-    /// Corrects the entries of a record that locate a resource in the stack `name`, although that stack no longer has
-    /// it.
+    /// Removes the `Address` from each recorded resource that is said to be in the CloudFormation stack `name`, but is no longer
+    /// there. The resource itself stays in the record.
     pub fn correct(&self, name: &str, record: &mut Record) {
         let is_lost = |address: Address<'_>| address.stack == name && !self.has(address.logical_id);
         let lost =
@@ -270,7 +275,7 @@ impl UnadoptedResources {
         self.resources.values().any(|resource| macro_of(resource).is_some())
     }
 
-    /// Whether a macro has made a function for a resource.
+    /// Whether a resource needs a macro, which generates a nested stack for it.
     pub fn has_macro_for(&self, logical_id: &str) -> bool {
         self.resources.get(logical_id).and_then(macro_of).is_some()
     }
@@ -285,6 +290,8 @@ impl UnadoptedResources {
         }
 
         for (id, resource) in processed["Resources"].as_object().into_iter().flatten() {
+            // Copy the unadopted resources and the nested stacks that macros have generated for them. The latter are recognized only
+            // by a prefix of their logical id, so a resource that is being imported must be excluded.
             let is_made =
                 |owner: &String| self.has_macro_for(owner) && macros::is_made_for(owner, id, resource);
             let is_imported = template["Resources"].get(id).is_some() && !self.has(id);

@@ -61,6 +61,7 @@ pub fn check_releasable(
                 );
             }
 
+            // An unfinished move shows as a departure in the old stack, and as an arrival in the new one.
             let departed = record.departures().into_iter().map(|(left, _)| left.address().clone());
             if let Some(moving) = departed.chain(record.arrived_resources().cloned()).next() {
                 return refuse(
@@ -133,7 +134,8 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
 }
 
 /// Returns an error for each custom resource that must not be created a second time, because its handler is known to do
-/// harm, or because its value [names another resource or is a secret](drawn_names).
+/// harm, or because it has a *drawn name*: a value that the handler may generate differently the second time, and that
+/// [names another resource or is a secret](drawn_names).
 ///
 /// `stacks` has the release plan and the record of each stack. `foreign_reads` are the values that other stacks read
 /// from them. `accepted` names the resources whose second create the user has accepted with `--recreate`.
@@ -267,7 +269,8 @@ fn create_only_property_from_store(record: &Record) -> Option<(&ResourceAddress,
 }
 
 /// Describes a resource or an export that is in the record but not in the template, or the reverse. The template is
-/// not evaluated, so differences that depend on a condition or a transform are accepted.
+/// not evaluated, so differences that depend on a condition or a transform are accepted. So are the resources that the last
+/// successful deploy has yet to delete (`is_left_over`).
 fn difference(
     record: &Record,
     template: &Value,
@@ -286,7 +289,8 @@ fn difference(
         ));
     }
 
-    // A pending delete beside a live resource shows a replacement, unless it is only the remains of a failed create.
+    // A pending delete beside a live resource shows a replacement, unless it is only the remains of a failed create. The list of
+    // leftovers has one address, such as `Queue#`, for all pending deletes of a resource.
     let mut replaced = record.pending_resources().filter(|(address, old)| {
         record.view(address).is_some()
             && Taint::from_state(old).is_none()

@@ -92,7 +92,7 @@ pub struct HandBack {
     pub name: String,
     /// The import template. Its metadata has all that the final update needs, so an interrupted release can resume.
     pub template: Value,
-    /// The resources to import. If there are none, the stack is created with a placeholder resource that costs
+    /// The resources to import in the first phase. If there are none, the stack is created with a placeholder resource that costs
     /// nothing.
     pub imported: Vec<ImportedResource>,
     /// The logical ids and types of the resources that CloudFormation creates again, because it cannot import them.
@@ -162,7 +162,8 @@ impl HandBack {
     }
 }
 
-/// An inline policy. CloudFormation cannot import it, and refuses to create one that exists.
+/// An inline policy. CloudFormation cannot import it, and refuses to create one that exists. So the release copies it under another
+/// name, deletes the original, and deletes the copy once the final update has created the policy again.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InlinePolicy {
@@ -190,7 +191,7 @@ pub fn copied_policies(template: &Value) -> Vec<InlinePolicy> {
     copies.and_then(|copies| serde_json::from_value(copies).ok()).unwrap_or_default()
 }
 
-/// The key in the metadata of the import template that lists the logical ids of the protected resources.
+/// The key in the metadata of the import template that lists the resources which a stack policy protected before the adoption.
 const PROTECTED: &str = "cdkd:protected";
 
 /// Returns the stack policy for a stack that has imported all of its resources with this template.
@@ -217,7 +218,8 @@ pub fn policy_after_release(template: &Value) -> Result<String> {
     })
 }
 
-/// Returns the inline policies of a resource.
+/// Returns the inline policies of a resource that cdkd deploys in parts (an *expanded* one). An `AWS::IAM::Policy` has one for each of
+/// its roles, users and groups.
 fn inline_policies(state: &ResourceState) -> Vec<InlinePolicy> {
     let policies = identifiers(state).into_iter().filter_map(|(type_name, identifier)| {
         let of = facts(&type_name).migration.inline_policy_of?.to_owned();
@@ -358,8 +360,11 @@ fn stack_name_in_arn(stack_id: &str) -> String {
 
 /// How a resource gets into the released stack.
 enum Handover {
+    /// It is imported in the first phase.
     Import(ImportedResource),
+    /// It is a nested stack or is in a single-resource stack, and is imported in the second phase.
     Move(MovedResource),
+    /// It cannot be imported, so the final update creates a new one.
     CreateAgain,
     /// The resource needs nothing: the adoption [left it](crate::references::unadopted) in the CloudFormation stack.
     Stay,
@@ -391,7 +396,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         );
     }
 
-    // Only a resource that the adoption has left in a CloudFormation stack has an address.
+    // Only a resource that the adoption has left in a CloudFormation stack has an `Address`: that stack, and its logical id there.
     if Address::from_state(state) == Some(address) {
         return Ok(Handover::Stay);
     }
@@ -410,7 +415,8 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     }
 
     if let Some(Address { stack, logical_id: former }) = Address::from_state(state) {
-        // The CloudFormation stack retains the resource under its former logical id.
+        // The adoption has left the resource in CloudFormation, but the app has since renamed or moved it. A custom resource that was
+        // only renamed can be created again, because the stack retains the old one.
         if stack == address.stack
             && schema::is_custom(type_name)
             && !facts(type_name).migration.is_created_once
@@ -427,8 +433,9 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         );
     }
 
+    // The resource has a type that only CloudFormation can provision, or needs a macro. It can be neither imported nor moved.
     if is_made_by_cloudformation(type_name) || state.properties().get(TRANSFORM).is_some() {
-        // Such a resource, for example a wait condition handle, has nothing in AWS that a new one could collide with.
+        // A *note*, such as a wait condition handle, has nothing in AWS that a new one could collide with.
         if is_only_a_note(type_name, state.id(), state.properties()) {
             return Ok(Handover::CreateAgain);
         }
@@ -443,15 +450,16 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     }
 
     if let Some(stack) = state.stack() {
-        // The recorded id is the value of `Ref`. That equals the primary identifier for every type that Cloud Control
-        // supports and that can be in a single-resource stack.
+        // The resource is in a single-resource stack, so its recorded id is the value of `Ref`. That equals the primary identifier for
+        // every type that Cloud Control supports and that can be in such a stack.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
         return moved(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
     }
 
     // A resource that cannot be imported is created a second time, which some types do not allow. Others allow it only
-    // without a fixed name. A security group rule without a recorded id cannot be imported either.
+    // without a fixed name, which is in the property `coexists_without`. For all other types, `has_name` is true. A security group
+    // rule that the record identifies by its content (`is_rule`) instead of an id cannot be imported either.
     let has_name =
         facts(type_name).migration.coexists_without.is_none_or(|name| state.properties().get(name).is_some());
     let has_identifiers = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
@@ -470,6 +478,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
             ),
         );
     }
+    // Only a single physical resource that Cloud Control supports has the identifier that an import needs.
     Ok(identifier_by_name(state)
         .map_or(Handover::CreateAgain, |identifier| Handover::Import(import(identifier))))
 }
@@ -514,6 +523,7 @@ fn hand_back(
             Handover::Import(mut resource) => {
                 // An optional part of an identifier may be empty, but `ResourceToImport` accepts no empty value.
                 resource.identifier.retain(|_, value| !value.is_empty());
+                // A recorded identifier may have `*` or a mask in the place of its account or region. `located` fills them in.
                 for value in resource.identifier.values_mut() {
                     *value = located(PhysicalId::borrowed(value), account, &key.region).into();
                 }
@@ -572,6 +582,7 @@ fn hand_back(
 
 /// Refuses a release whose later steps would exceed CloudFormation's limits. They run when cdkd's record is gone.
 fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &Deployed) -> Result<()> {
+    // This becomes the import template at the end of the second phase.
     let mut complete = template.clone();
     for (logical_id, state) in record.resource_states() {
         if state.stack().is_some() || state.type_name() == NESTED {

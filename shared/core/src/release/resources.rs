@@ -80,6 +80,7 @@ impl Imports<'_> {
     /// Returns the properties of a resource for the import template, and collects the effects of its release.
     pub fn properties_to_import(&mut self, logical_id: &ResourceAddress, state: &ResourceState) -> Value {
         let schema = schema::lookup(state.type_name()).unwrap_or_default();
+        // `known_name` is the name of the single-resource stack, if instances refer to it, as with `cfn-signal`.
         if known_name(state.type_name(), state.properties()).is_some() {
             self.effects.new_user_data.push(logical_id.to_string());
         }
@@ -88,6 +89,7 @@ impl Imports<'_> {
             self.note_new_stack_id(logical_id, state, &schema);
         }
 
+        // The record keeps resource attributes, such as `UpdatePolicy`, among the properties.
         let mut properties = without_attributes(state.type_name(), state.properties().clone());
         let observed = self.observed;
         if let Some(model) = observed.models.get(logical_id) {
@@ -114,6 +116,8 @@ impl Imports<'_> {
         schema: &TypeSchema,
         model: &Value,
     ) -> Value {
+        // Of the texts that somebody has set in AWS, only those that drift detection would show are taken. A property is `withheld`
+        // if its live value must not go into a template.
         let live = LiveModel::new(schema, state, model, ForeignTexts::Shown).properties();
         for name in &live.withheld {
             let revert = NextCommand::revert_drift([self.key]);
@@ -157,7 +161,8 @@ impl Imports<'_> {
     }
 
     /// Removes a masked secret, or a reference that CloudFormation cannot resolve, from a property that the import
-    /// does not write. The final update then sets the real value.
+    /// does not write. The final update then sets the real value. It is an obstacle if the import would write the property, or if
+    /// the update would replace the resource.
     fn remove_placeholders(
         &mut self,
         logical_id: &ResourceAddress,
@@ -181,6 +186,7 @@ impl Imports<'_> {
             ));
         } else if schema.required.iter().any(|required| required == name) {
             edit_strings(&mut properties[name], &mut |text| {
+                // `HEAD` begins every dynamic reference.
                 if text.contains(MASK) || text.contains(HEAD) {
                     UNKNOWN.clone_into(text);
                 }

@@ -5,8 +5,8 @@
 //! resources that use the attribute get the same reference, so that the next plan does not see a change.
 //!
 //! The functions are called in this order: `resources_to_repair` finds both kinds of damage, [`uses_of_exposed`] tells how
-//! each credential is used, and [`with_concealed_attributes`] records the repaired attributes. Secrets Manager is called
-//! elsewhere.
+//! each credential is used, and [`with_concealed_attributes`] records the repaired attributes. `lifecycle` calls Secrets Manager, and
+//! its `reveal_keys` puts the plain texts back into object keys.
 
 use serde_json::{Map, Value};
 
@@ -57,6 +57,7 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
         let separators = plain.chars().filter(|character| !character.is_alphanumeric());
         let is_in_name = strings(&resource_names).any(|text| text.contains(&plain));
 
+        // AWS shows a name to everybody, so a credential in one stays plain text. `delimiters` are where the template may split it.
         uses.push(UsedAttribute {
             visibility: if is_in_name { Visibility::Plain } else { Visibility::Secret },
             delimiters: separators.filter(|_| is_split).map(String::from).collect(),
@@ -109,7 +110,6 @@ pub fn with_concealed_attributes(
         repaired.set_properties(properties);
         repaired.set_attributes(dependent_attributes.as_object().cloned().unwrap_or_default());
 
-        // `becomes` returns the changes that store the repaired state in place of the recorded one.
         changes.extend(dependent.changes_to_store(repaired));
     }
 

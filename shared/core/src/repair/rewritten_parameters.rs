@@ -27,6 +27,7 @@ pub fn with_original_parameters(
 ) -> Result<Option<Record>> {
     let given = &inputs.config.parameters;
     let Some(mut deploy) = record.deploy() else { return Ok(None) };
+    // The recorded values are not used if the run ignores them, or if a rollback has `restored` those of an earlier revision.
     if given.ignores_previous || given.restored.is_some() || !deploy.parameters.values().any(is_rewritten) {
         return Ok(None);
     }
@@ -48,7 +49,7 @@ pub fn with_original_parameters(
     Ok(Some(healed))
 }
 
-/// Whether a value contains a mask or a reference to a secret.
+/// Whether a value contains a mask or a reference to a secret. Each of these is a gap of a `Pattern`.
 fn is_rewritten(value: &Value) -> bool {
     json::strings(value).any(|text| Pattern::new(text).gaps() > 0)
 }

@@ -52,11 +52,13 @@ pub(super) const ORDINARY: TypeFacts = TypeFacts {
 /// Which physical resource does a resource state stand for?
 #[derive(Debug)]
 pub struct IdentityFacts {
-    /// Another type whose resources are the same physical resources in AWS.
+    /// Another type whose resources are the same physical resources in AWS, as a DynamoDB table is for a global table.
     pub same_as: Option<&'static str>,
-    /// The properties that say which physical resource is meant, if the identifier does not.
+    /// The properties that say which physical resource is meant, if the identifier does not. For an SNS subscription, they are its
+    /// topic, protocol and endpoint.
     pub identified_by: &'static [&'static str],
-    /// The properties that name a parent within which the name is unique, unless the identifier has them.
+    /// The properties that name a parent within which the name is unique, such as the `VpcId` of a security group. Those that are part
+    /// of the identifier are not listed.
     pub name_scope: &'static [&'static str],
     /// For a type whose identifier lacks its parent: the property that names the parent, and the only parent in which Cloud Control
     /// finds resources. For example, it finds a schedule only if `GroupName` is `default` (requirement P23).
@@ -92,7 +94,7 @@ pub struct NameFacts {
     pub naming: Naming,
     /// An ending that the name needs if a certain property is true.
     pub name_suffix: Option<Suffix>,
-    /// Properties that choose another way of naming. If one of them is set, cdkd sets no name.
+    /// Properties that choose another way of naming, such as `BucketNamePrefix`. If one of them is set, cdkd sets no name.
     pub named_otherwise_by: &'static [&'static str],
     /// The beginnings of names that the service reserves, in lower case, from its API reference.
     pub reserved_prefixes: &'static [&'static str],
@@ -120,7 +122,8 @@ pub struct IdentifierFacts {
     /// The parts of the identifier that an update can change. The recorded physical id stays the same, so their current values are taken
     /// from the properties.
     pub changing_identifier: &'static [&'static str],
-    /// If the identifier ends with a credential, the property that is its other part: see [`crate::schema::secret_identifier`].
+    /// If the identifier ends with a credential, the property that is its other part, such as the `ApiId` of an `AWS::AppSync::ApiKey`.
+    /// See [`crate::schema::secret_identifier`].
     pub parent_of_credential: Option<&'static str>,
 }
 
@@ -151,10 +154,10 @@ pub struct AttributeFacts {
     pub attribute_aliases: &'static [(&'static str, &'static str)],
     /// The secrets that AWS generates. They come from the read-only properties in the schema.
     pub minted_secrets: &'static [&'static str],
-    /// The attributes that name a version of a resource, so that each update changes them. `Ref` stands for
-    /// what that function returns.
+    /// The attributes that name a version of a resource, so that each update changes them. The entry `"Ref"` means that the value of
+    /// `Ref` does so.
     pub versions: &'static [&'static str],
-    /// Whether the handler of an update returns the new version. Others may return the old one.
+    /// Whether the handler of an update returns the new version. The handlers of other types may return the old one.
     pub update_returns_version: bool,
     /// Attributes that the schema lacks or only knows as properties, although a resource has them in any case.
     pub more_attributes: &'static [&'static str],
@@ -215,7 +218,7 @@ impl PlanFacts {
 pub struct RequestFacts {
     /// Whether each scalar in the properties becomes a text, although the schema does not say so.
     pub gets_only_texts: bool,
-    /// The properties beside which a handler refuses tags.
+    /// If one of these properties is set, the handler refuses tags.
     pub no_tags_with: &'static [&'static str],
     /// Corrects the names in the properties that CloudFormation accepts although the schema does not.
     pub correct_names: Option<fn(&mut Value)>,
@@ -229,7 +232,7 @@ pub struct RequestFacts {
     /// Whether an update also resends the write-only properties that the schema lists as conditionally create-only.
     pub needs_write_only_again: bool,
     /// For a definition that has several forms: the prefix of their property names, and the property in which the model
-    /// has it as text.
+    /// has it as text. For a state machine, they are `Definition` and `DefinitionString`.
     pub definition: Option<(&'static str, &'static str)>,
 }
 
@@ -301,7 +304,8 @@ pub struct UpdateFacts {
     pub only_grows: &'static [&'static str],
     /// The property of a secret whose change makes AWS generate a new value.
     pub generator: Option<&'static str>,
-    /// The JSON pointer to the values that a handler publishes in another region. It never changes the value of a name.
+    /// For `Custom::CrossRegionExportWriter`, the JSON pointer to the names and values that it publishes in another region. Its handler
+    /// refuses or ignores a new value for an existing name.
     pub regional_exports: Option<&'static str>,
     /// The stage that a deployment of an API creates or takes over, and that AWS deletes with it.
     pub served_stage: Option<ServedStage>,
@@ -338,15 +342,15 @@ pub struct DeleteFacts {
     pub deleted_identifiers: Option<Identifiers>,
     /// Finds parameters of a delete that Cloud Control does not know, because they are write-only.
     pub delete_options: Option<DeleteOptions>,
-    /// If this property is set, only the handler can delete the resource. It takes a final snapshot unless a template has another
-    /// deletion policy.
+    /// If this property is set, only the handler can delete the resource, and the service's API cannot. The handler takes a final
+    /// snapshot unless it gets another deletion policy from a template.
     pub deleted_by_handler_with: Option<&'static str>,
     /// Returns the patch that a resource with these properties needs before its service can delete it.
     pub before_delete: Option<fn(&Value) -> Option<Value>>,
     /// An error of a delete that is expected, and only causes a warning.
     pub stays_by_design: Option<ToleratedRefusal>,
-    /// For a custom resource: the property whose effect is lost when another one of the same type and target is
-    /// deleted.
+    /// For a custom resource: the property whose effect is lost when another custom resource of the same type and target is
+    /// deleted, such as the `NotificationConfiguration` of `Custom::S3BucketNotifications`.
     pub shared_setting: Option<&'static str>,
 }
 
@@ -387,8 +391,8 @@ pub struct DriftFacts {
     /// Returns the defaults of the properties that only people change, for a resource with these properties. Another value is
     /// drift even if the template does not set the property, and an update that removes the property sends the default.
     pub fixed_defaults: Option<fn(&Value) -> Value>,
-    /// Whether a revert replaces a resource to give a create-only property the current value of its secret. Nothing is lost
-    /// then, and nobody outside of the app knows its id.
+    /// Whether a revert replaces a resource to give a create-only property the current value of its secret. That is safe only if
+    /// nothing is lost and nobody outside of the app knows the id, as with an ECS task definition.
     pub is_replaced_for_secrets: bool,
 }
 

@@ -4,6 +4,9 @@
 //! [history](super::history) of each stack that it changes. Summaries outlive the stacks. This module reads only the object keys,
 //! and decides which objects can be deleted.
 //!
+//! The folder of the log has two more kinds of objects. A *completion marker* says that a run has succeeded in all of its stacks. A
+//! *confirmation* is the summary of a deploy that had nothing to change.
+//!
 //! One listing returns the log and the histories. A run of an earlier version of cdkd is only in the histories.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +22,7 @@ use crate::timestamp::Timestamp;
 const DAY: Duration = Duration::from_hours(24);
 /// How long a summary stays in the log at least.
 const SHORTEST_STAY: Duration = DAY.saturating_mul(90);
-/// The suffix of a run's name that means the state just before that run.
+/// In `rollbackTo`, this suffix after a run's name means the state just before that run.
 pub const BEFORE: &str = "~1";
 
 /// The moment to which stacks go back: just before a run, or just after it.
@@ -151,7 +154,8 @@ pub struct LoggedRun {
 }
 
 impl LoggedRun {
-    /// Whether the run can be the subject of a rollback. Rollbacks are excluded, so that repeating a rollback changes nothing.
+    /// Whether the run is a deploy or an adoption, and so can be the subject of a rollback. A rollback itself cannot, so that repeating
+    /// it changes nothing.
     pub const fn is_deploy(&self) -> bool {
         self.kind.is_deploy()
     }
@@ -236,7 +240,8 @@ impl Log {
         runs
     }
 
-    /// Returns the keys of redundant confirmations: all runs since the previous confirmation of the same stacks have completed.
+    /// Returns the keys of redundant confirmations. A confirmation matters only if some run has not completed since the previous
+    /// confirmation of the same stacks.
     fn needless_confirmations(&self) -> Vec<&str> {
         let incomplete_run_times: BTreeSet<Timestamp> =
             self.runs.iter().filter(|run| !self.is_marked_complete(run)).map(|run| run.at).collect();
@@ -269,7 +274,7 @@ impl Log {
         self.runs.get(position.ok()?)
     }
 
-    /// Returns the time since which the histories of each app have all of its runs.
+    /// Returns the *horizon* of each app with a trimmed history: the time since which its histories have all of its runs.
     pub(crate) fn horizons(&self, is_deployed: impl Fn(&RecordKey) -> bool) -> Horizons<'_> {
         let mut horizons = BTreeMap::new();
 
@@ -318,7 +323,8 @@ impl Log {
             }
         }
 
-        // The summary of a run stays at least as long as any history has an entry of that run.
+        // The summary of a run stays at least as long as any history has an entry of that run. `changed` is filled from these entries,
+        // so it is empty once they are deleted. A run without an owner has no summary.
         let horizons = self.horizons(&is_deployed);
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
             if now.since(run.at) >= SHORTEST_STAY && (!is_rollback_target(run) || horizons.are_past(run)) {

@@ -297,7 +297,8 @@ impl Traces {
         self.objects.iter().any(is_unknown).then_some(last)
     }
 
-    /// Whether the history alone proves that cdkd has written a later record.
+    /// Whether the traces prove, without any S3 version, that cdkd has written a record after `root`. That is the current record of
+    /// the top-level stack, or `None` if the bucket has none.
     fn prove_later_record(&self, root: Option<&Record>, log: Option<&Log>) -> bool {
         let is_complete = |entry: &EntryKey| {
             log.is_some_and(|log| log.run_of(entry).is_some_and(|run| log.is_marked_complete(run)))
@@ -317,7 +318,7 @@ impl Traces {
 }
 
 /// Whether somebody other than cdkd may have uploaded a record. `stored_at` is S3's `LastModified`, and `has_nonce` says whether
-/// the object has the metadata that cdkd writes.
+/// the object has the metadata that cdkd writes. A copy that was put back is stored later than the timestamp in it says.
 pub fn is_doubtful(key: &RecordKey, record: &Record, stored_at: Timestamp, has_nonce: bool) -> bool {
     let is_late = record.written_at().is_some_and(|written_at| stored_at > written_at + WRITE_TIME);
     !record.belongs_to(key) || (is_late || !has_nonce) && record.deploy().is_some()
@@ -385,12 +386,13 @@ fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evid
             let is_meant_to_stay = last
                 .deploy()
                 .is_some_and(|deploy| traces.has_failure() || deploy.deployed && !deploy.is_dissolving);
+            // Without a record, `contradict` says that the folder of the stack has not been emptied.
             traces.contradict(None) && !last.is_empty() && is_meant_to_stay
         }
     }
 }
 
-/// Whether the current record is an outdated copy. `last` is the version that was written last.
+/// Whether the current record is an outdated copy. `last` is the noncurrent version with the latest timestamp.
 fn is_older(record: &Record, versions: &Versions, last: Option<&Record>, evidence: Evidence<'_>) -> bool {
     let Some(written_at) = record.written_at() else { return false };
 
@@ -398,7 +400,8 @@ fn is_older(record: &Record, versions: &Versions, last: Option<&Record>, evidenc
         && let Some(last_written_at) =
             last.written_at().filter(|last_written_at| *last_written_at > written_at)
     {
-        // Another writer may just have a slow clock. But then its record has a new timestamp, and no valid checksum.
+        // An earlier timestamp proves nothing, because the writer may have a slow clock. The record is outdated only if it repeats an
+        // earlier version, or if cdkd wrote it and the gap is too large for clock skew.
         let mut earlier = versions.earlier.iter().filter_map(StoredVersion::record);
         let is_old_version_again =
             versions.is_repeated || earlier.any(|earlier| earlier.written_at() == Some(written_at));

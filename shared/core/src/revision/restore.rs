@@ -86,8 +86,8 @@ impl RestoredRecord {
             )));
         };
 
-        // During an unfinished move, it is correct that two stacks have the same resource.
         let mut forgotten = only_in(lost.current_record(), Some(&record));
+        // During an unfinished move, it is correct that two stacks have the same resource.
         if !record.has_unfinished_moves() {
             forgotten.extend(remove_foreign_resources(&mut record, is_in_other_stack));
         }

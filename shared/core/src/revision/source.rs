@@ -148,6 +148,7 @@ impl Location {
     /// Finds out from the records of a stack and its nested stacks where the revision is.
     fn classify(records: &BTreeMap<&StackPath, &Record>) -> Self {
         let Some(root) = records.get(StackPath::root()) else { return Self::Nowhere("it is not deployed") };
+        // A stack is taken over if another tool has deployed it, and cdkd has published no revision since.
         let Some(deploy) = root.deploy().filter(|deploy| !deploy.is_taken_over) else {
             return Self::Nowhere(OF_ANOTHER_TOOL);
         };
@@ -198,7 +199,7 @@ pub fn is_obsolete(records: &StackRecords, prefix: &str, object_key: &str) -> bo
         return false;
     }
 
-    // The current revision stays, and so does the attempted template of each stack that still has a record.
+    // The current revision stays. So does the attempted template, that of a failed deploy, of each stack that still has a record.
     let mut attempts =
         records.all_stored().keys().map(|path| records.key_of(path).attempted_template(prefix));
     object_key != records.key_of(&StackPath::ROOT).revision(prefix, &digest)

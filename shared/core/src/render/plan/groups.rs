@@ -36,7 +36,8 @@ impl<'p> Grouped<'p> {
     }
 }
 
-/// Returns the groups of updates with equal property changes. An update that needs a warning or another remark is in no group.
+/// Returns the groups of updates with equal property changes. An update that needs a warning or another remark is in no group, such as
+/// one that a rollback brings back (`returns`), or one whose assets have only moved (`repoints`).
 fn alike_updates(resources: &[ResourceView]) -> Vec<Vec<&ResourceView>> {
     let is_plain = |resource: &&ResourceView| {
         resource.is(Operation::Update)

@@ -5,6 +5,9 @@
 //!
 //! The `content` of a permission is its [`WidenedPermission::new_part`]: the JSON of a policy statement, a security group rule,
 //! or the ARN of a policy or role, depending on the kind of change.
+//!
+//! The *holders* of a policy are what it is attached to: identities such as roles (`who`), or resources such as buckets (`on`).
+//! `who_paths` and `on_paths` have the same lists with construct paths in the place of names.
 
 use serde_json::Value;
 
@@ -32,6 +35,7 @@ pub(crate) fn in_words(permission: &WidenedPermission) -> String {
 
 pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
     let content = permission.new_part();
+    // The construct path or logical id of the resource that declares the permission.
     let name = permission.name();
     let who = || {
         let given = holder_names(&permission.who, &permission.who_paths);
@@ -102,7 +106,8 @@ fn holder_names(names: &[Value], paths: &[Value]) -> Vec<String> {
     holders.iter().map(as_text).collect()
 }
 
-/// Names the resources that have a resource policy.
+/// Names the resources to which the policy is attached. If none is given, a statement with a principal and without a specific
+/// `Resource` applies to the resource that declares it, as in a trust policy.
 fn resources_with_policy(permission: &WidenedPermission) -> Vec<String> {
     let content = permission.new_part();
     let resources = as_texts(&content["Resource"]).join(" ");
@@ -216,7 +221,7 @@ fn differ_only_in(field: &str, before: &Value, after: &Value) -> bool {
 fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<String> {
     let before = removed.before.as_ref()?;
     let after = added.after.as_ref()?;
-    // A resource and its replacement have one construct path, so the two statements would read the same.
+    // The statements differ only in that one refers to the replacement of a resource. Both would be written with one construct path.
     if removed.property == added.property && before != after && as_text(before) == as_text(after) {
         return Some(format!("~ {}: gets the new id or ARN", whole_statement(after)));
     }

@@ -69,6 +69,7 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     // These stacks have no change of their own, but have resources that may change during the deploy.
     let only_checked = plans.iter().filter(|plan| !plan.changes && !plan.resources.is_empty());
     let accounts: IndexSet<&str> = plans.iter().filter_map(|plan| plan.account.as_deref()).collect();
+    // `returns` is the physical id of an earlier resource that a rollback reuses.
     let created_empty = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_none()));
     let returning = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_some()));
 

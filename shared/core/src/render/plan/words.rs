@@ -23,7 +23,8 @@ const LISTED_DEPARTURES: usize = 3;
 pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     use DeletionPolicy::{Retain, RetainExceptOnCreate, Snapshot};
 
-    // The first arm that matches wins, so the special cases come first.
+    // The first arm that matches wins, so the special cases come first. `may_replace` says that a replacement is possible but not
+    // certain, and `policy` says what happens to the old resource.
     Some(match (resource.may_replace, resource.policy) {
         _ if resource.gives_up_store => {
             "the app switches from a resource in another stack to a new, empty one; to keep the data, \
@@ -60,7 +61,8 @@ pub(super) fn risk(resource: &ResourceView) -> Option<&'static str> {
     })
 }
 
-/// Says whether the app gets an earlier resource back, or an empty one although no data is deleted.
+/// Says that a rollback reuses an earlier resource (`returns` has its physical id), or that the app gets an empty resource although no
+/// data is deleted.
 pub(super) fn comeback(resource: &ResourceView) -> Option<String> {
     match &resource.returns {
         Some(id) if holds_data(&resource.type_name) => Some(format!("`{id}` returns with its data")),
@@ -187,9 +189,10 @@ pub(super) fn title(plan: &StackView, all: &[StackView]) -> String {
 
 /// Says who uses an export that CDK has made, and what becomes of it. Returns `None` for other exports.
 pub(super) fn automatic_export_in_words(export: &ExportView) -> Option<String> {
+    // `importers` are the stacks of the run that will import the export, and `consumers` are those that import it so far.
     let users = export.importers.iter().chain(&export.consumers);
 
-    // Keep only the name of each stack, which is the first word.
+    // A stack may be written as `Stack (region)`. Keep only its name.
     let users: IndexSet<&str> = users.filter_map(|user| user.split(' ').next()).collect();
     automatic_value_in_words(&export.output, &Vec::from_iter(users), export.because.is_some())
 }
@@ -200,6 +203,7 @@ pub(super) fn automatic_output_in_words(output: &OutputView) -> Option<String> {
     automatic_value_in_words(output, &[], is_replaced)
 }
 
+/// Words the change of an automatic output or export. `is_replaced` says that its value names a resource that is replaced or deleted.
 fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bool) -> Option<String> {
     // Only an automatic output has `holds`, which says in words what its value is.
     let holds = output.holds.as_ref()?;
@@ -208,6 +212,7 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
         1 => format!("{} uses {holds}", listed(users)),
         _ => format!("{} use {holds}", listed(users)),
     };
+    // A pending value is a `Ref` or an attribute that the deploy has yet to produce. Any other unknown value may stay the same.
     let is_pending =
         |value: &serde_json::Value| unknowns(value).any(|reason| reason.pending_value().is_some());
     Some(match (&output.before, &output.after) {
@@ -223,7 +228,8 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
     })
 }
 
-/// Whether an output only repeats an export that CDK has made.
+/// Whether an output only repeats an export that CDK has made. That is so for every automatic output, except those for
+/// `Fn::GetStackOutput`, whose names have `READ_BY_OTHERS`.
 pub(super) fn repeats_export(output: &OutputView) -> bool {
     output.holds.is_some() && !output.name.contains(READ_BY_OTHERS)
 }

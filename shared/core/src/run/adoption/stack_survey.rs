@@ -35,7 +35,8 @@ use crate::value::{Node, Reason};
 pub struct ResourceRead {
     pub id: ResourceAddress,
     pub state: ResourceState,
-    /// The type and the identifier of the resource, or of each of its parts.
+    /// The type and the identifier by which AWS finds the resource, or each of its parts. An `AWS::IAM::Policy`, for example, has one
+    /// part per role. These are not the addresses of a state record.
     pub addresses: Vec<(ResourceType, PhysicalId)>,
 }
 
@@ -50,6 +51,7 @@ pub struct StackSurvey<'d> {
     /// A scratch state record with the physical ids, and with the live properties once they are read. It is never
     /// stored.
     record: Record,
+    /// The resources that any invocation has read, divided into those that exist in AWS and those that are missing there.
     pub readings: Readings,
     /// The resources that `next_reads` has already returned in this invocation.
     requested: BTreeSet<ResourceAddress>,
@@ -93,6 +95,8 @@ impl<'d> StackSurvey<'d> {
         let Some(adopted) = &deployment.stack.adopted else { return Ok(None) };
         let mut record = deployment.stack.record.clone();
         let mut steps = BTreeMap::new();
+        // A container, such as a nested stack, only groups other resources. `Sdk` says that a physical id is not Cloud Control's
+        // identifier, because these ids come from CloudFormation.
         for step in deployment.planned.plan.applies.iter().filter(|step| !step.provisioner.is_container()) {
             let mut state = ResourceState::new(&step.type_name, step.existing_id()?);
             state.set_provisioned_by(ProvisionedBy::Sdk);
@@ -129,7 +133,7 @@ impl<'d> StackSurvey<'d> {
     /// Returns the resources to read next, or an empty list when the survey is complete.
     ///
     /// If an identifier contains attributes of other resources, those resources are returned first, even if an
-    /// earlier invocation has read them.
+    /// earlier invocation has read them, because `readings` does not keep their values.
     pub fn next_reads(&mut self) -> Vec<ResourceRead> {
         let is_unread = |step: &&Step| {
             let Readings { found, missing } = &self.readings;
@@ -240,11 +244,12 @@ impl<'d> StackSurvey<'d> {
             }
 
             let is_custom = schema::is_custom(&step.type_name);
+            // The attribute repeats a secret if the property of the same name has one.
             let repeats_secret = resource_properties
                 .pointer(&json::member("", &name))
                 .is_some_and(|property| !property.secrets().is_empty());
             if step.type_name == CFN_JSON || repeats_secret && !is_custom {
-                // The attribute can be derived from the properties.
+                // The attribute can be derived from the properties. That of CDK's `CfnJson` is its parsed property.
                 continue;
             }
 
@@ -291,7 +296,8 @@ impl<'d> StackSurvey<'d> {
             return false;
         }
 
-        // CloudFormation resolves no references to secrets for a handler or for an instance.
+        // CloudFormation resolves no references to secrets in the properties of a custom resource, or in the user data and metadata of
+        // an instance. That matters only for the resources that cdkd will change through a CloudFormation stack.
         if schema::is_custom(&step.type_name) {
             return stays_in_cloudformation(step);
         }
@@ -334,7 +340,8 @@ impl<'d> StackSurvey<'d> {
             )
         });
 
-        // Only CDK's own custom resources have to stay in CloudFormation, and their attributes are not secret.
+        // Only CDK's own custom resources have to stay in CloudFormation, and their attributes are not secret. For a type in cdkd's
+        // table of schemas (`is_listed`), only the secrets that AWS generates (`minted_secrets`) are.
         let is_known_to_be_public = if schema::is_custom(&step.type_name) {
             stays_in_cloudformation(step)
         } else {
@@ -348,6 +355,7 @@ impl<'d> StackSurvey<'d> {
         } else if is_credential(&step.desired, name, &Value::Null) {
             Visibility::Secret
         } else {
+            // Only the parts that are visible elsewhere anyway are recorded as plain text.
             Visibility::IfVisible
         };
 
