@@ -2,6 +2,9 @@
 //!
 //! A scheduled *sweep* reads all state records, warns a day before a stack expires, and then starts a destroy. Nobody
 //! reviews the plan of that destroy, so the sweep never destroys a stack that another stack needs (requirement G14).
+//!
+//! The parameter `records` has an `Extract` of each state record: its key, with the part that lists exports and imports or with the
+//! error from reading it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

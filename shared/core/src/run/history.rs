@@ -37,10 +37,11 @@ impl StoredEntry {
     /// Returns the errors of [`BoundStack::revision`](crate::run::stack::BoundStack::revision).
     pub fn is_needed(stack: &UnplannedStack, plan: &Plan) -> Result<bool> {
         let deploy = stack.record.deploy().unwrap_or_default();
+        // These are the deletes that have failed before, and those that wait for them.
         let failing = stuck(&plan.deletes);
 
-        // The id of a step differs from its address only for a pending delete. The record lists all pending deletes of
-        // a resource under one address.
+        // The record lists what its deploy has yet to delete, with one address such as `Queue#` for all pending deletes of a
+        // resource. A custom leftover is a custom resource whose handler has refused the delete.
         let is_left_over = |step: &Step| {
             let id =
                 if step.is_pending_delete() { step.address.all_pending_deletes() } else { step.id.clone() };
@@ -58,7 +59,7 @@ impl StoredEntry {
             || state_before(stack) != Before::Revision(revision(stack, plan)?))
     }
 
-    /// Returns the entry for the plan of a stack, if it [needs one](Self::is_needed).
+    /// Returns the entry for the plan of a stack, if it [needs one](Self::is_needed). The *turn* of a stack is its part of the run.
     ///
     /// # Errors
     /// Returns the errors of that function.
@@ -190,6 +191,7 @@ fn removal_by(step: &Step, context: StepContext) -> Option<(String, Removal)> {
 /// retries a delete that failed when an earlier run pruned the stack.
 fn only_follows(stack: &UnplannedStack) -> bool {
     let record = &stack.record;
+    // `is_dissolving` says that a run has already deployed the stack with an empty template, in order to remove it.
     let was_pruned =
         record.deploy().is_some_and(|deploy| deploy.is_dissolving) && state_before(stack) == Before::Other;
     let mut states = record.resource_states().chain(record.pending_resources());

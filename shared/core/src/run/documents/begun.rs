@@ -42,7 +42,7 @@ pub struct Begun {
     /// Whether the history says that the deploy before this one has failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failed_deploy: bool,
-    /// See [`Deploy::is_staged`](crate::state::Deploy::is_staged).
+    /// Whether an earlier deploy has applied its changes, but ended while it watched alarms, and so did not publish them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_staged: bool,
     /// The revision (the deployed templates and settings) that the record named.
@@ -51,7 +51,8 @@ pub struct Begun {
     /// The imports and output reads of each stack before the run, by its path. A rollback restores them.
     #[serde(default)]
     pub reads: BTreeMap<StackPath, Reads>,
-    /// The resources that had the deletion policy `Retain`. If a rollback finds another one, this run has added it.
+    /// The resources that had the deletion policy `Retain`. If the record has more of them after a rollback, they are from this
+    /// run, and may still use its new imports.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retained: BTreeSet<ResourceAddress>,
     /// When the run had locked all of its stacks.
@@ -66,6 +67,8 @@ document!(Begun, "begun.json", execution);
 
 impl Begun {
     /// Describes the records that a run found. `stack_id` is for a stack that has no id on record.
+    ///
+    /// The step `begin` then sets `recovers`, `has_failed_deploy`, `at` and `earlier_expiry`.
     pub fn new(execution: &str, records: &StackRecords, stack_id: &str) -> Self {
         let withdrawing = |record: &Record| by_export(record.withdrawing()).into_keys().collect();
         Self {

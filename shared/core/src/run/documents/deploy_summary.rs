@@ -114,7 +114,8 @@ impl DeploySummary {
     /// # Errors
     /// Returns `InvalidState` or `UnsupportedStateVersion` for a document that this version of cdkd cannot read.
     pub fn read(run: &LoggedRun, body: &[u8]) -> Result<Self> {
-        // A run without an owner is not in the log. Its key is that of an entry in the history of a stack.
+        // The key of a summary has the *owner* of its run, a digest of the app or the caller. A run without an owner has no
+        // summary, and its key is that of an entry in the history of a stack.
         let read = match run.owner {
             Some(_) => format::read(body),
             None => format::read(body).map(|entry| Self::from_entry(run, entry)),

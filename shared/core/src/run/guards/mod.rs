@@ -93,7 +93,7 @@ impl Guards {
             || self.rules.reviewer(std::slice::from_ref(key)).is_some()
     }
 
-    /// Whether a person or a function may look at the plan before it is carried out.
+    /// Whether `judge` has to build the views of the plan (what users see of it), to check an approval, a rule or alarms.
     pub(crate) fn need_views(&self) -> bool {
         self.approval != Approval::Never || self.rules != Rules::default() || self.triggers.is_some()
     }

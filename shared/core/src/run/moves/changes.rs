@@ -29,7 +29,7 @@ use crate::run::documents::begun::Begun;
 use crate::stack_plan::rollback::steps::pending;
 use crate::state::{Change, OutputRead, ReadValues, Record, ResourceState, tree};
 
-/// Returns the changes of the first phase for the stack `key`.
+/// Returns the changes that begin the moves (step 1 above) in the record of the stack `key`.
 pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     let put = |(address, state): (ResourceAddress, ResourceState)| Change::Put { address, state };
 
@@ -45,7 +45,7 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
 
     // Returns the id that a dependency has after the moves within this stack.
     let id_after_moves = |id: ResourceAddress| {
-        // If two resources have swapped their ids already, the dependencies have their new names too.
+        // If the id already stands for another resource than the moving one, as after a swap, the dependency was renamed before.
         let is_swapped = |moved: &Move| record.view(&id).is_some_and(|state| state.id() != moved.physical_id);
         let rename = outgoing
             .iter()
@@ -97,6 +97,7 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
             continue;
         };
 
+        // A resource that cdkd deploys through a CloudFormation stack of its own keeps its old logical id in that stack.
         keep_id_in_stack(id, &mut state);
         if leaving.crosses() {
             // Readers (users of `Fn::GetStackOutput`) still refer to the outputs of this stack. The new stack needs
@@ -130,8 +131,8 @@ fn evictions(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     changes
 }
 
-/// Returns the outputs of a stack that name one of its resources (requirement G13). A reader may also have
-/// got the id or an attribute from an output that is gone or has changed since.
+/// Returns the outputs of a stack that contain the id or an attribute of one of its resources, each with the digest of its value
+/// (requirement G13). An output that is gone or has changed may have had them too, so the entry `ANY_OUTPUT` has their digests.
 fn outputs_naming(
     key: &RecordKey,
     record: &Record,

@@ -5,7 +5,8 @@
 //! more. Each removed resource is paired with each added one, the pairs are ranked by likeness, and unambiguous pairs
 //! move. A *snapshot* (a resource that captures others, such as a Lambda version) can be judged only with the plans.
 //!
-//! A *vacancy* is a logical id that the templates have and the record does not, and a *leaver* is the reverse.
+//! A *vacancy* is a logical id that the templates have and the record does not, and a *leaver* is the reverse. `wanted` lists the
+//! resources of a stack's templates, and `successor` is the stack's new name if it is renamed as a whole.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -170,6 +171,8 @@ impl Mover {
     /// without being asked to: the deploy may have deleted it in one stack and created it in a later one, and the
     /// rollback would run the create first.
     fn moves_back_in_rollback(&self, type_name: &ResourceType) -> bool {
+        // An attachment is a setting of another resource, such as a bucket policy. An expanded type is deployed as several parts,
+        // such as an `AWS::IAM::Policy` with one part for each role.
         let is_setting = facts(type_name).identity.is_attachment
             || schema::is_expanded(type_name)
             || has_existence_check(type_name);
@@ -221,8 +224,8 @@ impl Mover {
         );
         self.ambiguities = ambiguities;
         self.blocked = blocked;
-        // A resource that can have only one owner may move only if it keeps that owner, which only the plans
-        // can tell.
+        // A resource that can have only one owner, as a target group has one load balancer, may move only if it keeps that
+        // owner. Only the plans can tell, so `move_after_plans` decides.
         self.postponed = moves.extract_if(.., |candidate| is_exclusive(&candidate.type_name)).collect();
         let has_moved = !moves.is_empty();
         self.make(moves);
@@ -245,8 +248,8 @@ impl Mover {
             let keeps_id = id.logical_id() == new.id.logical_id();
             let is_api_deployment = snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
 
-            // If the record does not say what the snapshot has captured, its new logical id may stand for new
-            // content. Only the move of another resource is a different explanation.
+            // If the record does not say what the snapshot has captured, its new logical id may stand for new content. It is
+            // then compared only if other resources have moved, which would also explain the new id.
             let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
             let plan = if is_comparable && (keeps_id || !is_api_deployment) {
                 plans.iter().find(|plan| plan.key == target.key)
@@ -277,6 +280,7 @@ impl Mover {
     fn may_move(&self, removed: RemovedResource<'_>, added: AddedResource<'_>, likeness: Likeness) -> bool {
         let RemovedResource { source, id, state } = removed;
         let AddedResource { target, new } = added;
+        // A hashed id is that of a snapshot whose logical id ends with a hash of CDK or SAM. It is left to `move_snapshots`.
         if likeness == Likeness::InRenamedStack {
             return !has_hashed_id(id, state.type_name());
         }
@@ -407,6 +411,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     let RemovedResource { source, id, state } = removed;
     let type_name = state.type_name();
     let mut before = Cow::Borrowed(state.properties());
+    // Another spelling of an identifying property, with the same meaning, must not count as a difference.
     stack_plan::take_spelling(type_name, &mut before, || new.desired.clone());
     let before = before.as_ref();
     let schema = provider::schema_of(type_name).ok()?;
@@ -422,6 +427,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
         return None;
     }
 
+    // A resource without data that may need a replacement has to be deleted in its own stack, before its dependencies there.
     if source.key != new.key && super::is_bound_to_its_place(state, &new.desired) {
         return None;
     }

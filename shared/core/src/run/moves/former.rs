@@ -63,7 +63,8 @@ impl Mover {
             flags.join(" ")
         };
 
-        // `successor` is the new name of the stack, if the mapping file renames it as a whole.
+        // `successor` is the new name of the stack, if the mapping file renames it as a whole. `is_dissolving` says that an
+        // earlier run has already deployed the stack with the empty template.
         let (why, hint) = match &stack.successor {
             None if !stack.record.was_deployed() && departures.is_empty() => (
                 "its failed first deploy left resources that may hold data:".to_owned(),

@@ -118,6 +118,7 @@ impl Mapping {
         let is_unfinished = |Entry { from, .. }: &Entry| {
             from.address().is_empty() || record.view(from.address()).is_some() || has_left(from.address())
         };
+        // A dissolving stack was deployed with an empty template, and its record is deleted once it is empty.
         record.deploy().is_some_and(|deploy| deploy.is_dissolving)
             || self.own.iter().any(|entry| entry.from.stack == *stack && is_unfinished(entry))
     }

@@ -3,6 +3,9 @@
 //! An entry that looks like a mistake refuses the deploy, because the deploy would delete the resource that it was
 //! meant to move. A harmless entry, such as a move that is already done, is skipped, with a note only if that may
 //! matter. So a file can stay in a pipeline without causing a warning in every run.
+//!
+//! `wanted` lists the resources of a stack's templates. A *leaver* is a recorded resource that is not among them, and a *vacancy* is
+//! one of them that is not on record. A *snapshot* captures other resources, as a Lambda version does.
 
 use std::collections::BTreeMap;
 
@@ -243,7 +246,9 @@ impl Mover {
                 let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
                 Ok(state.and_then(|state| snapshot(state.type_name())).map(|_| Reason::OutdatedSnapshot))
             }
+            // The resource is still in a stack outside of the run.
             (true, None) if !is_at_destination => Err(not_in_run(from, to, from, region)),
+            // Both resources are deployed, and another entry moves the second one away, as in a swap.
             (true, Some(true)) if is_at_destination && mapping.own.iter().any(|other| other.from == *to) => {
                 Err(both_in_use(entry))
             }
@@ -258,6 +263,7 @@ impl Mover {
                  app, remove the move from the file",
                 )
             }
+            // The arms above leave only a destination in a stack outside of the run.
             (true, Some(true)) if !is_at_destination => Err(not_in_run(from, to, to, region)),
             _ if is_at_destination => Ok(Some(Reason::Done)),
             _ => match self.probably_meant(region, entry) {

@@ -33,6 +33,7 @@ impl Certainty {
         let is_certain = inputs_stay_valid && !lacks_values(planned);
         if inputs_stay_valid {
             let rerouted = rerouted_exports(stack);
+            // There is a `part` for the stack and for each nested stack. `certain` has the values that none of the steps can change.
             for (path, part) in &planned.parts {
                 self.values.insert(path.record_key(stack.key()), &part.certain - &rerouted);
             }
@@ -58,7 +59,8 @@ impl Certainty {
     /// Whether the inputs of a plan will still be the same after the earlier stacks are deployed.
     fn inputs_stay_valid(&self, stack: &UnplannedStack, planned: &Planned) -> bool {
         let lookups = &stack.stack.lookups;
-        // Any earlier stack may write an SSM parameter.
+        // An earlier stack may create an SSM parameter that is still missing, or change the result of any lookup but that of the
+        // Availability Zones.
         let may_read_changed_values =
             lookups.lacks_parameters() || self.has_changes && lookups.reads_resources();
         !may_read_changed_values && self.keeps_imports(planned)
@@ -77,8 +79,8 @@ impl Certainty {
     }
 }
 
-/// Returns the exports that may pass on an import that the stack stops using. Even with the same value, such an
-/// export then comes from other resources, and its importers have to record that.
+/// Returns the exports that pass on an imported value, if the record lists an import that the templates do not have. The deploy drops
+/// that import. Even with the same value, such an export may then come from other resources, and its importers have to record that.
 fn rerouted_exports(stack: &UnplannedStack) -> BTreeSet<String> {
     if !stack.has_left_over_imports() {
         return BTreeSet::new();

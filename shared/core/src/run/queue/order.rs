@@ -45,9 +45,17 @@ impl Uses {
     /// Records of stacks outside the run are ignored. So are records that do not say what they import (requirement
     /// E35) and entries that cannot be read: producers are protected by the scan for consumers, not by this order.
     ///
-    /// Edges are added by priority, and one that would close a cycle is ignored: imports, then resources whose values
-    /// are used in other ways, then unfinished moves, then reads of outputs, then declared dependencies. Edges of the
-    /// same kind are added in the order of the keys.
+    /// Edges are added by priority, and one that would close a cycle is ignored. Edges of the same kind are added in the order of
+    /// the keys. From the highest priority to the lowest, a stack uses another one if:
+    ///
+    /// 1. it imports from it (`by_import`);
+    /// 2. in a destroy, it has got a resource from it by an unfinished move (`by_reversed_move`);
+    /// 3. it uses a value of one of its resources, by whatever route (`by_used_value`);
+    /// 4. it is moving a resource to it (`by_move`);
+    /// 5. it reads one of its outputs (`by_output_read`);
+    /// 6. it has read an output for a resource that has moved there since (`by_moved_output`);
+    /// 7. it declares a dependency on it (`by_dependency`);
+    /// 8. it exports a value of one of its resources (`by_exported_value`). Except in a destroy, this has priority 3.
     pub fn on_record<'r>(
         stacks: impl IntoIterator<Item = RecordKey>,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r Record)>,

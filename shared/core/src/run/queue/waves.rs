@@ -5,6 +5,9 @@
 //! instead. [`WaveQueue::fill_payload`] puts the lists into the payload of a step, and [`WaveQueue::take_lists_from`] takes them
 //! out of its response. [`WaveQueue::next_wave`] picks the next stacks. For a small run,
 //! `statemachine/expressions.yaml` makes the same decisions.
+//!
+//! A run goes over its stacks in *passes* (`Pass`), each of one or more waves. After each wave, `note_ends` updates the `Progress` of
+//! its stacks, which decides in which later passes they take part. A *row* is the summary of a stack for the result of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,7 +123,7 @@ pub struct Item {
     pub r#ref: StackRef,
     /// The stacks of the same wave for which this stack waits.
     pub after: Vec<String>,
-    /// The stacks of the same wave that wait for this stack.
+    /// The stacks of the same wave that wait for this stack. This has nothing to do with the followers that a run redeploys.
     pub followers: Vec<String>,
     /// In a clean-up: whether the stack may delete, as far as the earlier waves show.
     pub cleaned: bool,
@@ -138,6 +141,7 @@ pub struct StackEnd {
     pub succeeded: bool,
     /// The id of the stack, if it stays locked for a later pass, such as the clean-up.
     pub held: Option<String>,
+    /// Is set if the stack has finished its deletes.
     pub cleaned_up: Option<String>,
     pub row: Option<StackSummary>,
 }
@@ -174,7 +178,8 @@ impl WaveQueue {
         Ok(Some(Self { execution: execution.to_owned(), stacks, publish: Vec::new(), pass: None }))
     }
 
-    /// Fills the lists of a payload. The payload's field `which` may select a subset of the stacks.
+    /// Fills the lists `stacks` and `rows` of a payload, if it has them. Its field `which` may select a subset of the stacks.
+    /// `statemachine/contracts.md` describes these fields, and those that `take_lists_from` reads.
     pub fn fill_payload(&self, payload: &mut Value) {
         let refs = |is_selected: fn(&Entry) -> bool| -> Value {
             self.stacks.values().filter(|entry| is_selected(entry)).map(|entry| json!(entry.r#ref)).collect()
@@ -303,6 +308,7 @@ impl WaveQueue {
 
             let progress = |id: &String| self.stacks.get(id).map_or(Progress::None, |entry| entry.progress);
             let is_applied = |id: &String| !matches!(progress(id), Progress::None | Progress::Undone);
+            // A stack may delete if all stacks that depend on it are applied, and its users in earlier waves are cleaned up.
             let cleaned = pass == Pass::CleanUp
                 && dependents.iter().all(is_applied)
                 && in_earlier_waves.iter().all(|id| progress(id) == Progress::Done);
@@ -349,6 +355,7 @@ impl WaveQueue {
             Pass::CleanUp => &[Progress::Held, Progress::Undone],
             Pass::Recover | Pass::Deploy | Pass::Destroy => &[Progress::None],
         };
+        // A stack whose apply was stopped by an alarm has the document `interrupted.json`, and is restored with the others.
         let is_wanted = |entry: &Entry| {
             wanted.contains(&entry.progress)
                 || pass == Pass::Restore && entry.r#ref.documents.contains_key(Interrupted::NAME)

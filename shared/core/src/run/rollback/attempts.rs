@@ -4,6 +4,10 @@
 //! the attempts is one that nobody wanted, so a rollback of run 3 returns to the state before run 1. A run is
 //! *complete* if all its stacks were deployed successfully. A *redeploy* only repeats the stored templates, and is
 //! never an attempt.
+//!
+//! `log.runs` has the newest run first. Of a run, `changed` has the stacks in which it has a history entry, without followers, and
+//! `owner` is a digest of its app or caller. The key of an entry has the kind of its run (`occasion`), and what that run has found
+//! (`before`): a revision, no deployed stack (`New`), or a stack without a revision (`Other`).
 
 use std::collections::BTreeSet;
 
@@ -69,9 +73,9 @@ impl<'l> Attempts<'l> {
         Ok(attempts)
     }
 
-    /// Returns the attempts that begin with the run `first`, if they are the latest deploy of their stacks. Returns
-    /// `None` if a later deploy of these stacks does not go back to that attempt. Clients and saved plans identify
-    /// attempts by their earliest run.
+    /// Returns the attempts that begin with the run `first`, if they are the latest deploy of their stacks. Returns `None` if
+    /// these stacks have a later deploy whose attempts begin with another run. Clients and saved plans identify attempts by
+    /// their earliest run.
     ///
     /// # Errors
     /// Returns the errors of the reader.
@@ -437,8 +441,8 @@ fn entries_of<'l>(run: &LoggedRun, log: &'l Log) -> Vec<(&'l RecordKey, &'l Entr
 /// Whether all stacks of a run were deployed successfully.
 ///
 /// Normally the log has a marker for that. The histories of the stacks decide for a run that ended before it wrote
-/// the marker, and for a run of an earlier version of cdkd, which writes none. In case of doubt, only the latter is
-/// complete.
+/// the marker, and for a run of an earlier version of cdkd, which writes none. If they leave a doubt, a run that should have
+/// written the marker (`marks_completion`) counts as incomplete, and one of an earlier version as complete.
 pub(super) async fn is_complete<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,

@@ -294,7 +294,8 @@ impl<'p> Replay<'p> {
             };
 
             let mut state = (**state).clone();
-            // A resource that an adoption had left in the CloudFormation stack leaves that stack when it is retained.
+            // An `Address` means that an adoption had left the resource in the CloudFormation stack. Retaining the resource has
+            // taken it out of that stack, so its state must not name the stack any more.
             if Address::from_state(&state).is_some() {
                 state.leave_stack();
             }
@@ -372,7 +373,8 @@ impl<'p> Replay<'p> {
         errors
     }
 
-    /// Returns the last run of a stack, if no run has changed that stack since the rollback point.
+    /// Returns the last run of a stack, if no run has changed that stack since the rollback point. Adding such a stack to the
+    /// rollback would not help, because the move has to be undone from an earlier point.
     fn last_run_before<'l>(&self, name: &StackName, point: &RollbackPoint, log: &'l Log) -> Option<&'l str> {
         let key = RecordKey::new(name.clone(), self.region.clone());
         let history = log.histories.get(&key).filter(|history| !point.has_changed(&key, history))?;
@@ -393,9 +395,9 @@ impl<'p> Replay<'p> {
         let mut errors = Vec::new();
         for (now, state, trace) in self.current().filter(|(now, _, trace)| trace.original.stack != now.stack)
         {
-            // `source` is the stack from which the resource came, if that stack is in the rollback. There is no problem
-            // if the resource need not go back (it is a snapshot, or not the earlier resource any more), or if it is
-            // traced back there.
+            // `source` is the stack from which the resource came, if that stack is in the rollback. Then there is no problem if
+            // the resource need not go back: it is a snapshot, or a rolled-back run has put another resource in its place. Nor is
+            // there one if `source` has no list of its earlier resources, because `resources` then follows the trace.
             let source = self.stacks.get(&trace.original.stack);
             let is_disposable = trace.last_step.is_some() || snapshot(state.type_name()).is_some();
             if source.is_some_and(|source| is_disposable || source.listed_earlier_resources().is_none()) {

@@ -7,7 +7,10 @@
 //! stack.
 //!
 //! In a run, a stack is *chosen* if it was selected itself, and not only included as a dependency. The *owner* of a run
-//! is a digest of its app, or of its caller if the app has no name.
+//! is a digest of its app, or of its caller if the app has no name. The owner of a stack (`owner_of`) is the name of an app.
+//!
+//! The key of an entry has the kind of its run (`occasion`), and what that run has found (`before`): a revision, no deployed stack
+//! (`New`), or a stack without a revision (`Other`). `is_deploy` is true for a deploy or an adoption, not for a redeploy or a rollback.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,8 +72,7 @@ fn owner_of(record: &Record, rolled_back: &[(EntryKey, StoredEntry)]) -> Option<
 }
 
 impl<'a> RollbackScope<'a> {
-    /// Whether the target deploy has changed a stack. If the user has named that deploy, its unchanged stacks count
-    /// too.
+    /// Whether the target deploy has changed a stack. Unless only the last deploy is rolled back, its unchanged stacks count too.
     fn is_in_target_deploy(&self, key: &RecordKey) -> bool {
         self.run.changed.contains(key) || !self.is_last && self.summary.stack(key).is_some()
     }
@@ -136,8 +138,8 @@ impl<'a> RollbackScope<'a> {
         is_same_app && self.summary.stacks.iter().any(|stack| stack.stage == created.stage)
     }
 
-    /// Returns the runs up to the rollback point that may have had an earlier stack with the name of one that was
-    /// created later. The newest comes first.
+    /// Returns the runs up to the rollback point that may show an earlier stack of the same name. `creation` is the entry of the
+    /// run that has created the present stack. The newest run comes first.
     ///
     /// A destroy deletes the history of a stack, so only the summaries of these runs show that the name was used
     /// before. The merged summary of the attempts does not, because the stack may have been destroyed between two
@@ -174,7 +176,7 @@ impl<'a> RollbackScope<'a> {
         (!stack.is_new || self.log.is_marked_complete(run)).then_some(!stack.leaves)
     }
 
-    /// Returns the stacks that may go back, each with its history.
+    /// Returns the stacks that may go back, each with its history. `joined` are those of `creators` for which `has_joined` is true.
     pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
         let is_in_scope =
             |key: &RecordKey| self.names_stacks() || self.is_in_target_deploy(key) || joined.contains(key);

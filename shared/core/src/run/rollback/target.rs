@@ -102,8 +102,8 @@ impl NamedStacks {
                 || self.patterns.iter().any(|pattern| glob_matches(pattern, key.stack.as_str())))
     }
 
-    /// Returns the time since which all named stacks have a history. Returns `None` if a pattern may match a stack
-    /// without a history.
+    /// Returns the time since which all named stacks have a history. Returns `None` if a stack without a history may be meant:
+    /// there is no pattern, or one is a glob or the name of such a stack.
     fn recorded_since(&self, log: &Log) -> Option<Timestamp> {
         let mut since = None;
 
@@ -124,8 +124,8 @@ impl NamedStacks {
 pub enum Deployer {
     /// Any deploy of the named stacks is meant.
     Anybody,
-    /// As `Anybody`, but the stacks identify an app without a name. A stack that the app has dropped since is
-    /// included.
+    /// As `Anybody`, but the stacks only identify an app without a name. So the earlier attempts are searched in all stacks of the
+    /// deploy, even in one that the app has dropped since.
     AppOfStacks,
     App(String),
     Caller(String),
@@ -192,8 +192,8 @@ impl LastDeploy {
 
     /// Returns the deploys that may match, judging by their keys in the log. The newest comes first.
     fn candidates<'l>(&self, log: &'l Log) -> Vec<&'l LoggedRun> {
-        // The *horizon* of an app is the time since which its histories have all of its runs. All stacks count as
-        // deployed here.
+        // The *horizon* of an app is the time since which its histories have all of its runs. `are_past` says that a run is older
+        // than that, and in no history. The closure makes all stacks count as still deployed.
         let horizons = log.horizons(|_| true);
         let recorded_since = self.stacks.recorded_since(log);
         // A run has no entry in a stack that it has failed to create, or that has been destroyed since.

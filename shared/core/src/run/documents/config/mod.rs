@@ -66,6 +66,7 @@ pub struct DeployTask {
     pub options: Options,
     pub guards: Guards,
     pub requests: ResourceRequests,
+    /// In a deploy to several accounts, the outputs of other accounts that are yet to change. The plan treats them as unknown.
     pub pending_outputs: PendingOutputs,
     pub kind: RunKind,
     /// What the caller says about the run, such as who has started it, and from which commit.
@@ -147,6 +148,7 @@ impl StackOfLevel {
 pub struct StackConfig {
     pub stack: StackName,
     pub region: Region,
+    /// Why the stack is in the run. It *leaves* the app if it is gone after the run: it is pruned, or its resources move away.
     pub reason: StackReason,
     pub parameters: GivenParameters,
     pub tags: Map<String, Value>,
@@ -167,15 +169,15 @@ pub struct StackConfig {
     /// The digest of the stored revision that the run [deploys again](crate::run::stack::redeploy). It is `None` if
     /// the templates come from an app.
     pub repeated_revision: Option<Digest>,
-    /// The revision that the record named when a rollback or a prune was decided. It is empty if the record named
-    /// none.
+    /// The revision that the record named when a rollback or a prune was decided. The run fails if another one has deployed
+    /// the stack since. An empty string expects a record without a revision, and `None` expects nothing.
     pub expected_revision: Option<String>,
     /// In a rollback, the resources to which the stack goes back.
     pub rollback_resources: Option<RollbackResources>,
     pub app: Option<AppMembership>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
-    /// Only in a dry run: the name of the stage, if the input names nothing in it.
+    /// Only in a dry run: the name of the stack's CDK stage, if the input names no stack of that stage. The plan shows it.
     pub unnamed_stage: Option<String>,
     /// The ids of the resources that the metadata of the assembly excludes from moves.
     pub do_not_refactor: Vec<ResourceAddress>,
@@ -234,7 +236,7 @@ pub struct Templates {
 }
 
 impl RunConfig {
-    /// Returns the stacks of the run, in the order of the levels.
+    /// Returns the stacks of the run, level by level.
     pub fn stacks(&self) -> Vec<RecordKey> {
         self.levels.iter().flatten().map(StackOfLevel::key).collect()
     }
@@ -362,8 +364,8 @@ impl DeployTask {
         refusals.any(|refusal| refusal.details.get("stack").is_some_and(|name| name == key.stack.as_str()))
     }
 
-    /// Keeps those edges of `order` whose consumer leaves the app, and may move resources to the producer. The
-    /// leaving stack has to give up these resources before the producer may delete any of them.
+    /// Returns the edges of the deploy `order` that apply to the clean-up too: in a run with moves, those whose consumer leaves
+    /// the app. That stack may move resources to the producer, and has to give them up before the producer may delete any.
     pub fn emptied_stacks(&self, mut order: Vec<Edge>) -> Vec<Edge> {
         let leaves = |key: &RecordKey| self.stack(key).is_ok_and(|stack| stack.reason.leaves());
         let moves_back = |stack: &StackConfig| {
@@ -440,7 +442,8 @@ impl StackConfig {
         })
     }
 
-    /// Returns which parameter values must match those with which the macros were expanded.
+    /// Returns which parameter values must match those with which the macros were expanded. A rollback or an adoption deploys
+    /// the earlier result as it is, and a redeploy checks only the values that were unknown then, such as imports.
     pub const fn macro_check(&self) -> MacroCheck {
         if self.rollback_resources.is_some() || self.adopted.is_some() {
             MacroCheck::Nothing

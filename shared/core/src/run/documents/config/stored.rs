@@ -54,6 +54,7 @@ pub(super) struct StoredTask {
 struct ReviewField {
     require_approval: Approval,
     refuses_data_loss: bool,
+    /// Is only written. This version of cdkd derives it from the options.
     retires: bool,
     only_forgets: bool,
     allow_data_loss: Vec<String>,
@@ -62,11 +63,13 @@ struct ReviewField {
     approved: Option<BTreeMap<String, Basis>>,
     to_save: Option<SavedPlan>,
     refusals: Vec<Cause>,
+    /// The `unnamed_stage` of each stack that has one, by the id of the stack.
     unnamed_stages: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "is_default")]
     rules: Rules,
     #[serde(skip_serializing_if = "is_default")]
     triggers: Option<RollbackTriggers>,
+    /// Is only written. This version of cdkd looks at the `expected_revision` of the stacks instead.
     #[serde(skip_serializing_if = "is_default")]
     expects_revisions: bool,
     #[serde(skip_serializing_if = "is_default")]

@@ -129,6 +129,7 @@ impl Bound {
     }
 }
 
+/// Whether a step may lose data, or remove a resource that the stack policy of an adopted stack protected in CloudFormation.
 fn is_loss(step: &Step) -> bool {
     loses_data(step) || breaks_protection(step)
 }

@@ -20,7 +20,8 @@ use crate::references::{dependents, export_state, proxy, scan};
 use crate::run::plan::{Deployment, ExternalState, PreparedStack, RunPlan};
 
 impl Deployment {
-    /// Returns the exports that all of their importers lose.
+    /// Returns the exports that all of their importers lose. An export that only refers to a replaced or deleted resource is left
+    /// out, because that affects only the importers that use the resource.
     fn lost_exports(&self) -> Vec<ExportName> {
         let lost = self.planned.difference().lost().into_iter();
         lost.filter(Withdrawal::affects_all_importers).map(|export| export.name).collect()

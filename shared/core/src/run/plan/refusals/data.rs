@@ -3,6 +3,16 @@
 //! A loss is *guarded* if the input or a rule of the installation protects the data of its stack; a few kinds of loss
 //! always are. `judge` refuses each guarded loss that `--allow-data-loss` does not name. A *store* is a resource with
 //! data, and a *companion* is a custom resource that empties a store when it is deleted.
+//!
+//! `stack_plan::removal::losses` tells the kinds of loss apart:
+//!
+//! - `loses_data`: the step deletes data, or *abandons* it: the store stays in AWS, but the app gets an empty one.
+//! - `gives_up_store`: a resource without data, such as a function, switches from a store of another stack to an empty one.
+//! - `retyped_store`: the template gives the logical id of a store another type.
+//! - `breaks_protection`: the step removes a resource that the stack policy of an adopted stack protected.
+//! - `reverses_move`: the step may destroy the data of a resource that has just moved.
+//!
+//! The last three are guarded in a deploy even if nothing protects the data of the stack.
 
 use indexmap::IndexSet;
 
@@ -97,6 +107,7 @@ impl Loss<'_> {
             );
         }
 
+        // Of the guarded kinds, only `reverses_move` is left for such a step.
         if !loses_data(step) {
             return format!(
                 "a resource with data is renamed or moved, but the custom resource `{name}`, which \

@@ -198,7 +198,9 @@ impl Judge<'_> {
             let errors = plan.check_consumers(deployment, self.external, &mut prepared);
             self.verdict.refuse_stack(stack.key(), errors);
 
-            // A run that only releases resources or reverts drift must not change anything else.
+            // A run that only releases resources, abandons leftovers (`check_giving_up`) or reverts drift must not change anything
+            // else. A redeploy of a stored revision must not remove resources unasked (`check_repeat`). Each of these methods
+            // passes for other kinds of run.
             let side_effect_check = if task.requests.only_forgets {
                 check_forgetting(stack.plan()).and_then(|()| deployment.stack.check_giving_up(stack.plan()))
             } else {
@@ -433,7 +435,8 @@ impl RunPlan<'_> {
         [self.id_of_destroy(external), self.id_of_steps()].iter().any(|id| id.eq_ignore_ascii_case(given))
     }
 
-    /// Returns a digest of only the steps of a destroy.
+    /// Returns a digest of only the steps of a destroy. It comes from the function `id_of_destroy` of `guards::rules`, not from the
+    /// method above.
     fn id_of_steps(&self) -> String {
         id_of_destroy(self.stacks.iter().map(StackPlan::plan))
     }
@@ -442,8 +445,8 @@ impl RunPlan<'_> {
         self.stacks.iter().filter_map(|stack| self.refusal_if_protected(stack))
     }
 
-    /// Returns the command that repeats this rollback after another deploy. A plain rollback would then undo that
-    /// deploy instead.
+    /// Returns the end of a hint: the command that makes this rollback after the user has deployed once more. It names the rollback
+    /// point, because a plain rollback would undo that new deploy. If the rollback only removes stacks, the command is a destroy.
     fn same_rollback(&self) -> String {
         let Some(resources) = self.deployments().find_map(|deployment| deployment.stack.rollback_resources())
         else {

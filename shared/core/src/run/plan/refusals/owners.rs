@@ -47,8 +47,8 @@ impl StackPlan {
         let is_leftover = |step: &Step| step.before.as_ref().is_some_and(needs_consent);
         let mut steps: Vec<&Step> = self.plan().steps().filter(deletes).collect();
 
-        // The id of a step differs from its address only for a pending delete, the old resource of an earlier
-        // replacement.
+        // A pending delete, such as the old resource of an earlier replacement, counts only if its delete has failed before, and
+        // another try could lose something (`needs_consent`).
         steps.retain(|step| !step.is_pending_delete() || is_leftover(step));
         if !self.reason().leaves() && !steps.iter().any(|step| destroys_data(step)) {
             return Vec::new();

@@ -7,6 +7,9 @@
 //!
 //! Start with `affected_readers`, which the plan and the warnings show. A reader is either *outdated* (it keeps an old
 //! value that still works) or *loses* the resource behind its value.
+//!
+//! Only a chain of imports keeps a resource from being deleted. So the *unprotected* edges of a stack, along which its values may have
+//! spread without that protection, are each `Fn::GetStackOutput` and each import after it.
 
 use std::collections::BTreeSet;
 
@@ -107,7 +110,7 @@ impl StackPlan {
     /// Whether the plan deletes a leftover.
     pub(super) fn deletes_leftovers(&self) -> bool {
         let deploy = self.record().deploy().unwrap_or_default();
-        // Only the step of a pending delete has an id that differs from its logical id.
+        // `has_left_over` says that the last deploy has removed the resource from the template, and has yet to delete it.
         let is_leftover = |step: &Step| step.is_pending_delete() || deploy.has_left_over(&step.id);
         self.plan().deletes.iter().any(|step| may_delete(step) && is_leftover(step))
     }
@@ -162,7 +165,8 @@ impl StackPlan {
             return None;
         }
 
-        // No record says which resource an earlier value refers to, so any delete may affect the reader.
+        // The reader may have an earlier value than the current one (`Other`), or its record may not say (`Unknown`). No record
+        // says which resource an earlier value refers to, so a delete may affect the reader.
         let may_lose_earlier_value = match reader.compare(current.as_ref()) {
             Match::Same => false,
             Match::Other => !losses.deleted.is_empty(),
@@ -430,6 +434,7 @@ impl RunPlan<'_> {
                 }
             };
 
+            // An output with a dot is one of another stack; see `qualified_output`.
             let source = if output.contains('.') { ", whose value may come from" } else { " of" };
             format!(
                 "{name} ({region}) reads the output `{output}`{source} {}, and {consequence}",

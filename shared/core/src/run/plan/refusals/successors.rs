@@ -53,6 +53,7 @@ impl RunPlan<'_> {
             };
             let plan = stack.plan_mut();
 
+            // A store that only failed deploys have created (`unpublished`) is not marked.
             for step in plan.deletes.iter_mut().filter(|step| leaves_store_in_aws(step)) {
                 step.has_empty_successor = has_successor(&step.type_name) && !unpublished.contains(&step.id);
             }
@@ -73,6 +74,7 @@ impl RunPlan<'_> {
         let mut types = Vec::new();
 
         for step in plan.applies.iter().filter(|step| holds_data_of_app(&step.type_name)) {
+            // A create that `restores` brings an earlier resource back in a rollback, with its data.
             if step.operation == Operation::Create && step.restores.is_none() {
                 types.push(&step.type_name);
             }

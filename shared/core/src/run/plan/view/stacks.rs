@@ -52,7 +52,12 @@ impl Deployment {
 impl RunPlan<'_> {
     /// Returns a view of each stack, in their order.
     pub fn views(&self, external: &ExternalState<'_>) -> Vec<StackView> {
-        // The view of one stack may name the resources of others, so all are collected first.
+        // The view of one stack may name the resources of others, so all are collected first:
+        // - `known_resources` has the construct path of each recorded resource, by physical id and by ARN.
+        // - `identifiers` has the construct or attribute that an identifier stands for, such as `Data/Files.Arn`. It also covers
+        //   destroyed stacks, and producers outside of the run.
+        // - `ids_of_denying_resources` has the resources with a `Deny` statement, for the changes of permissions.
+        // - `handler_values` has what the handlers of custom resources have returned.
         let mut known_resources = KnownResources::default();
         let mut identifiers = Identifiers::default();
         let mut ids_of_denying_resources = BTreeSet::new();
@@ -116,6 +121,7 @@ impl RunPlan<'_> {
             &mut views,
             self.stacks.iter().map(|stack| (&stack.key().region, stack.record())),
         );
+        // Imports that an earlier stack of the run has yet to publish get the planned value of that output.
         view::name_imports(&mut views);
         view::mask_secrets(&mut views);
 
