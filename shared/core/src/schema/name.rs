@@ -44,8 +44,8 @@ pub(crate) struct NameSeed<'a> {
     pub account: &'a Account,
     pub region: &'a Region,
     pub stack: &'a StackName,
-    /// A text that no other run has. A retained resource may still have an earlier name, and some services block the name
-    /// of a deleted resource for a while (SQS for a minute).
+    /// A text that no other run has, so that no name is used twice. A retained resource may still have an earlier name, and some
+    /// services block the name of a deleted resource for a while (SQS for a minute).
     pub salt: &'a str,
     pub logical_id: &'a LogicalId,
     /// The number of times that the resource has been replaced.

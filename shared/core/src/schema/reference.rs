@@ -229,10 +229,11 @@ pub(crate) fn default_deletion_policy(type_name: &str, properties: &Value) -> De
     }
 }
 
-/// The attribute of a VPC that another resource adds, `AWS::EC2::VPCCidrBlock`.
+/// The attribute that a VPC gets only after its create, from an `AWS::EC2::VPCCidrBlock`. An empty value is therefore not recorded,
+/// and the attribute is read later.
 pub(crate) const ADDED_LATER: &str = "Ipv6CidrBlocks";
 
-/// Returns the names of the properties that are kept as attributes.
+/// Returns the names of the properties that the state record keeps as attributes: the read-only ones, the identifiers and the name.
 pub fn names_of_attributes(schema: &TypeSchema) -> impl Iterator<Item = &str> {
     let names = schema
         .read_only

@@ -44,10 +44,11 @@ pub struct Evidence {
     declared_outputs: BTreeSet<String>,
     /// Every text that is known to have another source than a secret, including the texts of earlier deploys.
     explained: KnownTexts,
-    /// The ids and the attributes that handlers have chosen themselves.
+    /// The ids and the attributes that the handlers of custom resources have chosen themselves, and not taken from their properties.
     chosen_by_handlers: KnownTexts,
     /// What other tools have written into records.
     from_other_tools: KnownTexts,
+    /// Whether any version of a record was written by another tool than cdkd.
     has_foreign_records: bool,
     /// The references in outputs. Before a scrub, their plaintexts may have been passed on to other stacks.
     references_in_outputs: BTreeSet<String>,
@@ -88,6 +89,9 @@ impl Evidence {
     }
 
     /// Returns why a match has to stay, or `None` if it is a leak that can be removed. `part` is the text that matches `secret`.
+    ///
+    /// `sensitivity` says what kind of value has matched: a `Credential`, a `Setting` that the app refers to, or a field of a JSON
+    /// secret that the app does not refer to (`OtherSetting`, or `OtherRandomField` if it looks generated).
     pub(super) fn obstacle(&self, secret: &Secret, part: &str, sensitivity: Sensitivity) -> Option<Obstacle> {
         if let Some(minted) = &secret.minted {
             // AWS or a handler has generated this secret. A handler's value cannot be read again, so it must not be masked while

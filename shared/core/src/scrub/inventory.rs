@@ -316,8 +316,7 @@ impl Inventory {
     }
 }
 
-/// Divides units into batches, each for one invocation. Units of one region stay together, because their stacks may import
-/// from each other.
+/// Divides units into batches, each for one invocation. The units keep their order, and a unit is never split.
 pub fn batches(units: Vec<Unit>) -> Vec<Vec<Unit>> {
     let mut batches: Vec<Vec<Unit>> = Vec::new();
 

@@ -47,7 +47,7 @@ const STRUCTURE: [&str; 10] = [
     "claims",
 ];
 
-/// The fields of a resource state that say what the resource is.
+/// The fields of a resource state that say what the resource is. They are not cleaned.
 const IDENTITY: [&str; 5] =
     ["resourceType", "dependencies", "deletionPolicy", "updateReplacePolicy", "provisionedBy"];
 

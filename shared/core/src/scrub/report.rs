@@ -103,7 +103,7 @@ pub struct Examined {
     /// Whether a document was left for the next search, because a run is using it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub postponed: bool,
-    /// Whether a value was left only because of what the app deploys today. The next scrub then has to judge the same objects
+    /// Whether a plaintext was not removed only because of what the app deploys today. The next scrub then has to judge the same objects
     /// again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub depends_on_app: bool,

@@ -88,13 +88,14 @@ pub struct BacklogProgress {
     pub execution: String,
     /// The objects before this position have been read, to learn which secrets they refer to.
     pub read: usize,
-    /// The objects that were the first to refer to some secret, or to some stack that they read values from.
+    /// The objects that were the first to refer to some secret, or to some stack that they read values from. A later invocation
+    /// reads only these again, instead of all objects before `read`.
     pub informative: Vec<usize>,
     /// The objects before this position have been searched and cleaned.
     pub searched: usize,
     /// The secrets for which the first slice was searched.
     pub secrets: Option<Vec<SecretVersions>>,
-    /// Whether a later slice was searched for other secrets, or other values of them.
+    /// Whether a later slice was searched for other secrets, or other values of them. The stack is then not remembered as clean.
     pub has_other_secrets: bool,
     /// What has been found so far.
     pub examined: Examined,

@@ -4,7 +4,8 @@
 //! store*: one secret per resource, with a JSON field for each value. The record gets a dynamic reference to the field, and the
 //! value is then said to be *kept*.
 //!
-//! The key of a field is `{number}-{label}`, such as `3-part-2c`. The label says what kind of value it is.
+//! The key of a field is `{number}-{label}`. The label says what kind of value it is. For example, `3-part-2c` is the third value:
+//! a part of an attribute that was split at commas (hexadecimal `2c`).
 
 use std::collections::BTreeSet;
 
@@ -63,7 +64,7 @@ pub fn is_kept(secret: &Secret) -> bool {
     named_in(&secret.token).is_some()
 }
 
-/// Splits an attribute into pieces. Any other reference in it stays text (requirement S15).
+/// Splits an attribute into text and references to attribute stores. Any other dynamic reference in it stays text (requirement S15).
 pub fn pieces(attribute: &str) -> Text {
     pieces_with(attribute, |token| is_kept(&token.secret()).then(|| Piece::Secret(token.secret())))
 }

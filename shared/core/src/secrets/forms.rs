@@ -82,7 +82,7 @@ pub(super) struct Forms {
     spellings: Vec<Form>,
     /// How many characters the plaintext has.
     length: usize,
-    /// How many bytes its first [`DISTINCT`] characters have, if more follow.
+    /// How many bytes its first [`DISTINCT`] characters have, if more follow. The search for a cut-off plaintext starts from these.
     head_bytes: Option<usize>,
 }
 

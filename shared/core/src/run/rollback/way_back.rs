@@ -65,6 +65,7 @@ impl WayBack {
         log: &Log,
         reader: &R,
     ) -> Result<Option<Self>, R::Error> {
+        // All attempts count as one run, which describes each stack as the earliest attempt found it.
         let (run, summary) = attempts.merged();
 
         let is_first_deploy = summary.stacks.iter().all(|stack| stack.is_new && named.have(&stack.key()));

@@ -78,6 +78,7 @@ impl StackSettings<'_> {
     /// Returns the settings that the assembly gives to a stack.
     fn config_of_assembly(&self, stack: &SelectedStack) -> StackConfig {
         let key = stack.key();
+        // `unnamed_stage` is the stage of a stack if the input names no stack of that stage. It is needed only if the plan is shown.
         let is_shown = self.input.options.dry_run || self.input.stop_to_ask;
 
         StackConfig {

@@ -2,6 +2,8 @@
 //!
 //! If `Old` is renamed to `New`, the assembly has only `New`, but the run also has to take the resources out of the
 //! record of `Old`. So `Old` joins the run with an empty template. See `docs/guides/moves.md`.
+//!
+//! A former stack is a `MoveSource` if it is only emptied by moves, and `Leaving` if `--prune` also destroys what remains in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,6 +120,7 @@ impl<'m> MovesOfRegion<'m> {
             return true;
         }
 
+        // `is_needed` says whether a move between the two stacks has to be finished or rolled back.
         // The records are in the order of the selection.
         let selected = selection.stacks.iter().filter(|stack| stack.region == *self.region);
         selected.zip(&self.stacks).any(|(stack, (_, selected_record))| {
@@ -135,7 +138,7 @@ impl<'m> MovesOfRegion<'m> {
             return true;
         }
 
-        // A stack that is renamed as a whole has its own rules for the remaining resources. A stack with termination
+        // For a stack that is renamed as a whole, `refusals_of_former_stacks` decides about the rest. A stack with termination
         // protection may only be emptied by moves.
         self.mapping.only_takes_parts(former, &self.selected_names()) && !deploy.termination_protection
     }

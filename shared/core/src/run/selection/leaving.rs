@@ -62,6 +62,8 @@ impl RunStacks {
     pub(super) fn go_back(&mut self, account: &Account, rollback: RollbackStacks) -> Result<()> {
         self.selection.notices.extend(rollback.notices);
         self.selection.warnings.extend(rollback.warnings);
+        // `Selection::order` skips a dependency that would close a cycle. So the dependencies from before the run that is rolled
+        // back come first, and take priority.
         self.selection.order(&rollback.earlier_order)?;
         self.selection.order(&rollback.order)?;
 

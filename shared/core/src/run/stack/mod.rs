@@ -58,6 +58,7 @@ pub struct FoundRecords {
 pub struct DeployedTemplates {
     /// The templates by their paths, without those that this version of cdkd cannot parse.
     pub templates: BTreeMap<StackPath, Template>,
+    /// The settings of the proxy stack, which provides the exports of the stack to CloudFormation.
     pub proxy: Option<ProxySettings>,
     /// The notification topics. They are unknown if an earlier version of cdkd has deployed the stack.
     pub notification_arns: Option<Vec<String>>,
@@ -87,6 +88,9 @@ impl DeployedTemplates {
 }
 
 /// A stack with all that its plan is made from, except what it reads from other stacks.
+///
+/// `new` leaves the requests and decisions of the run at their defaults. `Baseline::into_unplanned` fills in those of the input,
+/// and `follow_prepared` those from the plan of the whole run.
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct UnplannedStack {
     /// The templates and settings of this run, with the values of their parameters.
@@ -117,7 +121,8 @@ pub struct UnplannedStack {
     /// The leftovers (resources that an earlier run failed to delete) whose deletes [need
     /// consent](stack_plan::removal::leftovers::needs_consent), and that the input allows.
     pub allowed_leftovers: Vec<ResourceAddress>,
-    /// The fingerprints of the resources that are not deleted, because leftovers of other stacks use their values.
+    /// The resources that are not deleted, because leftovers of other stacks use their values. Each is given by its *fingerprint*,
+    /// a digest that identifies the physical resource.
     pub held_by_leftovers: BTreeSet<String>,
     /// Whether the run only removes resources from the record, and leaves them in AWS.
     pub only_forgets: bool,
@@ -137,6 +142,7 @@ pub struct UnplannedStack {
     pub has_extended_expiry: bool,
     /// The expiry that a new stack has taken over from those whose resources move into it.
     pub inherited_expiry: Option<Timestamp>,
+    /// The responses of custom resources that a repair has recovered, and that the deploy has to record.
     pub(crate) restored_responses: RestoredResponses,
 }
 

@@ -61,6 +61,7 @@ impl StackChanges {
     pub(super) fn set_certain(&mut self, certain: BTreeSet<String>, plan: &Plan) {
         self.certain = certain;
         let lost = self.difference.lost();
+        // An export is at risk if it refers to a resource whose update may turn out to be a replacement.
         let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
         // An added export may have moved here from another stack: its value is the same, but it may refer to other
         // resources.
@@ -76,6 +77,7 @@ impl Planned {
         let withdrawn: Vec<_> = parts.values().flat_map(|part| part.difference.withdrawn.clone()).collect();
 
         // Collect the deleted resources that an export has ever referred to, and relate them to the withdrawn exports.
+        // `inferred` has the resources that recorded exports seem to come from, where the record does not list them.
         let deleted = DeletedResources::exposed(plan.steps(), record)
             .with_withdrawn_exports(&withdrawn)
             .with_moved_exports(&withdrawn, &plan.inferred);

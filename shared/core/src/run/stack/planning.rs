@@ -94,8 +94,8 @@ impl UnplannedStack {
         // Mark the steps whose resources an export has referred to, because other stacks may use their values.
         Exposure::from_records(self.records().map(|(_, record)| record))
             .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
-        // The record remembers earlier values of exports. They stay until a scan of the consumers shows that no stack
-        // uses them.
+        // The record keeps an earlier (*superseded*) value of an export while it is *untraced*: a consumer uses it without knowing all
+        // resources behind it. All of these values count as untraced until a scan of the consumers shows that no stack uses them.
         let remembered = self.records().flat_map(|(_, record)| record.superseded());
         plan.untraced =
             remembered.map(|(export, _)| UntracedValue { export: export.into(), value: None }).collect();
@@ -174,6 +174,7 @@ impl UnplannedStack {
             None => imports::Reads::default(),
         };
         if path.is_root() {
+            // Dependencies from which the stack reads no value are listed separately, because no import shows them.
             reads.depends_on = imported.unread(&self.stack.inputs.config.depends_on);
         }
         reads
@@ -235,7 +236,8 @@ fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
     }
 }
 
-/// Notes in a listing which outputs may change, and returns the keys of those that cannot.
+/// Notes in a listing which outputs may change, and returns the keys of those that cannot. The likelihoods are, from the least to
+/// the most likely: `Unexpected`, `OnReplacement` (only if an update turns out to be a replacement), and `OnUpdate`.
 ///
 /// `evaluate` computes the outputs, and treats each value as unknown whose change is at least as likely as its
 /// argument. If that fails, all outputs are assumed to depend on these values.

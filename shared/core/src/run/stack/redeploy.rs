@@ -53,7 +53,8 @@ pub fn check_is_expected(key: &RecordKey, config: &StackConfig, record: Option<&
 }
 
 impl UnplannedStack {
-    /// Whether the only purpose of the run is to revert drift that was accepted into the record.
+    /// Whether the only purpose of the run is to revert drift. The drift was first *accepted* (written into the record), so that
+    /// deploying the same revision undoes it.
     fn is_revert(&self) -> bool {
         let config = &self.stack.inputs.config;
         config.repeated_revision.is_some()
@@ -108,7 +109,8 @@ impl UnplannedStack {
         Err(Error::new(Code::CannotRelease, message).hint("deploy the app first, and run this command again"))
     }
 
-    /// Takes the leftovers out of the plan of a run that is not meant to delete them.
+    /// Takes the leftovers out of the plan of a run that is not meant to delete them (it *spares* them). A delete is *stuck* if it
+    /// has failed before, or waits for one that has. `given_up` names the leftovers that the stack stops trying to delete.
     pub(crate) fn spare_leftovers(&self, plan: &mut Plan) {
         let given_up = &self.stack.inputs.config.given_up;
         if !given_up.is_empty() || self.is_revert() {
@@ -173,7 +175,7 @@ impl UnplannedStack {
             // The resources of a nested stack that is deleted have steps of their own.
             (step.operation == Operation::Retain
                 || step.operation == Operation::Delete && step.type_name != NESTED)
-                // A pending delete is expected.
+                // A pending delete is expected, and so is a resource that the deploy of the revision has yet to delete.
                 && !step.is_pending_delete()
                 && !deploy.has_left_over(&step.id)
                 && !stuck.contains(&step.id)

@@ -46,7 +46,7 @@ pub fn note(records: &mut StackRecords, role: Option<&RoleArn>, stack_id: &str) 
     let deploy = record.deploy().unwrap_or_default();
 
     // A first deploy records its role at once: there is no earlier role to keep, and a destroy needs a role to delete
-    // what a failure leaves behind.
+    // what a failure leaves behind. Nested stacks and resources that have just moved here (`arrival`) are no sign of an earlier deploy.
     let is_new = !deploy.deployed
         && deploy.revision.is_none()
         && record

@@ -176,6 +176,7 @@ pub fn close_unfinished(
 
     let record = &mut records.record;
     if let (Some(UnfinishedState::RolledBack), Some(begun)) = (unfinished_state, begun) {
+        // A stack is *staged* if a deploy has applied its changes, but ended while it watched alarms, and so did not publish them.
         record.set_staged(begun.is_staged);
     }
 

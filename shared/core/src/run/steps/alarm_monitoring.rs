@@ -117,6 +117,7 @@ impl RollbackReport {
 
         let error =
             failure.map(|(message, hint)| Cause::from(&Error::new(Code::CannotRollBack, message).hint(hint)));
+        // The reporting run has the input of an equivalent rollback. `RUN~1` means the state before that run.
         let input = StartDeploy {
             rollback_to: Some(format!("{}~1", deploy.name)),
             started_by: "an alarm".to_owned(),

@@ -64,6 +64,7 @@ fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> D
     // The step of a pending delete is left out if another step has reused that
     // resource.
     let deletes = plan.deletes.iter().filter(|step| !step.is_pending_delete() || is_pending_delete(step));
+    // The old resource of a replacement stays if a leftover of another stack uses its value (`is_held`).
     let replaced =
         plan.applies.iter().filter(is_pending_delete).filter(|step| !plan.spared_leftovers.is_held(step));
     let steps = replaced.chain(deletes);

@@ -27,13 +27,14 @@ use crate::text::format_time;
 pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
     let held: &[ExportName] = if cleaned { &[] } else { &plan.coordination.exports_kept_until_clean_up };
     let exports_left = record_outputs(records, plan, evaluation, held);
-    // If a run that watches alarms fails, no stack is cleaned up. A stack that has nothing to clean up is complete
-    // anyway.
+    // A stack is complete if no resource is left that may use an earlier import. That can be so without a clean-up: if a run that
+    // watches alarms fails, no stack is cleaned up. A stack that has nothing to clean up is complete anyway.
     let awaits_clean_up = !cleaned && (exports_left || plan.awaits_exports());
     let is_complete = !awaits_clean_up && !evaluation.left_over;
     record_reads(records, plan, evaluation, is_complete);
     let has_succeeded = true;
     record_deploy(records, plan, evaluation, has_succeeded);
+    // The moves into this stack are finished, because its deployed templates now have the new logical ids.
     records.record.finish_arrivals();
     evaluation.left_over || exports_left
 }
@@ -77,6 +78,7 @@ pub fn without_revived_leftovers(mut warnings: Vec<String>, steps: &[DoneStep]) 
 
 fn warning_of_expiry(key: &RecordKey, evaluation: &Evaluation) -> Option<String> {
     let deploy = &evaluation.stacks.get(StackPath::root())?.deploy;
+    // A dissolving stack needs no warning, because its record is deleted once it is empty.
     let date = format_time(deploy.expiry().filter(|_| !deploy.is_dissolving)?);
     Some(format!("{key} expires at {date}, {AFTER_EXPIRY}"))
 }
@@ -114,7 +116,7 @@ impl Committed<'_> {
         if !self.cleaned && (self.left_over || self.plan.awaits_exports()) {
             return Outcome::DeletesPending;
         }
-        // A check may turn out to change nothing. If it has changed something, `steps` says so.
+        // A `Check` is a step whose resource only may change. If it has changed, `steps` says so. A `Note` changes only the record.
         let has_planned_changes =
             self.plan.publishes || self.plan.steps().any(|step| step.operation != Operation::Check);
         let has_changed_resources = self.steps.iter().any(|step| step.operation != Work::Note);

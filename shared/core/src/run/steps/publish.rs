@@ -7,6 +7,9 @@
 //!
 //! A *held* export has left the template, but stays until the deletes. A *leftover* is a recorded resource that waits
 //! for its delete; it may still use earlier imports, so these stay recorded too.
+//!
+//! The caller first makes an `Evaluation`. Then `record_outputs`, `record_reads` and `record_deploy` each write one of the three parts.
+//! A *fingerprint* is a digest that identifies a physical resource.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -244,6 +247,7 @@ pub(crate) fn record_outputs(
     evaluation: &Evaluation,
     held: &[ExportName],
 ) -> bool {
+    // Mark the resources that have moved into this stack as published, and bring the records of nested stacks up to date.
     records.record.publish_arrivals();
     records.sync();
 
@@ -323,7 +327,7 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
             }
         }
 
-        // A nested stack may pass a value on to leftovers in other nested stacks or in the root. The detached address
+        // A nested stack may pass a value on to leftovers in other nested stacks or in the root. The empty (*detached*) address
         // stands for those.
         if evaluation.left_over || has_captured {
             leftovers.insert(ResourceAddress::detached().clone());
@@ -336,6 +340,7 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
         };
 
         record_imports(record, reads, save);
+        // An earlier value of an export stays only if it is *untraced*: a consumer uses it without knowing the resources behind it.
         export_state::forget_superseded(record, &plan.untraced);
 
         // Without new provenances, this keeps the recorded ones of the export values that remain.
@@ -379,7 +384,7 @@ pub(crate) fn record_deploy(
             held_exports,
             resources,
             deployed: deployed || before.deployed,
-            // Until the deploy has succeeded, the stack may still use the values of the last deploy.
+            // `built_on` has a digest of each imported value. Until the deploy has succeeded, the stack may still use the earlier ones.
             built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
             has_accepted_changes: !deployed && before.has_accepted_changes,
             former_names: if deployed { Map::new() } else { before.former_names },

@@ -4,6 +4,8 @@
 //! CDK writes the bucket and repository of `cdk bootstrap` into the templates. If `cdkd-bootstrap` has created cdkd's
 //! own storage in a region, and a *marker* object says so, the assets go there instead. [`rewrite`] then redirects
 //! the references in the templates.
+//!
+//! So there are three kinds of storage: that of `cdk bootstrap`, that of cdkd (`Storage`), and the user's own (`OwnStorage`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +36,7 @@ pub struct AssetStorages<'a> {
     /// go where the assembly says.
     storages: BTreeMap<Region, Option<Storage>>,
     own_storage: OwnStorage<'a>,
-    /// The keys of all assets of the run, for each region that has cdkd's own storage.
+    /// The object keys and image tags of all assets of the run, for each region that has cdkd's own storage.
     keys: BTreeMap<Region, Keys>,
 }
 

@@ -3,6 +3,8 @@
 //! A plan is first made from the templates and the state record. The `resolve` function then adds facts from AWS, the
 //! decisions of the plan of the whole run, and the results of checking other stacks. The methods here are the only
 //! way in which a function can change a plan.
+//!
+//! Most of them fill in the plan's `Coordination`, which says what the stack waits for, and what it keeps for other stacks.
 
 use std::collections::BTreeSet;
 
@@ -27,6 +29,7 @@ pub struct AccountFacts<'f> {
     /// The resources of other stacks that may manage items of a list property, if the plan
     /// [needs](Planned::needs_resources_of_others) them.
     pub resources_of_others: &'f [Resource],
+    /// The resources that the stack has retained, that still exist, and that concern its plan.
     pub retained: RetainedInAws,
 }
 
@@ -65,6 +68,7 @@ impl Planned {
             part.difference.withdrawn.retain(|withdrawal| !kept.contains(&withdrawal.name));
 
             for withdrawal in &mut part.difference.withdrawn {
+                // Another stack of the run has this export already, so it need not stay for its importers.
                 if prepared.taken_over.contains(&withdrawal.name) {
                     withdrawal.why = Why::Moves;
                 }
@@ -96,6 +100,7 @@ impl Planned {
     pub fn after_handshake(mut self, handshake: HandshakeResult) -> Self {
         let plan = &mut self.plan;
         plan.warnings.extend(handshake.warnings);
+        // Through these exports, other stacks of the run use a removed resource until they are deployed themselves.
         plan.coordination.exports_of_replaced = handshake.replaced;
 
         // Consumers use these values of exports without knowing the resources behind them, so the record has to
@@ -112,6 +117,7 @@ impl Planned {
     pub fn among_other_stacks(mut self) -> Self {
         let plan = &mut self.plan;
         for step in &plan.applies {
+            // The step may replace a resource whose value another stack uses.
             if step.may_be_held() {
                 plan.coordination.steps_replacing_held.push(step.id.clone());
             }

@@ -66,6 +66,7 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
     let plan = &planned.plan;
     let has_current_format = stack.records().all(|(_, record)| record.version() == CURRENT_VERSION);
     let is_stable = stabilizing_resources(&stack.record).is_empty();
+    // Without `stored_templates`, the revision is lost or has other templates, so the commit would have to write it.
     let has_work = plan.has_steps() || plan.publishes || plan.proxy.is_some() || stack.reason().leaves();
     if has_work
         || plan.stored_templates.is_empty()
@@ -82,7 +83,8 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
         &stack.stack.pseudo.stack_id,
     )?;
 
-    // The real commit is tried on a copy of the records, so that this check cannot disagree with it.
+    // The real commit is tried on a copy of the records, so that this check cannot disagree with it. `extract` gives each record its
+    // own resources back from `stack.record`, which has those of all nested stacks.
     let stored =
         stack.records().map(|(path, record)| (path.to_owned(), extract(&stack.record, path, record.clone())));
     let mut records = StackRecords::new(stack.key(), stored.collect());

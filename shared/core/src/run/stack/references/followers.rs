@@ -36,7 +36,8 @@ impl Producers {
         let records: Vec<_> =
             records.into_iter().filter_map(|(key, record)| Some((key, record.ok()?))).collect();
 
-        // Find the stacks that export each name, or are about to.
+        // Find the stacks that export each name, or are about to. A record below version 9 does not say which of its outputs are
+        // exports (`says_exports`), and so owns no names.
         let mut exporters: BTreeMap<(&Region, &ExportName), Vec<RecordKey>> = BTreeMap::new();
         for (key, record) in records.iter().filter(|(_, record)| record.says_exports) {
             for name in record.exports.keys().chain(&record.withdrawing) {
@@ -104,7 +105,7 @@ pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<R
 }
 
 impl UnplannedStack {
-    /// Whether a record of the stack lists a read of an output that its templates do not have.
+    /// Whether a record of the stack lists an import, or a read of an output, that its templates do not have.
     pub fn has_left_over_reads(&self) -> bool {
         let wanted = self.reads().outputs;
         let is_wanted = |listed: &OutputRead| {

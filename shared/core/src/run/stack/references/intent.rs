@@ -22,7 +22,8 @@ use crate::state::tree::{self};
 use crate::state::{Change, Record};
 
 impl Planned {
-    /// Returns the intent of the stack for the handshake with others.
+    /// Returns the intent of the stack for the handshake with others. `sources` are the stacks that it imports from, `claims` the
+    /// names that it is about to export for the first time, and `takes` the exports that its consumers lose.
     pub fn intent(&self) -> StackIntent {
         let key = &self.plan.key;
         let claims =
@@ -52,8 +53,8 @@ impl Planned {
             export_state::withdraw(record, names.iter());
         }
         if !has_stored_record {
-            // This run creates the stack. The note ensures that the record is deleted if the run creates nothing
-            // (requirement E28).
+            // This run creates the stack. `note_deploy` marks it as never deployed, so that the record is deleted if the run creates
+            // nothing (requirement E28).
             note_deploy(&mut records.record, has_stored_record, stack_id);
         }
     }

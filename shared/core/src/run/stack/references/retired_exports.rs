@@ -105,12 +105,13 @@ pub fn without<'n>(mut record: Record, retired: impl IntoIterator<Item = &'n Exp
     record
 }
 
-/// Removes the steps for the `named` resources from `deletes`, and returns the ids of all removed steps. Steps that
+/// Keeps the `named` resources deployed: removes their steps from `deletes`, and returns the ids of all removed steps. Steps that
 /// are connected to them by dependencies, in either direction, are removed too: a subnet needs its VPC, and is of no
 /// use without its route table.
 pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<ResourceAddress> {
     // Build an undirected graph of the deletes, and keep all that can be reached from a named resource. Without named
     // resources the graph stays empty.
+    // `named` has addresses, but `needs` has ids, which differ for a pending delete (`Queue#1`). A `Note` changes only the record.
     let removes = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
     let mut neighbours: BTreeMap<&ResourceAddress, Vec<&ResourceAddress>> =
         deletes.iter().filter(removes).map(|step| (&step.id, Vec::new())).collect();
@@ -149,6 +150,8 @@ pub(crate) fn keep_as_planned(deletes: &mut Vec<Step>, plan: &Plan) {
 
 impl UnplannedStack {
     /// Whether the stack keeps a resource that has left its templates, and whose delete has failed.
+    ///
+    /// A custom resource does not count: as in CloudFormation, it no longer protects its imports once its delete has failed.
     fn has_stuck_delete(&self) -> bool {
         let has_failed = |(_, state): &(&ResourceAddress, &ResourceState)| {
             state.failed_delete().is_some() && !state.is_custom_leftover()
@@ -276,7 +279,7 @@ impl UnplannedStack {
         Ok(())
     }
 
-    /// Infers the resources behind each export whose record does not list them.
+    /// Infers the *provenance* (or *origins*) of each export whose record lacks it: the resources from which its value comes.
     pub(crate) fn inferred_origins(&self) -> Provenances {
         let mut inferred = Provenances::new();
         let records: Vec<_> = self.records().filter(|(_, record)| origins::lacks_any(record)).collect();

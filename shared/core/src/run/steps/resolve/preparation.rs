@@ -76,6 +76,7 @@ pub struct Preparation {
     pub unchanged: UnchangedStacks,
     /// The entry for the log of deploys.
     pub summary: Option<(LogKey, DeploySummary)>,
+    /// The history entries of the deployed stacks whose resources move.
     pub entries_of_moves: Vec<HistoryEntry>,
     /// The unchanged stacks whose last deploy failed. They skip the step `commit`, which would otherwise record the
     /// success.

@@ -18,9 +18,12 @@ use crate::state::Record;
 /// The creates of a plan for which the stack may have retained a resource.
 pub struct RetainedSearch<'p> {
     record: &'p Record,
+    /// The fixed names that the plan needs, and that a retained resource may have.
     names: Vec<WantedName<'p>>,
+    /// The stores that the plan creates.
     new_stores: Vec<(&'p ResourceAddress, &'p ResourceType)>,
-    /// The stores that a failed deploy has retained, and that the plan would use.
+    /// The stores that a failed deploy has created, and that their policy `Retain` has kept through its rollback. Unlike other
+    /// retained resources, they are still in the record. They are empty, and the app would begin to use them after this plan.
     pub unused: RetainedResources,
 }
 
@@ -55,6 +58,7 @@ impl<'p> RetainedSearch<'p> {
         !self.names.is_empty() || !self.new_stores.is_empty() || !self.unused.is_empty()
     }
 
+    /// Searches the entries of the stack's history for retained resources that are not back in the record.
     pub fn candidates(&self, entries: &[(EntryKey, StoredEntry)]) -> RetainedCandidates {
         let mut retained: Vec<_> =
             entries.iter().flat_map(|(key, entry)| entry.retained(key.occasion)).collect();
