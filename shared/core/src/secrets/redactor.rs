@@ -8,6 +8,9 @@
 //!
 //! A [`Redactor`] is made from a list of plaintexts, and the *number* of a plaintext is its index in that list.
 //! [`Redactor::text`] then redacts messages, and [`Redactor::value`] redacts JSON. Both rest on `find`.
+//!
+//! A secret is *kept* (`is_kept`) if it is an attribute of a resource that cdkd itself has written to an *attribute store*, a
+//! secret in Secrets Manager. A text is *common* (`is_common`) if it is a plain word or number, such as `postgres` or `5432`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -75,6 +78,7 @@ pub struct SecretFlow {
 /// A plaintext to search for: a whole secret, or one field of a JSON secret.
 struct SearchedValue {
     secret: Secret,
+    /// The plaintext, and the other spellings in which AWS may repeat it.
     forms: Forms,
     /// The index in the list from which the redactor was made. The fields of a JSON secret share the number of that secret.
     number: usize,
@@ -98,7 +102,8 @@ pub(crate) enum Sensitivity {
 impl SearchedValue {
     fn new(secret: Secret, plain: &str, number: usize) -> Self {
         let (is_connection_field, is_setting) = match json_key_of(&secret) {
-            // A value that cdkd keeps in an attribute store has a key that cdkd has chosen, so the key is not classified.
+            // The key of a kept value is cdkd's own and says nothing about it. A value that is kept only as a precaution counts as
+            // a setting.
             Some(_) if is_kept(&secret) => (false, is_kept_on_suspicion(&secret)),
             Some(key) => {
                 (CONNECTION_KEYS.contains(&key), FieldKind::classify(key, plain) == FieldKind::Setting)
@@ -109,7 +114,8 @@ impl SearchedValue {
         Self { secret, forms: Forms::new(plain), number, is_connection_field, sensitivity }
     }
 
-    /// Whether a match of this value can raise the sensitivity of a longer match that contains it.
+    /// Whether a match of this value can raise the sensitivity of a longer match that contains it, as when a password occurs inside
+    /// of a URL. `outer` is the sensitivity of the longer match.
     fn matters_inside_of(&self, outer: Sensitivity) -> bool {
         match outer {
             // A field that the app does not refer to must not hide a credential. But it may contain a weak one by chance.
@@ -209,7 +215,8 @@ impl Redactor {
         let mut redactor = Self::new(secrets.iter().copied());
 
         for known in &mut redactor.secrets {
-            // The fields of a secret to which the app refers as a whole have no entries of their own.
+            // Only the fields that are listed in `secrets` themselves are classified again. Those that `new` has split off from a
+            // whole secret keep their sensitivity.
             let has_own_entry = secrets.get(known.number).is_some_and(|given| *given.secret == known.secret);
             if let Some(key) = json_key_of(&known.secret).filter(|_| has_own_entry && !is_kept(&known.secret))
             {

@@ -257,6 +257,7 @@ fn warning_of_type(step: &Step) -> Option<String> {
 /// Warns that a step may reuse a resource that an earlier deploy failed to delete. `delete` is the delete step of that resource.
 fn warning_about_revival(delete: &Step, applies: &[Step]) -> Option<String> {
     let state = delete.before.as_ref()?;
+    // An address can have several pending deletes, so the id of such a step is the address with a number.
     let is_pending_delete = delete.id != delete.address;
     if !is_pending_delete || Taint::from_state(state).is_some() {
         return None;
@@ -296,12 +297,14 @@ impl Planner<'_> {
         let schema = &*schema_of(type_name)?;
         let state_of_same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
         let provider = choose(Subject::Planned { type_name, properties, state: state_of_same_type });
-        // The evaluation of the properties sets this cell if they use a value that an earlier step may change.
+        // The cell is reset here. The evaluation of the properties sets it if they use a value that an earlier step may change, and
+        // `build_with_options` reads it after this function has returned.
         self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.desired_properties(address, schema)?;
 
-        // An adoption leaves some resources in their CloudFormation stack. They may have properties that cdkd could not set on a
-        // new resource, so the second check fails the plan only if the resource is replaced.
+        // An adoption leaves some resources in their CloudFormation stack, and `Address::from_state` finds their place there. They
+        // may have properties that cdkd could not set on a new resource, so the second check fails the plan only if the resource is
+        // replaced.
         let stays_in_cloudformation =
             self.is_adoption || state_of_same_type.is_some_and(|state| Address::from_state(state).is_some());
         check_service_only(type_name, &desired, stays_in_cloudformation)?;
@@ -316,8 +319,9 @@ impl Planner<'_> {
 
         // `in_recorded_form` turns unknown parts into plain text, so keep a copy that still tells them apart.
         let with_unknowns = (!is_certain).then(|| desired.clone());
-        // A rollback ignores an update to which the handler of a custom resource has not responded. It often follows a
-        // cancellation at once, while the handler is still working, so the next deploy repeats the rollback.
+        // The record may keep the properties of an update to which the handler of a custom resource has not responded, so that they
+        // are set back. A rollback ignores them: it often follows a cancellation at once, while the handler is still working. The
+        // next deploy sets them back instead.
         let rolled_back =
             self.rollback_resources.and(state).and_then(ResourceState::without_unanswered_update);
         let before = rolled_back
@@ -391,7 +395,8 @@ impl Planner<'_> {
             check_parts(type_name, &desired)?;
         }
 
-        // An update may turn out to need a replacement once all values are known. The plan has to say so, or the deploy may not do it.
+        // An update may turn out to need a replacement once all values are known. The deploy is allowed to replace the resource
+        // only if the plan has said so.
         let is_in_place = matches!(operation, Operation::Update | Operation::Check);
         let may_replace = match state {
             Some(state) if is_in_place => {
@@ -621,6 +626,7 @@ impl Planner<'_> {
                 &desired,
             )?;
         }
+        // cdkd manages some resources through a CloudFormation stack of their own, to which the limits of CloudFormation apply.
         if provider.has_own_stack() {
             single_resource_stack::check_limits(&resource.type_name, &desired)?;
         }

@@ -4,6 +4,9 @@
 //! An import may write its template to the resource, so the template must have the values that are live in AWS. That also lets
 //! the update correct a drift, because CloudFormation changes only what differs between two templates. If no template can express
 //! the live values, these functions return the reason as their error, and no temporary stack is used.
+//!
+//! A *placeholder* here is a recorded text that CloudFormation would not resolve to the real value, such as a mask. A property is
+//! *withheld* if its live value must stay out of the template, for example because it may be a secret.
 
 use serde_json::Value;
 
@@ -67,6 +70,7 @@ pub(crate) fn before_update(
     let has_desired_value = |name: &str, properties_to_compare: &Value| {
         ValueType::from_schema(schema).member(name).is_same(&properties_to_compare[name], &desired[name])
     };
+    // These are the properties for which the read does not show that AWS has the desired value.
     let unconfirmed = unconfirmed_properties(schema, desired, live);
 
     // The update has to set drifted properties again, and those that a failed update has tried to set. CloudFormation does so
@@ -85,7 +89,8 @@ pub(crate) fn before_update(
             ));
         }
 
-        // After a failed delete, properties count as drifted although they may be intact.
+        // A property that is marked as drifted may still be intact, for example after a failed delete. If AWS has the desired
+        // value, the import needs no other one.
         let may_differ = was_attempted || desired.get(name).is_none() || unconfirmed.contains(name);
         let is_empty = is_nothing(&live[name]) && is_nothing(&desired[name]);
         if !may_differ || is_empty || loosely_equal(&live[name], &desired[name]) {

@@ -61,7 +61,7 @@ const BLOCKING_RESOURCE_FIELDS: [(&str, Problem); 6] = [
 const BLOCKING_STACK_FIELDS: [(&str, Problem); 2] =
     [("supersededResources", UNFINISHED), ("pendingMovesOut", UNFINISHED)];
 
-/// The fields that are dropped, because only one of the two tools keeps them up to date.
+/// The fields that are dropped, because only one of the npm tool and cdkd keeps them up to date.
 const STALE_IN_RESOURCES: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
 const STALE_IN_STACKS: [&str; 8] = [
     "holds",

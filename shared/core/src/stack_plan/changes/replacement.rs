@@ -53,9 +53,9 @@ impl PropertyChange<'_> {
             return RequiredChange::Same;
         }
 
-        // cdkd manages some resources through a CloudFormation stack of their own. That stack has to stay if instances know its
-        // name, or if a macro has created a function in it that keeps its name. cdkd then updates the stack, and CloudFormation
-        // does any replacement.
+        // cdkd manages some resources through a CloudFormation stack of their own. That stack has to stay if EC2 instances refer to
+        // its name, as with `cfn-signal`, or if a macro has created a function in it that keeps its name. cdkd then updates the
+        // stack, and CloudFormation does any replacement.
         let keeps_stack = provider.has_own_stack()
             && (known_name(&schema.type_name, desired).is_some() || desired.get(TRANSFORM).is_some());
         if keeps_stack || !provider.has_schema() {
@@ -89,8 +89,9 @@ impl PropertyChange<'_> {
     pub(crate) fn required_for(self, state: &ResourceState) -> RequiredChange {
         let type_name = state.type_name();
         let properties = state.properties();
-        // If another tool has created a resource that needs a CloudFormation stack of its own, only a replacement can give it
-        // one.
+        // If another tool has created a resource that needs a CloudFormation stack of its own, only a replacement can give it one.
+        // That is done only if the old resource is a mere note in the record, with nothing to delete in AWS, such as a wait
+        // condition handle.
         let lacks_stack = || state.stack().is_none() && is_only_a_note(type_name, state.id(), properties);
 
         match self.required() {
@@ -110,6 +111,7 @@ impl PropertyChange<'_> {
             RequiredChange::Same => false,
             RequiredChange::Replace { .. } => true,
             RequiredChange::Update { .. } => {
+                // An opaque provider (CloudFormation or the handler of a custom resource) decides on a replacement itself.
                 self.provider.is_opaque()
                     || state.is_doubtful()
                     || self.schema.may_replace(self.before, self.desired)

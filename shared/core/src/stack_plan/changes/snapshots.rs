@@ -6,6 +6,10 @@
 //!
 //! The state of a snapshot records a digest of its sources at the time of its creation. It is outdated once they have another
 //! digest.
+//!
+//! `Capture::note` writes that digest and, for a Lambda version, a second one of the code alone. `Capture::freshness` compares the
+//! first while a plan is made. `Capture::code_change` compares the second, to tell whether a new version would publish other code.
+//! A fixed word such as `WITH_LEFTOVERS` in the place of the source digest never matches, and so makes the snapshot outdated.
 
 use std::collections::BTreeSet;
 
@@ -82,7 +86,7 @@ pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
     record.resource_states().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
 }
 
-/// Returns the current snapshots that capture one of these `properties` of `source`.
+/// Returns the snapshots that are not outdated, and that capture one of these `properties` of `source`.
 pub fn showing(record: &Record, source: &ResourceAddress, properties: &[String]) -> Vec<ResourceAddress> {
     let mut snapshots = Vec::new();
     if properties.is_empty() {
@@ -162,6 +166,7 @@ impl<'c> Capture<'c> {
 
     /// Whether a resource state is a part of what is captured, as a method is of its API.
     fn is_part(&self, state: &ResourceState) -> bool {
+        // `facts.parent` is the property in which both the snapshot and its parts name the subject, such as the id of the API.
         let has_parent = |name: &str| state.properties()[name] == self.properties[name];
         self.facts.sources.contains(&state.type_name().as_str()) && self.facts.parent.is_some_and(has_parent)
     }
@@ -230,7 +235,7 @@ impl<'c> Capture<'c> {
         })
     }
 
-    /// Whether the snapshot of a resource state shows its sources as they are on record.
+    /// Whether the snapshot `state` has captured its sources as they are in the record now.
     fn is_current(&self, state: &ResourceState, record: &Record) -> bool {
         self.captured_digest(state, record) == self.digest(record)
     }
@@ -245,7 +250,7 @@ impl<'c> Capture<'c> {
         Some(Digest::compute(code.as_bytes()).to_string())
     }
 
-    /// Compares the code that the snapshot of a resource state has captured with that of its subject after some steps.
+    /// Compares the code that the snapshot `state` has captured with the code that its subject has after `steps`.
     pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
         let Some(planned) = self.code_digest(record, steps) else { return CodeChange::Same };
         let completed = self.completed(state, record);

@@ -126,8 +126,8 @@ pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
 }
 
 /// Refuses properties that cdkd cannot set on a resource which Cloud Control does not provision. Such a resource is deployed
-/// through CloudFormation, or by direct calls of its service API. `is_unadopted` says that an adoption has left the resource in
-/// its CloudFormation stack.
+/// through CloudFormation, or by direct calls of its service API. Any other resource passes. `is_unadopted` says that an adoption
+/// leaves the resource in its CloudFormation stack.
 pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_unadopted: bool) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
 
@@ -199,7 +199,7 @@ pub(crate) fn location(key: &RecordKey, logical_id: &str) -> TemplateLocation {
 
 /// Refuses an operation on a resource that should be in a CloudFormation stack of its own (a single-resource stack), but is not.
 ///
-/// That happens if the cdkd command line tool has created the resource, or if the template has only now added an attribute such
+/// That happens if the separate npm tool `cdkd` has created the resource, or if the template has only now added an attribute such
 /// as `CreationPolicy`.
 ///
 /// # Errors
@@ -224,7 +224,8 @@ pub(crate) fn check_missing_stack(
     }
 
     if !is_made_by_cloudformation(type_name) {
-        // CloudFormation imports a resource without a stack.
+        // Here only the attributes call for a stack. A resource that has none yet is fine, because CloudFormation can import it.
+        // What is refused is the update of one whose stack has the wrong name.
         if operation != Operation::Update || stack.is_none() {
             return Ok(());
         }

@@ -3,6 +3,9 @@
 //!
 //! An exact comparison would report much that nobody has changed: AWS adds defaults, reorders lists, respells values and leaves
 //! some out. The comparison tolerates that, and skips secrets. [`compare`] is the entry point.
+//!
+//! It makes up to two comparisons. The *lenient* one compares the deployed properties with the live ones. The *exact* one compares
+//! the live properties of an earlier drift check with those of now, and so also finds changes of values that no template sets.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -80,6 +83,7 @@ fn masked(node: &Node) -> Value {
 /// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`].
 pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, live: &Value) -> Differences {
     let deployed = &substituted(deployed);
+    // For some types, cdkd marks a create at the end of the resource's description. That mark is no drift.
     let live = &*without_mark(&schema.type_name, live);
     let comparable = comparable(schema, deployed);
     let lenient_comparison = Comparison { schema, deployed, is_exact: false };
@@ -345,6 +349,7 @@ impl Comparison<'_> {
 
         // Policies and JSON inside a text are documents: AWS returns them whole, so a missing or added member is a change.
         let mut location = location.clone();
+        // Some services add defaults even to JSON inside a text (`adds_to_documents`), so for them it is no document.
         let is_text =
             (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).drift.adds_to_documents;
         location.in_document |= is_text || !location.path.is_empty() && is_policy(before);
@@ -378,7 +383,7 @@ impl Comparison<'_> {
         }
 
         // AWS adds defaults to most objects, and leaves members out. A missing or added member is a change only where it does
-        // neither.
+        // neither: between two reads, in a document, and in a map whose keys the user chooses (`has_free_names`).
         let is_complete = self.is_exact
             || location.in_document
             || self.schema.shapes.has_free_names(&location.path) == Some(true);
@@ -410,7 +415,8 @@ impl Comparison<'_> {
         Some(value)
     }
 
-    /// Whether a property has lost its value, instead of being one that AWS does not return.
+    /// Whether a property that the live model lacks was removed in AWS. That is certain only for a top-level property that the type
+    /// always returns, and whose `value` was not `false` or `0`.
     fn is_gone(&self, location: &PropertyLocation, name: &str, value: &Value) -> bool {
         let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
         location.path.is_empty()

@@ -4,6 +4,9 @@
 //! item that belongs to no resource of cdkd was added by hand. When the user reverts drift, such an item is *accepted*: it is
 //! written to the state record, so that the next update sees it as removed from the template and deletes it.
 //!
+//! Drift detection writes these items with `accept_items`. Before the update, `leave_to_others` takes those out of the step that
+//! another resource has declared in the meantime, and `as_planned` does the same to the state from which the update starts.
+//!
 //! A `ListedResources` describes one such list of a type: its name, the type of its items, and the property in which an item
 //! names its owner.
 

@@ -271,7 +271,8 @@ impl<'a> LiveModel<'a> {
 
     /// Whether a live value can take the place of a recorded one.
     fn may_write(&self, path: &[String], recorded: Option<&Value>, live: &Value) -> bool {
-        // AWS returns the plain text of a secret, and leaves out what is write-only.
+        // The recorded value has to stay if it has a secret, because AWS returns the plain text, or a write-only part, because AWS
+        // leaves that out. A live value with a mask or a dynamic reference cannot be used either.
         let here = PropertyPath::new(path);
         let is_lost =
             |hidden: &PropertyPath| hidden.touches(&here) && hidden.first(self.state.properties()).is_some();
@@ -296,7 +297,7 @@ impl<'a> LiveModel<'a> {
         let below = |segment: &str| [path, &[segment.to_owned()]].concat();
         match value {
             Value::Object(members) => {
-                // Only the condition of a policy's statement may have a secret, such as an external id.
+                // An object with an `Effect` is a policy statement. Only its `Condition` may have a secret, such as an external id.
                 let is_public = |name: &str| {
                     members.contains_key("Effect") && name != "Condition" || is_public_condition_key(name)
                 };
@@ -311,6 +312,7 @@ impl<'a> LiveModel<'a> {
             Value::String(text) if self.own_texts.contains(text.as_str()) => true,
             Value::String(text) => {
                 let has_allowed_form = self.foreign_texts == ForeignTexts::Shown || is_setting(text);
+                // `is_harmless` accepts ARNs, IP addresses and ids of AWS.
                 *visible != HIDDEN && has_allowed_form && (is_harmless(text) || self.has_known_meaning(path))
             }
             _ => true,
@@ -319,6 +321,8 @@ impl<'a> LiveModel<'a> {
 
     /// Whether the schema says what a text is for. In a document without a schema, such as the arguments of a job, it may be anything.
     fn has_known_meaning(&self, path: &[String]) -> bool {
+        // `member` is the position of the last name in the path. `has_free_names` returns `None` if the schema does not describe
+        // the object that has this member.
         let member = path.iter().rposition(|segment| segment != "*").unwrap_or_default();
         member == 0 || self.is_tags(&path[0]) || self.schema.shapes.has_free_names(&path[..member]).is_some()
     }

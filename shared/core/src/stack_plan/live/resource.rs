@@ -120,7 +120,8 @@ pub fn readable_resources(
 
     let identifier = match state.stack() {
         // The resource is in a CloudFormation stack of its own, so its physical id is its `Ref`. For all such types that Cloud
-        // Control supports, that is also the identifier.
+        // Control supports, that is also the identifier. `identifier_of_only_way` derives it for the types that only their service
+        // API supports.
         Some(_) => direct_calls::identifier_of_only_way(type_name, state.id(), state.properties())
             .or_else(|| Some(state.id().to_string())),
         None => provider::identifiers(state)
@@ -129,6 +130,7 @@ pub fn readable_resources(
             .map(|(_, identifier)| identifier)
             .map(String::from),
     };
+    // A security group rule without a recorded id has a made-up identifier, which serves only its delete.
     let identifier = identifier.filter(|identifier| !is_rule(type_name, identifier));
     let identifier = identifier.ok_or("cdkd does not know the identifier with which to read it")?;
     // CDK gives most permissions and traffic rules through other resources, so the lists of an identity or a

@@ -43,7 +43,8 @@ pub struct WidenedPermission {
     pub who: Vec<Value>,
     /// The whole statement or rule, or the ARN of a policy or a role.
     pub what: Value,
-    /// The statement without what was allowed before, if that is less than the whole.
+    /// The statement without what was allowed before, if that is less than the whole. The view also sets it to show known ARNs as
+    /// construct paths, while `what` keeps the exact values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gained: Option<Value>,
     /// The resources to which the policy is attached.

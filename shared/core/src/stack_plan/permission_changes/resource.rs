@@ -58,8 +58,8 @@ struct Policy<'p, 'v> {
 }
 
 impl<'v> Policy<'_, 'v> {
-    /// Returns the parts of `statement` that this policy does not already state for `holders`. A holder without this policy gets
-    /// the whole statement.
+    /// Returns the parts of `statement` that this policy does not state for `holders`. A holder without this policy gets the whole
+    /// statement. The old policy is asked about each new `Allow`, and the new policy about each old `Deny`.
     fn not_covered(
         &self,
         statement: &Value,
@@ -139,7 +139,8 @@ impl<'v> Models<'v> {
         Self { type_name: &step.type_name, before, after }
     }
 
-    /// Whether this new policy has exactly the holders of a deleted one.
+    /// Whether this new policy is the successor of the deleted policy `old`, as after the renaming of a construct: it has the same
+    /// type and exactly the same holders.
     pub fn succeeds(&self, old: &Self) -> bool {
         let holders = self.holders(self.after);
         self.type_name == old.type_name && !holders.is_empty() && holders == old.holders(old.before)
@@ -269,7 +270,8 @@ impl<'v> Models<'v> {
         widenings
     }
 
-    /// Finds the roles that a resource begins to use. What a new role may do is shown with that role.
+    /// Finds the roles that a resource begins to use. A role that is still to be created, and whose address is in `new_roles`, is
+    /// left out, because the plan shows its permissions with the role itself.
     fn newly_used_roles(&self, new_roles: &[&str]) -> Vec<Widening<'v>> {
         let mut widenings = Vec::new();
         for property in properties(self.after, self.after) {
@@ -366,7 +368,8 @@ impl<'v> Models<'v> {
         widenings
     }
 
-    /// Compares the rules of security groups, and the resources that stand for a statement.
+    /// Compares the rules of security groups, whether inline or separate resources, and the resources whose properties amount to
+    /// one policy statement. `Grant::Statement` has the function that builds that statement.
     fn widened_by_type(&self) -> Vec<Widening<'v>> {
         let Self { before, after, .. } = *self;
         match facts(self.type_name).plan.grant {

@@ -35,7 +35,8 @@ pub fn deletes(
     deletes_except(key, record, wanted, &Retained::default())
 }
 
-/// Like [`deletes`], for what the templates do not have any more. Resources that they list as forgotten stay in AWS.
+/// Like [`deletes`], for what the templates do not have any more. A template can list logical ids in its `Metadata` as *forgotten*.
+/// These resources leave the record, and stay in AWS.
 pub(crate) fn deletes_in(tree: &StackTree<'_>, record: &Record) -> Result<Vec<Step>> {
     let listed: Vec<LogicalId> = tree.stacks().flat_map(|(_, stack)| forgotten(&stack.template)).collect();
     let retained = Retained { listed: &listed, all: false };
@@ -59,7 +60,7 @@ pub struct Retained<'r> {
     pub all: bool,
 }
 
-/// Like [`deletes`], but leaves resources in AWS.
+/// Like [`deletes`], but leaves the `retained` resources in AWS.
 pub(crate) fn deletes_except(
     key: &RecordKey,
     record: &Record,
@@ -85,7 +86,7 @@ pub(crate) fn deletes_except(
         leaving.insert(id, (pending.address().clone(), pending.state));
     }
 
-    // A nested stack that stays keeps all that is in it.
+    // If a nested stack is retained, by `retained` or by its policy, so are all resources in it.
     let is_listed =
         |address: &ResourceAddress| retained.listed.iter().any(|kept| kept.as_str() == address.logical_id());
     let is_retained_stack = |stack: ResourceAddress| {

@@ -5,7 +5,8 @@
 //! with `--allow-data-loss`. Otherwise the leftover is *spared*: its delete is postponed, or cdkd gives it up and leaves it in
 //! AWS.
 //!
-//! The dependencies of a postponed leftover stay too. A custom resource is the exception: it is given up when its handler leaves.
+//! The dependencies of a postponed leftover stay too, because their deletes *wait* for its delete. A custom resource is the
+//! exception: its dependencies may be deleted, and it is given up once the stack no longer has its handler.
 //!
 //! The caller builds a [`SparedLeftovers`] with a constructor and the methods that add to it, and passes it to `Plan::spare`. A
 //! step whose `id` differs from its `address` is that of a *pending delete*, such as the old resource of a replacement.
@@ -45,7 +46,8 @@ pub struct SparedLeftovers {
 }
 
 impl SparedLeftovers {
-    /// Spares all leftovers among the deletes of a plan, and gives up those with one of the `names`.
+    /// Spares all leftovers among the deletes of a plan, for a run that only reverts drift or gives up leftovers. Those whose
+    /// logical or physical id is in `names` are given up, and the others are postponed.
     pub fn all(deletes: &[Step], record: &Record, names: &[String]) -> Self {
         let deploy = record.deploy().unwrap_or_default();
         let stuck = stuck(deletes);
@@ -62,7 +64,7 @@ impl SparedLeftovers {
         spared
     }
 
-    /// Spares only the deletes that are [`stuck`].
+    /// Spares only the deletes that are [`stuck`]: they have failed before, or wait for one that has.
     pub fn only_stuck(deletes: &[Step]) -> Self {
         let mut spared = Self::default();
         spared.postpone(deletes, &stuck(deletes));
@@ -85,8 +87,8 @@ impl SparedLeftovers {
     pub fn add_those_without_consent(&mut self, plan: &Plan, record: &Record, allowed: &[ResourceAddress]) {
         let deletes = &plan.deletes;
 
-        // A companion is a custom resource that empties another resource, such as a bucket. The consent for the bucket covers it
-        // too.
+        // A delete is allowed if the user has named the resource, or if a create needs the name that a tainted resource has. The
+        // consent for a bucket also covers its companion, the custom resource that empties it.
         let is_allowed = |step: &Step| allowed.contains(&step.address) || plan.needs_name_of_tainted(step);
         let lacks_consent = |step: &Step, state: &ResourceState| {
             if step.operation != Operation::Delete || !needs_consent(state) {
@@ -259,7 +261,8 @@ impl Plan {
         self.deletes.iter().filter(|step| step.address == address).find(is_of_resource)
     }
 
-    /// Returns a warning for each leftover that stays or is forgotten because its delete lacks a consent.
+    /// Returns a warning for each resource that `spared` postpones, gives up or holds. Call it before `spare`, which removes the
+    /// steps.
     pub(crate) fn warnings_of_leftovers(&self, spared: &SparedLeftovers) -> Vec<String> {
         let mut warnings = Vec::new();
         for step in &self.deletes {

@@ -20,11 +20,14 @@ pub(crate) fn loses_data(step: &Step) -> bool {
 
 /// Whether a step may retain a stateful resource, while the app gets an empty one in its place.
 pub(crate) fn abandons_data(step: &Step) -> bool {
+    // Both are set after the step is planned. The first says that an empty resource elsewhere in the stage takes over. The second
+    // names a resource with data that the logical id has retained in an earlier deploy.
     if step.has_empty_successor || step.leaves_behind.is_some() {
         return true;
     }
     let Some(state) = &step.before else { return false };
 
+    // Unlike `holds_data`, this excludes log groups, because the app works as well with an empty one.
     let is_stateful = holds_data_of_app(state.type_name()) || step.has_data_volume;
 
     // A step that restores an earlier resource gives the app that resource's data, and not an empty resource.

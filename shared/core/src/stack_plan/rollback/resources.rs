@@ -29,7 +29,7 @@ use crate::template::DeletionPolicy;
 /// What [`Step::why`] says of a resource that makes room for the one of the earlier deploy.
 pub(crate) const ROLLBACK: &str = "the rollback";
 
-/// The identities of the resources of an earlier deploy, by their ids.
+/// The identities of the resources of an earlier deploy, by their addresses.
 pub type ResourceIdentities = BTreeMap<ResourceAddress, String>;
 
 /// Returns a text that identifies a resource in its region, and that stays the same through updates and moves.
@@ -63,6 +63,8 @@ pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities>
     // Earlier versions of cdkd did not list the resources. The current ones can stand in if no failed deploy has changed them
     // since. Such a deploy would have left pending deletes or unfinished moves.
     let is_at_rest = record.pending_resources().next().is_none() && !record.has_unfinished_moves();
+    // Only a resource that an earlier version has recorded has no origin. `left_over` lists those that the deploy still had to
+    // delete.
     let is_earlier =
         |address: &ResourceAddress| record.view(address).is_some_and(|state| state.origin().is_none());
     is_at_rest.then(|| {
@@ -120,7 +122,8 @@ impl<'e> Earlier<'e> {
     /// Whether cdkd can reuse the resource.
     ///
     /// A resource such as a Lambda version is recreated from its function instead. An attachment, such as an inline policy, is
-    /// normally written anew, but a retained attachment has to be reused, because it would block that.
+    /// normally written anew. But a retained attachment still exists and would block that, so it is reused if its properties are
+    /// known. The same holds for an *expanded* type, which cdkd deploys as one attachment for each role, queue or topic.
     pub fn can_return(self) -> bool {
         let is_known_and_retained = matches!(self, Self::Retained(_)) && self.has_properties();
         if schema::is_expanded(self.state().type_name()) {
@@ -188,7 +191,8 @@ impl RollbackResources {
         {
             return true;
         }
-        // Today's value of an import or of an SSM parameter may need another resource than the earlier deploy had.
+        // The rollback may have to replace even a resource of the earlier deploy, because an import or an SSM parameter has another
+        // value today. It may then delete that resource only if it has no data.
         if self.had_anywhere(state) {
             return !holds_data(type_name);
         }

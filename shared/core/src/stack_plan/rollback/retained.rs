@@ -47,7 +47,7 @@ pub struct RetainedInAws {
 }
 
 impl RetainedInAws {
-    /// Whether a logical id or a resource is already among those to reuse.
+    /// Whether `to_reuse` already has an entry for `address`, or has the physical resource of `state` under any address.
     pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
         self.to_reuse.iter().any(|(id, taken)| id == address || taken.has_same_id(state))
     }
@@ -109,6 +109,7 @@ impl Plan {
     /// Returns the steps that create an attachment which an earlier deploy may have retained. Several steps may describe the
     /// same attachment, and any of them may run first, so all are returned.
     fn attachments_possibly_retained(&self, record: &Record) -> Vec<WantedName<'_>> {
+        // For a step that creates a resource, `step.id` and `step.address` are the same. They differ only for pending deletes.
         let creates = || self.applies.iter().filter(|step| makes_new_resource(step));
 
         let mut retained = BTreeSet::new();
@@ -210,8 +211,8 @@ impl Plan {
     }
 }
 
-/// Returns the retained resources that only failed deploys have had. With CloudFormation, users delete such resources before they
-/// try again.
+/// Returns the resources that a failed deploy has created, and that are still in the record because their policy has kept them
+/// through its rollback. No successful deploy has had them. With CloudFormation, users delete such resources before they try again.
 pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddress> {
     let published = record.deploy().unwrap_or_default().resources;
 
@@ -299,7 +300,8 @@ fn makes_new_resource(step: &Step) -> bool {
     matches!(step.operation, Operation::Create | Operation::Replace) && step.restores.is_none()
 }
 
-/// Whether the policy of a step keeps the resource in AWS when it leaves the stack.
+/// Whether the policy of a step keeps the resource in AWS when it leaves the stack. That is the `DeletionPolicy` for a create, and
+/// the policy for the old resource in a replacement.
 pub(crate) fn is_retained_when_it_leaves(step: &Step) -> bool {
     matches!(step.policy, Some(DeletionPolicy::Retain | DeletionPolicy::RetainExceptOnCreate))
 }
@@ -365,6 +367,7 @@ pub fn retained_under(names: &[WantedName<'_>], retained: &[Retained<'_>]) -> Re
             Name::Attachments(wanted) => find_attachments(step, wanted, latest_first),
         };
 
+        // Only a resource that cdkd has created is reused, and never an imported one.
         if let Some(state) = state
             && matches!(state.origin(), Some(Origin::Create { .. }))
             && Earlier::Retained(&state).can_return()

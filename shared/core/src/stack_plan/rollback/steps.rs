@@ -81,7 +81,7 @@ pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddres
 }
 
 /// Returns the responses that custom resources had given before the run, and that a newer response has replaced or will replace.
-/// Resources that use such a response have to be updated too.
+/// Each is identified by the client token of its call. Resources that use a secret from such a response have to be updated too.
 fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
     let mut outdated = BTreeSet::new();
 

@@ -33,6 +33,7 @@ impl Exposure {
         for record in records {
             // The origins of a record say from which resources each of its exports comes.
             exposure.is_unknown |= origins::lacks_any(record);
+            // These are the resources that any export has ever referred to, also one that is gone by now.
             exposure.fingerprints.extend(record.exposed());
 
             // A resource that was reached through other stacks is not one of this stack.
@@ -99,8 +100,8 @@ impl DeletedResources {
         let mut deleted = Vec::new();
         for step in steps {
             let Some(state) = &step.before else { continue };
-            // The step may delete the old resource of an earlier replacement. Its logical id then belongs to a newer resource,
-            // which stays.
+            // `ids` gets the addresses that lose their present resource. If the step deletes the old resource of an earlier
+            // replacement, its address belongs to a newer resource, which stays.
             if record.view(&step.address).is_some_and(|current| !state.is_replaced_by(current)) {
                 ids.insert(step.address.clone());
             }

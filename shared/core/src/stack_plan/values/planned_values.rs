@@ -4,8 +4,9 @@
 //! that *may* change, such as the attributes of an updated resource. By default the recorded value is returned, and the use is
 //! noted, so that the planner can add a `Check` step. [`PlannedResources::with_unknown_up_to`] evaluates the worst case instead.
 //!
-//! [`ChangeLikelihood`] is ordered from the most to the least likely change: `OnUpdate`, `OnReplacement`, `Unexpected`.
-//! `pending` returns an unknown value.
+//! [`ChangeLikelihood`] is ordered from the most to the least likely change: `OnUpdate`, `OnReplacement`, `Unexpected`. So
+//! `with_unknown_up_to(Unexpected, …)` makes every value unknown that may change at all. The function `pending` returns the unknown
+//! value that stands for a `Ref` or an attribute.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -262,6 +263,7 @@ fn may_come_with_update(address: &ResourceAddress, state: &ResourceState, name: 
     }
 
     let Some(schema) = schema::lookup(type_name) else { return false };
+    // The read-only properties are the attributes. If the schema lists none, cdkd cannot rule out any name.
     if schema.read_only.is_empty() || schema.read_only.iter().any(|path| path.segments().join(".") == name) {
         return true;
     }

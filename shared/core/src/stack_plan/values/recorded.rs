@@ -1,7 +1,7 @@
 //! Evaluates `Ref` and `Fn::GetAtt` for deployed resources, from the ids, properties and attributes in the state record.
 //!
 //! The template evaluator calls [`Recorded`] for each such reference. A resource that is not recorded yet gives an unknown value.
-//! "The command line tool" is the earlier cdkd CLI, whose records cdkd can read too.
+//! "The command line tool" is the separate npm tool `cdkd`, whose records cdkd can read too. It is not `cdkdctl`.
 
 use serde_json::Value;
 
@@ -63,7 +63,7 @@ pub(crate) fn reference(state: &ResourceState) -> Node {
     if schema::is_expanded(type_name) {
         return Node::text(state.id());
     }
-    // `Ref` is as secret as the attribute that it returns.
+    // For some types, `Ref` returns an attribute that is a secret which AWS has generated (minted). It then stays a secret.
     if let Some(name) =
         facts(type_name).attributes.reference.filter(|name| schema::minted_secrets(type_name).contains(name))
         && let Ok(secret) = attribute(ResourceAddress::detached(), state, name)
@@ -198,6 +198,7 @@ pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
         return true;
     }
 
+    // `ADDED_LATER` is the attribute `Ipv6CidrBlocks` of a VPC, which another resource adds after the VPC is recorded.
     let may_be_missing = !state.is_by_cloud_control() || name == ADDED_LATER;
     may_be_missing && names_of_attributes(&schema).any(|known| known == top)
 }

@@ -19,7 +19,7 @@ use crate::{json, schema};
 
 #[derive(Default)]
 pub(crate) struct HandlerValues {
-    /// The reference to each value, such as `Data/Lookup.Token`.
+    /// By returned value, the reference that people see in its place, such as `Data/Lookup.Token`.
     pub(super) references: BTreeMap<String, String>,
     /// The reference for each value that is also hidden in the JSON: values that look generated, and credentials that an earlier
     /// version of cdkd has recorded in plain text.

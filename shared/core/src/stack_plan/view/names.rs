@@ -2,6 +2,10 @@
 //!
 //! It names resources, the holders of policies, and the resources that unknown values wait for. [`name_imports`] does the same
 //! for values that come from earlier stacks of the run.
+//!
+//! The *holders* of a policy are the identities (`who`) and the resources (`on`) to which it is attached. An unknown value is part
+//! of a string, written as its reason in parentheses: ``(known after `Queue.Arn`)``. `Reason::mark` writes that text, and
+//! `Preview::parse` finds it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,7 +116,8 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
         permission.who_paths = known.paths_of_holders(&permission.who);
         permission.on_paths = known.paths_of_holders(&permission.on);
 
-        // The new part of a permission is shown with construct paths. `what` keeps the exact values.
+        // `what` is the whole statement or rule, and keeps the exact values. `gained` is the part of it that is new, and is shown
+        // with construct paths.
         let mut gained = permission.new_part().clone();
         each_text(vec![&mut gained], &|text| known.with_construct_path(text));
         if gained != permission.what {
@@ -120,10 +125,12 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
         }
     }
 
+    // CDK generates outputs for references between stacks. `holds` describes such a value, as in "the ARN of Data/Orders".
     for output in view.published_mut() {
         output.holds = automatic_output::in_words(&output.name, paths);
     }
-    // An output with a dot is one of another stack.
+    // If a reader gets the value through a third stack, `output` has the form `Stack.Output`. The construct paths of this stack do
+    // not describe that output.
     for reader in view.readers.iter_mut().filter(|reader| !reader.output.contains('.')) {
         reader.holds = automatic_output::in_words(&reader.output, paths);
     }
@@ -147,8 +154,8 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
 /// Fills in the imported values that an earlier stack of the run has yet to publish, with the planned value of that output.
 /// `views` are in the order of the run.
 pub(crate) fn name_imports(views: &mut [StackView]) {
-    // The planned values of the outputs so far. The key is the reason that an unknown import of the output has, as `later_value`
-    // words it.
+    // The planned values of the outputs of the stacks so far. An import that is not known yet has a reason such as "known after the
+    // deploy of {stack} as {name}". `later_value` builds the same text for each output, and that text is the key.
     let mut published = BTreeMap::<String, String>::new();
     for view in views {
         // An import may turn out to be a secret. Its earlier value then has to be masked.

@@ -124,7 +124,8 @@ pub struct ResourceView {
     /// Whether the resource has no data of its own, but switches from a stateful resource of another stack to an empty one.
     #[serde(skip_serializing_if = "Not::not")]
     pub gives_up_store: bool,
-    /// In a rollback, the physical id of the earlier resource that returns instead of a new one.
+    /// The physical id of the earlier resource that is reused instead of a new one, in a rollback or because the stack has retained
+    /// it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub returns: Option<String>,
     /// Whether a rollback creates a resource that holds data anew, because the one of the earlier deploy is gone.
@@ -245,6 +246,7 @@ pub struct AmbiguousMove {
 pub struct Reader {
     pub stack: String,
     pub region: String,
+    /// The name of the output, or `Stack.Output` if the reader gets the value through that third stack.
     pub output: String,
     pub effect: ReaderEffect,
     /// What the output stands for, if CDK has named it.
