@@ -62,7 +62,8 @@ impl Failure {
     }
 
     /// Notes that an earlier try of the request may have taken effect. A refusal for lack of a permission or a quota says
-    /// nothing about that earlier try, so the outcome is then unknown.
+    /// nothing about that earlier try, so it becomes an unanswered request, also for a read. Other refusals stay as they are, unless
+    /// the caller applies `for_change`.
     pub(crate) fn after_lost_response(self) -> Self {
         let leaves_effect_unknown = self.denied()
             || !self.throttled() && ["LimitExceeded", "Quota"].iter().any(|word| self.code.contains(word));

@@ -2,7 +2,11 @@
 //!
 //! Other tools share the record, so everything that only cdkd needs goes here. The methods of `ResourceState` read and write these
 //! fields, and `docs/contributing/state-record.md` describes them. A *nonce* is the random id of a run's lock, and identifies the
-//! run. A *pending delete* is an entry for a physical resource that has yet to be deleted.
+//! run. A *pending delete* is an entry for a physical resource that has yet to be deleted. An *attachment* is a setting of another
+//! resource, such as the policy of a bucket.
+//!
+//! A `Field` is like an `Option`, but writes back a value that it cannot read, and a `List` is a `Field` with a list of them. `Verbatim`
+//! writes an object back as it was read. All three are in `field.rs`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -53,8 +57,8 @@ pub(crate) struct OwnMetadata {
     pub answered: Field<String>,
     /// The secret in Secrets Manager that has the secret attributes. It is deleted with the resource.
     pub attribute_store: Field<String>,
-    /// The dynamic references in the properties come from the template. Otherwise an earlier scrub, which removes plaintext secrets
-    /// from records, may have written them.
+    /// Set if a deploy has taken the dynamic references in the properties from the template. Without the flag, a scrub may have
+    /// put them into the record in the place of plaintext secrets.
     pub references_are_sent: Field<bool>,
     /// The attributes of a custom resource that look like credentials, but are parts of names.
     pub public_attributes: List<String>,
@@ -63,10 +67,10 @@ pub(crate) struct OwnMetadata {
     pub respelled: List<String>,
     /// The nonce of the run that has set `respelled`.
     pub respelled_by: Field<String>,
-    /// By property, the value that AWS had before a template set it, unless resetting the property gives that value. A rollback
-    /// restores these values.
-    /// If an API deployment has taken a stage from a deployment outside of the stack, `StageName` has the id of that deployment.
-    /// Later deployments of the API have the same id under `{inherited}`.
+    /// By property, the value that AWS had before a template set it, so that a rollback can restore it. A value is left out if
+    /// resetting the property restores it anyway.
+    /// For an API deployment that has taken over a stage from outside of the stack, `StageName` has the id of the deployment that the
+    /// stage served before. The deployments that replace it keep that id as `"StageName": {"inherited": id}`.
     pub found_values: Field<Object>,
     /// The create has not ended.
     pub unfinished: Field<bool>,
@@ -92,10 +96,11 @@ pub(crate) struct OwnMetadata {
     pub given_up_request: Field<String>,
     /// The properties that a rollback could not restore, because AWS keeps their values.
     pub residue: List<String>,
-    /// Set in a pending delete that a failed create or a rollback has left.
+    /// Set in a pending delete that a failed create or a rollback has left. It says whether cdkd is sure to have created the resource.
     pub remnant: Field<Taint>,
     /// For a Lambda version or an API deployment, the digest of the resources that it has captured (its *sources*). A mismatch shows
     /// that a run has changed a source and has ended before it made the next version or deployment.
+    /// Three words can stand in the place of the digest.
     /// `withLeftovers` means that the clean-up deletes some of the sources.
     /// `imported` means that an imported source did not have the app's properties yet.
     /// `withOldSecret` means that a drift check has accepted the rotation of a secret.

@@ -5,7 +5,12 @@
 //! when it makes its revision and outputs visible. A value in *stored form* has references instead of its secrets.
 //!
 //! A [`Record`] keeps the fields that it does not know, so that other tools can work on the same stacks. It is written back with
-//! the content that was read; only the order of fields may differ ([`super::field`]).
+//! the content that was read; only the order of fields may differ ([`super::field`]). For that, a `Field` is like an `Option` that
+//! writes back a value which it cannot read, unless `Field::strict` makes such a value an error. A `List` is a `Field` with a list of
+//! them, and `Verbatim` writes an object back as it was read.
+//!
+//! The fields about other stacks are explained with their accessors: imports, exports and proxy stacks in `references.rs`, and
+//! `origins`, `exposed` and `holds` in `provenance.rs`.
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -67,7 +72,7 @@ pub struct Record {
     /// The exports that a run has begun to remove, with their values. They cannot be imported.
     #[serde(deserialize_with = "Field::strict")]
     pub(super) withdrawing: Field<Object>,
-    /// By export, the earlier values that consumers still use without knowing which resources they come from.
+    /// By export, the earlier values that are still used by consumers whose records do not say which resources are behind them.
     pub(super) superseded: Field<Object>,
     /// The names that a run of this stack is about to export.
     #[serde(deserialize_with = "Field::strict")]
@@ -76,7 +81,7 @@ pub struct Record {
     pub(super) retired: Field<Verbatim<RetiredExports>>,
     /// By export, the resources from which its current and earlier values come.
     pub(super) origins: Field<Verbatim<Provenances>>,
-    /// In a root, the fingerprints of the resources that an export has ever referred to.
+    /// In a root, the fingerprints (digests of the identities) of the resources that an export has ever referred to.
     pub(super) exposed: List<String>,
     /// By export, the resources behind the imported values that this stack may be using.
     pub(super) holds: Field<Verbatim<Provenances>>,
@@ -86,7 +91,8 @@ pub struct Record {
     pub(super) read_values: Field<Verbatim<ReadValues>>,
     /// In a root, the stacks that this stack depends on in the app without reading any value from them.
     pub(super) depends_on: List<Verbatim<Dependency>>,
-    /// The purposes of the CloudFormation stack that represents this stack to CloudFormation, if there is one.
+    /// The purposes of the *proxy stack*, if there is one. That is a CloudFormation stack which represents this stack to
+    /// CloudFormation, for example so that CloudFormation stacks can import its exports.
     pub(super) proxy_stack: Field<Verbatim<ProxySettings>>,
     /// In a root, the outputs that the proxy stack has beside its exports, because stacks of CloudFormation may read them.
     pub(super) proxy_outputs: List<String>,
@@ -137,15 +143,15 @@ pub struct PendingDelete {
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub struct Deploy {
-    /// The `AWS::StackId`, which the first `begin` creates (requirement T11).
+    /// The `AWS::StackId`, which the step `begin` of the first run creates (requirement T11).
     pub stack_id: String,
     /// Whether a deploy has ever succeeded. Until then, a run that is rolled back to nothing leaves no
     /// record.
     #[serde_with(skip_apply)]
     #[serde(default, deserialize_with = "or_default")]
     pub deployed: bool,
-    /// The digest of the revision that was published last. Only the record of a root has it. The next five
-    /// fields are copied from the revision.
+    /// The digest of the revision that was published last. Only the record of a root has it. The parameters, the tags, the
+    /// termination protection, the topics and the role are copied from the revision.
     pub revision: Option<Digest>,
     /// The parameter values, in stored form.
     pub parameters: Map<String, Value>,
@@ -155,13 +161,14 @@ pub struct Deploy {
     pub notification_arns: Vec<String>,
     /// The role of the stack, if it is not that of cdkd (requirement U9).
     pub role: Option<RoleArn>,
+    /// The role of a run that has not published, if it differs from `role`. The open calls of that run are recovered with it.
     pub attempt: Option<Attempt>,
     /// By address, a digest of the physical resource at the time when the revision was published. A rollback returns to these resources.
     pub resources: Map<String, Value>,
     /// Whether a deploy has applied its changes, but ended while it was watching alarms, and so did not publish them.
     pub is_staged: bool,
-    /// The ids of the resources that the revision does not have, and that its deploy has yet to delete. `Id#`
-    /// stands for the pending deletes of `Id`.
+    /// The addresses of the resources that the revision does not have, and that its deploy has yet to delete. An address followed by
+    /// `#`, such as `Queue#`, stands for the pending deletes of that address.
     pub left_over: Vec<String>,
     /// The exports that the revision does not have, and that stay for their consumers. Another stack may own their names by now.
     pub held_exports: Vec<String>,
@@ -173,7 +180,7 @@ pub struct Deploy {
     /// Whether drift was accepted since the last successful deploy, so that the next one undoes it.
     #[serde(rename = "acceptedChanges")]
     pub has_accepted_changes: bool,
-    /// The generated names of resources that were deleted by hand, by logical id and type. The next deploy reuses them.
+    /// The generated names of resources that were deleted by hand, as `{logical id: {type: name}}`. The next deploy reuses them.
     /// A name from the template has the key `given` instead of the type.
     pub former_names: Map<String, Value>,
     /// By address, `create` if the handler of a custom resource had not answered a create when cdkd stopped waiting. Plans warn of
@@ -551,7 +558,8 @@ impl Record {
         self.deploy.get().is_none_or(|deploy| deploy.deployed)
     }
 
-    /// Whether no tool has deployed the stack yet. Unlike [`Self::was_deployed`], this also holds for a record that is not stored.
+    /// Whether no tool has deployed the stack yet. This is the opposite of [`Self::was_deployed`], except that both are true for an
+    /// empty record without `deploy`, such as one from `Record::new`.
     pub fn is_new(&self) -> bool {
         self.deploy.get().map_or_else(|| self.is_empty(), |deploy| !deploy.deployed)
     }
@@ -622,12 +630,12 @@ impl PendingDelete {
         ResourceAddress::borrowed(&self.logical_id)
     }
 
-    /// Whether both are versions of the same pending delete.
+    /// Whether both have the same address and stand for the same resource, even if their properties or metadata differ.
     pub fn is_same_resource(&self, other: &PendingDelete) -> bool {
         self.logical_id == other.logical_id && self.state.is_same_resource(&other.state)
     }
 
-    /// Whether `state` still uses the physical resource of this pending delete, so that no delete is needed.
+    /// Whether `state`, the current resource at `address`, uses the physical resource of this pending delete, so that no delete is needed.
     ///
     /// There are two exceptions. A handler may give several custom resources the same physical id, and expects a delete for each.
     /// And an attachment, such as a bucket policy, still has to be handed over to `state`.

@@ -3,7 +3,7 @@
 //! A state record never has a secret in plain text. It has the *stored form*, such as `{{resolve:secretsmanager:db}}` or `***`, and
 //! *notes* that mark secrets which cannot be recognized from that text alone. Planning and provisioning use these methods to convert
 //! between the stored form and a [`Node`], in which secrets are values of their own kind.
-//! The notes are in the resource's field `metadata.cdkd`, which `cdkd_metadata` reads and `change_cdkd_metadata` writes.
+//! The notes are `texts` in the resource's field `metadata.cdkd`, which `cdkd_metadata` reads and `change_cdkd_metadata` writes.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,8 @@ impl ResourceState {
         of_handlers.map(|secret| secret.identifier).collect()
     }
 
-    /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response.
+    /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response. Both are given by
+    /// the client tokens of their calls.
     pub fn use_response(&mut self, earlier: &str, present: &str) {
         // The notes name a response by a JSON string. Replacing it together with its quotes matches only whole strings.
         let [earlier, present] = [earlier, present].map(|call| Value::from(call).to_string());
@@ -71,7 +72,8 @@ impl ResourceState {
         }
     }
 
-    /// Redirects references to an attribute store from the attributes of `earlier` to the same attributes of `present`.
+    /// Updates the properties that use secret attributes of another resource, whose state has changed from `earlier` to `present`.
+    /// Such an attribute is stored as a reference to the attribute store, and the old reference is replaced by the new one.
     pub(crate) fn follow_hidden_attributes(&mut self, earlier: &Self, present: &Self) {
         let present = present.attributes();
         let mut properties = self.properties().clone();
@@ -103,8 +105,8 @@ impl ResourceState {
         node
     }
 
-    /// Sets the properties in stored form, and the notes about their secrets. `marked` has a placeholder for
-    /// each secret.
+    /// Sets the properties in stored form, and the notes about their secrets. `marked` is the properties as JSON, with a
+    /// numbered placeholder for each secret, as `SecretPlaceholders::substitute` returns them together with `placeholders`.
     pub fn set_marked(&mut self, marked: &Value, placeholders: &SecretPlaceholders) {
         self.set_properties(placeholders.stored(marked));
         self.set_notes(placeholders.notes(marked));
@@ -130,7 +132,7 @@ impl ResourceState {
         });
     }
 
-    /// Rolls back what the run with this nonce has [respelled](Self::respell). `earlier` is the state from before that run.
+    /// Rolls back all that the run with this nonce has [respelled](Self::respell). `earlier` is the state from before that run.
     ///
     /// Returns `None` if the run has respelled nothing, or if the resource differs from `earlier` in some other way.
     pub(crate) fn with_forms_of(&self, earlier: &Self, nonce: &str) -> Option<Self> {
@@ -148,7 +150,8 @@ impl ResourceState {
         (state.properties() == earlier.properties()).then_some(state)
     }
 
-    /// Rolls back what the run with this nonce has [respelled](Self::respell), wherever `earlier` has the plain text.
+    /// Like `with_forms_of`, but rolls back only the properties that are plain text in `earlier`, without `***` or a dynamic reference.
+    /// The others stay respelled, and the resource may differ from `earlier` in further properties.
     ///
     /// Returns `None` if none of the respelled properties was plain text.
     pub(crate) fn with_plain_texts_from(&self, earlier: &Self, nonce: &str) -> Option<Self> {

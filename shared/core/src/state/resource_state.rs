@@ -3,6 +3,19 @@
 //! Plans compare a template with these entries, and provisioning updates them. Most methods are accessors for cdkd's own bookkeeping
 //! in `metadata.cdkd` (see `metadata.rs`). A *nonce* identifies a run. An *expanded* resource is one that cdkd deploys as several
 //! Cloud Control resources, its *parts*: an `AWS::IAM::Policy` becomes one inline policy for each role.
+//!
+//! Four functions compare two entries:
+//!
+//! | function | true if |
+//! |---|---|
+//! | `has_same_id` | the type and the physical id are equal; if CloudFormation manages both, `stack` is compared instead of the id |
+//! | `is_same_resource` | the generation is equal too; for an expanded type, the physical id may differ |
+//! | `is_replaced_by` | `is_same_resource` is false, or CloudFormation manages the resource and has given it another physical id |
+//! | `is_same` | `has_same_id` is true, the type is not expanded, and a parent that the id does not name is equal too |
+//!
+//! After a failed update, `note_failed_update` saves the properties that it has sent in `metadata.cdkd.attempted`. They stay until a
+//! later update succeeds (`clear_deviations`). If the handler of a custom resource has timed out (`note_unanswered_update`), they also
+//! outlast the rollback (`keep_unanswered_update`).
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -406,7 +419,8 @@ impl ResourceState {
         self.change_cdkd_metadata(|cdkd| cdkd.attempted.set(Some(kept)));
     }
 
-    /// Returns the state without the properties that [`Self::keep_unanswered_update`] has kept, or `None` if there are none.
+    /// Returns the state without the properties that [`Self::keep_unanswered_update`] has kept, or `None` if there are none. The plan
+    /// of a rollback compares with this state, because the handler may still be at work, and leaves these properties to the next deploy.
     pub(crate) fn without_unanswered_update(&self) -> Option<Self> {
         if self.attempted().next().is_none() || self.failed_call().is_some() {
             return None;
@@ -497,8 +511,8 @@ impl ResourceState {
             .collect()
     }
 
-    /// Whether the resource state lists the parts that exist. It does not if another tool has created the
-    /// resource.
+    /// Whether the resource state lists the parts that exist. It does not if the type is not expanded, or if another tool has created
+    /// the resource.
     pub fn lists_parts(&self) -> bool {
         self.cdkd_metadata().parts.get().is_some()
     }

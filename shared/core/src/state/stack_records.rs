@@ -28,7 +28,8 @@ pub struct StackRecords {
     nested: BTreeMap<StackPath, Record>,
     /// All records as they are stored in S3, by path.
     stored: BTreeMap<StackPath, Record>,
-    /// Whether the records match the revision (the saved templates) that the root names. Only then are their checksums renewed.
+    /// Whether all records had valid checksums when they were read, or `switch_to` has named a new revision since. Only then are the
+    /// checksums renewed, so that a change by another tool stays detectable until the next revision is published.
     is_intact: bool,
 }
 

@@ -1,9 +1,11 @@
 //! Features of resources that only CloudFormation has: what an `UpdatePolicy` asks for, such as rolling updates and traffic
 //! shifting by `CodeDeploy`, signals of instances, and the macros with which AWS rotates secrets.
 //!
-//! Such a resource is deployed in a single-resource stack ([`crate::provider::single_resource_stack`]). The attributes that it needs
-//! there, such as `UpdatePolicy`, are copied into its properties. So their references become dependencies, and a changed attribute is
-//! planned like a changed property. For example, an Auto Scaling group with a rolling update gets the property `UpdatePolicy`.
+//! Such a resource is deployed in a *single-resource stack*: a CloudFormation stack that cdkd makes for this resource alone
+//! ([`crate::provider::single_resource_stack`]). Here, an *attribute* is a key beside `Properties`, and not a value of `Fn::GetAtt`.
+//! The attributes that the resource needs in that stack, such as `UpdatePolicy`, are copied into its properties.
+//! So their references become dependencies, and a changed attribute is planned like a changed property. For example, an Auto Scaling
+//! group with a rolling update gets the property `UpdatePolicy`.
 //!
 //! `Template::parse` calls `note_macros`, and then either `copy_attributes_into_properties` or `remove_attributes`. The other functions
 //! answer questions about the result.
@@ -34,10 +36,10 @@ pub const TRANSFORM: &str = "Transform";
 /// ([`remove_attributes`]). So the record does not have them, and the next deploy adds them as a change.
 pub(crate) const BY_CLOUDFORMATION: &str = "cdkd:by-cloudformation";
 
-/// The property with the name of the stack, if instances have to know it.
+/// The property that fixes the name of the single-resource stack. A resource gets it if scripts on instances use that name.
 pub(crate) const STACK_NAME: &str = "StackName";
 
-/// How the names of single-resource stacks begin. The role of the function may only change stacks with such names.
+/// How the names of single-resource stacks begin. The role of the Lambda function that deploys them may only change stacks with such names.
 pub(crate) const STACK_PREFIX: &str = "cdkd-resource-";
 
 /// Whether resources of this type can have any of the [`ATTRIBUTES`] among their properties.
@@ -61,7 +63,7 @@ pub(crate) fn is_for_macro(property: &str) -> bool {
     macros().any(|(macro_property, _)| macro_property == property)
 }
 
-/// Whether a single-resource stack can have a macro.
+/// Whether cdkd can run the macro of this name in a single-resource stack, because some resource type needs it.
 pub(crate) fn is_supported_macro(name: &str) -> bool {
     macros().any(|(_, prefix)| name.starts_with(prefix))
 }

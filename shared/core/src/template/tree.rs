@@ -448,7 +448,7 @@ impl<'t> StackTree<'t> {
         Ok(all)
     }
 
-    /// Lists what the stack at a path reads from stacks outside of the tree.
+    /// Lists what the stack at a path reads from stacks outside of the tree. Only the imports of `sources` are used.
     ///
     /// # Errors
     /// Returns the errors of [`reads()`].
@@ -462,7 +462,7 @@ impl<'t> StackTree<'t> {
         Ok(reads)
     }
 
-    /// Checks the templates of all opened stacks.
+    /// Checks the templates of all opened stacks. Only the imports of `sources` are used, and all resources count as unknown.
     ///
     /// # Errors
     /// Returns the errors of [`check()`] for all stacks at once.

@@ -2,7 +2,8 @@
 //!
 //! A handler may *draw* a new random value whenever it is asked to create its resource. For example, a bucket has
 //! `"BucketName": {"Fn::GetAtt": ["Suffix", "Name"]}`. If the custom resource `Suffix` is created a second time, the name may change,
-//! and CloudFormation would replace the bucket.
+//! and CloudFormation would replace the bucket. Such a second create happens when cdkd releases a stack to CloudFormation, so the checks
+//! of a release use this search. An adoption uses it too, to note these custom resources.
 //!
 //! The search starts at create-only properties, at credentials, and at outputs that other stacks read. From there it follows references
 //! back to custom resources, also through nested stacks and exports.
@@ -27,7 +28,7 @@ pub type Templates<'t> = BTreeMap<String, &'t Value>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrawnName {
     pub source: Source,
-    /// What another value would do, as the end of a sentence.
+    /// What a newly drawn value would do, as the end of a sentence, such as "would overwrite `Password` of `User`".
     pub consequence: String,
     /// Whether it becomes the value of a secret or a password.
     pub is_secret: bool,
@@ -48,6 +49,7 @@ pub struct Source {
 }
 
 /// Returns each drawn value once. `must_stay` gets a stack and a logical id, and says whether that resource has to stay the same.
+/// The search starts only at the properties of those resources, and at the `foreign_reads`.
 pub fn find(
     templates: &Templates<'_>,
     foreign_reads: &[ForeignRead],
@@ -123,7 +125,8 @@ fn credentials_in(properties: &Value) -> Vec<(&String, &Value)> {
     found
 }
 
-/// Returns the values of custom resources that are passed to other custom resources which may do harm if they are created a second time.
+/// Returns the values of custom resources that other custom resources get as properties. A receiving resource is skipped if a second
+/// `Create` request for it is known to be harmless.
 pub(crate) fn inputs_of_handlers(templates: &Templates<'_>) -> Vec<Source> {
     let mut search = Search::new(templates);
 
@@ -144,7 +147,7 @@ fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
-/// Returns the expression at a path, or the function or the list that contains it.
+/// Returns the expression at a path. If the path leads into a list or a function call, returns that whole list or call.
 fn expression_at<'v>(properties: &'v Value, path: &PropertyPath) -> &'v Value {
     let mut expression = properties;
     for segment in path.segments() {
@@ -265,7 +268,7 @@ impl<'t> Search<'t> {
                 }
                 self.visit(stack, &resource["Properties"]);
             }
-            // An attribute may repeat a property, as the `Value` of a parameter does.
+            // An attribute may repeat a property, as the `Value` of an `AWS::SSM::Parameter` does.
             Some(_) => self.visit(stack, &resource["Properties"][attribute]),
         }
     }

@@ -39,7 +39,7 @@ pub struct Links {
 /// Returns the links of a template, as far as `sources` allow.
 ///
 /// Some parameters may get their values from the record, which is not read yet. A name that depends on such a
-/// parameter is left out. If a condition depends on one, the links for both of its values are returned,
+/// parameter is left out. If a condition depends on one, the links with all conditions true and those with all false are returned,
 /// because an unnecessary link only delays a stack, while a missing link may deploy it too early.
 ///
 /// Errors of the template are ignored here, because [`crate::template::check()`] reports them.

@@ -10,6 +10,9 @@
 //! 2. Commands in all scripts get the names of the single-resource stacks.
 //! 3. IAM statements that allow these commands for the stack also allow them for its single-resource stacks.
 //!
+//! Types are recognized by their `facts`. `may_wait_for_signals` marks Auto Scaling groups, instances and wait conditions.
+//! `has_user_data_of_group` marks launch templates and launch configurations, which are both called launch templates here.
+//!
 //! Source: AWS CloudFormation Template Reference, "cfn-init", "cfn-signal", "cfn-get-metadata" and "cfn-hup".
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -193,7 +196,7 @@ impl Redirection<'_> {
 
     /// Returns the edits of one command, or `None` if it does not refer to a single-resource stack.
     fn edits_of_command(&self, words: &[Word<'_>]) -> Option<Vec<Edit>> {
-        // The files of `cfn-hup` have the lines `stack=…` and `path=Resources.…`.
+        // The files of `cfn-hup` have the lines `stack=…` and `path=Resources.…`. `commands` splits at `=`, so each is two words.
         match words {
             [setting, value] if setting.text == "stack" && value.text.starts_with("${AWS::Stack") => {
                 return Some(vec![(
@@ -208,7 +211,7 @@ impl Redirection<'_> {
         }
 
         let runs = |program: &str| words.iter().any(|word| word.text.contains(program));
-        // `cfn-signal` has the same letters for other options.
+        // `-s` and `-r` name the stack and the resource only for these two programs. `cfn-signal` uses them for other options.
         let has_short_options = runs("cfn-init") || runs("cfn-get-metadata");
 
         // Returns the word that follows an option, which is the option's value.

@@ -1,5 +1,8 @@
 //! Finds out whether a macro has computed something from a placeholder. Such a result would be wrong for the real value.
 //!
+//! A *placeholder* is a made-up text that a macro gets instead of a secret or unknown value. An `Expansion` is the request that runs the
+//! macros of one template, and a *result* is the template that they return.
+//!
 //! A macro that only copies a placeholder gives the same template for any placeholder, once the copies have become `Ref`s again.
 //! A macro that takes its length, for example, does not. So cdkd compares the results for two different sets of placeholders. If they
 //! differ, a third run with the first set tells real dependence from values that are new in every run, such as timestamps.
@@ -67,6 +70,8 @@ impl Expansion {
 
 /// Returns the path of a value that is the same in `result` and `repeated`, and different in `other`. The path has the form
 /// `.Resources.Queue`, and is empty if it means the compared values themselves. The deepest such path is preferred.
+///
+/// `result` and `repeated` come from two runs of the macros with the same input, and `other` from a run with other parameter values.
 pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value) -> Option<String> {
     if result == other {
         return None;
@@ -74,7 +79,7 @@ pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value
     let deeper_path = match (result, other) {
         (Value::Object(members), Value::Object(others)) => {
             members.keys().chain(others.keys()).find_map(|name| {
-                // A member that one run has and the next lacks has a random name.
+                // A member that only `other` has is taken for a random name if the names also differ between `result` and `repeated`.
                 let is_random = result.get(name).is_none()
                     && repeated.as_object().is_some_and(|again| !again.keys().eq(members.keys()));
                 let rest = if is_random {
@@ -95,7 +100,7 @@ pub(super) fn dependent_location(result: &Value, repeated: &Value, other: &Value
         _ => None,
     };
 
-    // The values differ, and no deeper path may explain it. The placeholders are to blame if the repeated run gave the same value, or if
+    // Without a deeper path, this value itself depends on the parameters if the repeated run gave the same value, or if
     // the difference goes beyond what is random.
     let is_dependent = result == repeated || differs_beside_random_parts(result, repeated, other);
     deeper_path.or_else(|| is_dependent.then(String::new))
@@ -111,7 +116,8 @@ fn differs_beside_random_parts(result: &Value, repeated: &Value, other: &Value) 
             result.len() == repeated.len() && result.len() != other.len()
         }
         (Value::String(result), Value::String(repeated), Value::String(other)) => {
-            // Random numbers may have the letters from a to f in common by chance.
+            // Two random hexadecimal numbers may share letters by chance. So the letters a to f are cut from the ends of each word, and
+            // short words are ignored.
             let words = result.split(|letter: char| !letter.is_alphabetic());
             let words = words.map(|word| word.trim_matches(|letter: char| letter.is_ascii_hexdigit()));
             words.filter(|word| word.len() > 3).any(|word| repeated.contains(word) && !other.contains(word))

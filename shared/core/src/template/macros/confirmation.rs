@@ -4,7 +4,8 @@
 //!
 //! 1. [`Expansion::keep_in`] stores the request in the `Metadata` of the expanded template.
 //! 2. During the deploy, [`Expansion::confirmation`] builds the same request with the values that are known by then.
-//! 3. The caller runs the macros for both requests, and [`Confirmation::check`] refuses results that differ because of the values.
+//! 3. The caller runs the macros for both requests, and asks `Confirmation::agree`. If the results differ, it repeats the first
+//!    request, and [`Confirmation::check`] refuses results that differ because of the values.
 //!
 //! A *placeholder* is a made-up text that a macro gets instead of a secret or unknown value. An [`Expansion`] is the request that runs the
 //! macros of one template.
@@ -46,6 +47,7 @@ impl Expansion {
     /// Adds this request to the `Metadata` of the `expanded` template, if a deploy may have to confirm the result. The request is thereby
     /// stored with the deployed template, and is still there when cdkd deploys that template again because an import has changed.
     pub fn keep_in(&self, expanded: Vec<u8>) -> Vec<u8> {
+        // `own_macros` are those that run code of the user, unlike SAM.
         let has_own_macros = self.own_macros().next().is_some();
         // The language extensions write the values of parameters into the template.
         let copies_values =
@@ -59,7 +61,8 @@ impl Expansion {
         let Value::Object(metadata) = template.entry("Metadata").or_insert_with(|| json!({})) else {
             return expanded;
         };
-        // As a text, the request is not taken for a part of the template.
+        // As a text, the request is not taken for a part of the template. `readsParameters` tells `may_read` that a macro may use
+        // parameters to which the template does not refer, so that their values are looked up too.
         let kept = json!({ "readsParameters": has_own_macros, "request": json!(self).to_string() });
         metadata.insert(KEPT.to_owned(), kept);
         Value::Object(template).to_string().into_bytes()
@@ -135,7 +138,8 @@ impl Expansion {
         self.parameters.iter().filter(|(name, _)| !self.placeholders.has(name))
     }
 
-    /// Returns each parameter of the request that has a placeholder, with the expression that yields its real value.
+    /// Returns each parameter of the request that has a placeholder, with the expression that yields its real value. These are the
+    /// template's own parameters with secret or unknown values, and the parameters that stand for whole expressions (see `hidden.rs`).
     fn withheld_expressions(&self) -> impl Iterator<Item = (String, Value)> {
         let declared = self.unknown_parameters.iter().map(|name| (name.clone(), json!({ "Ref": name })));
         declared.chain(self.hidden.expressions())

@@ -1,5 +1,7 @@
 //! Hides the expressions that CloudFormation could not evaluate with placeholders.
 //!
+//! cdkd runs macros in a change set, in which each parameter with a secret or unknown value gets a made-up text, its *placeholder*.
+//!
 //! For example, CDK takes the sixth part of an ARN with `Fn::Select` and `Fn::Split`. The placeholder for that ARN has no sixth part,
 //! so CloudFormation would refuse the change set. cdkd therefore replaces the whole expression by a new parameter, and puts the
 //! expression back when the macros have run.
@@ -113,7 +115,7 @@ pub(super) fn has_unhidden(value: &Value, unknown: &[String]) -> bool {
 }
 
 fn needs_real_values(expression: &Value) -> bool {
-    // A mapping may have a list, and its placeholder would be a text.
+    // If `Fn::FindInMap` yields the list of an `Fn::Join`, the whole join is hidden, because the new parameter would be a string.
     NEED_REAL_VALUES.iter().any(|function| expression.get(function).is_some())
         || expression["Fn::Join"][1].get("Fn::FindInMap").is_some()
 }

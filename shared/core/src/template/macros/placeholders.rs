@@ -138,7 +138,8 @@ impl Placeholders {
         self.0.iter().map(|placeholder| (placeholder.parameter.clone(), placeholder.text.clone())).collect()
     }
 
-    /// Adds the name and the id of the stack of the change set, which stand for those of the real one.
+    /// Adds the name and the id of the temporary stack in which the macros have run. Where a macro has copied them, `replace` writes
+    /// `AWS::StackName` and `AWS::StackId`, which then refer to the user's stack.
     pub(crate) fn with_stack(&self, name: &str, id: &str) -> Self {
         // The id contains the name, so it comes first.
         let pseudo = [(id, "AWS::StackId"), (name, "AWS::StackName")].map(|(text, parameter)| Placeholder {
@@ -149,7 +150,7 @@ impl Placeholders {
         Self(self.0.iter().cloned().chain(pseudo).collect())
     }
 
-    /// Replaces all placeholders by references. Fails if one is a part of a key, or was changed.
+    /// Replaces all placeholders by references. Fails if one is a part of a key, or if a macro has changed its case.
     pub fn replace(&self, template: &mut Value) -> Result<()> {
         self.replace_in(template);
         let text = template.to_string().to_lowercase();
