@@ -23,7 +23,8 @@ const STORE_SECRET_HINT: &str =
     "store the value in Secrets Manager, and give your code the ARN of that secret";
 
 impl Client {
-    /// Returns the plaintext of a secret of a stack in this region.
+    /// Returns the plaintext for the dynamic reference in `secret.token`. `region` is that of the stack, and is used unless the reference
+    /// or `secret` names another.
     ///
     /// # Errors
     /// Fails with `SecretNotFound` if the record has only a mask, or if the secret lacks the key, and if AWS refuses.
@@ -87,6 +88,7 @@ impl Client {
     /// Fails with `SecretNotFound` if the resource does not return it, and if AWS refuses.
     pub async fn read_generated_secret(&self, secret: &Secret, region: &Region) -> Result<String> {
         let not_found = |why: &str| Error::with_code(Code::SecretNotFound, format!("the secret {why}"));
+        // `minted` names the resource and the attribute of a secret that AWS or the handler of a custom resource has generated.
         let generated_by_aws = secret
             .minted
             .as_ref()

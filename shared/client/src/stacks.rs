@@ -59,7 +59,7 @@ pub struct Endings {
     pub partly_destroyed: BTreeSet<RecordKey>,
     /// When stacks expire, in seconds since 1970.
     pub expiring: BTreeMap<RecordKey, i64>,
-    /// The ids of the resources that a deploy has yet to delete.
+    /// The addresses of the resources that a deploy has yet to delete, by root stack.
     pub pending_deletes: BTreeMap<RecordKey, BTreeSet<String>>,
 }
 
@@ -92,7 +92,8 @@ impl Client {
         Ok(stacks_from_object_keys(&storage.prefix, &records, &templates))
     }
 
-    /// Returns the deployed stacks that have no record in another bucket or prefix. An unreadable bucket is treated as empty.
+    /// Returns the deployed stacks that have no record under `prefix` in `bucket`, which cdkd would not find if it used that
+    /// location for its state. An unreadable bucket is treated as empty.
     ///
     /// # Errors
     /// Fails as [`Client::stacks`].
@@ -107,8 +108,8 @@ impl Client {
         Ok(keys.filter(|key| !objects_at_location.contains_key(&key.state(prefix))).collect())
     }
 
-    /// Filters stacks that [`Client::stacks`] does not list down to those without any trace. A stack with stored templates has lost its
-    /// record, and one with a record at the key of version 1 still exists.
+    /// Takes stacks that [`Client::stacks`] does not list, and returns those that really do not exist. Two kinds are left out: a stack
+    /// with stored templates, which has only lost its record, and one whose record is at `PREFIX/STACK/state.json`, as in schema version 1.
     ///
     /// # Errors
     /// Fails as [`Client::stacks`].
@@ -129,7 +130,7 @@ impl Client {
         Ok(missing)
     }
 
-    /// Finds a deployed stack. `region` is needed if the name is deployed in several.
+    /// Finds a deployed stack. `region` is needed if the name is deployed in several. With a region, the stack is not checked to exist.
     ///
     /// # Errors
     /// Fails with `StackNotFound` or `AmbiguousStack`.
@@ -300,7 +301,8 @@ impl Client {
             found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
-        // A resource that a deploy has left over is pending only as long as some record still has it.
+        // `unwanted` has the resources that the deployed templates no longer have. That list may be out of date, so such a resource
+        // counts only while a record still has it (`on_record`).
         for (key, id) in unwanted.intersection(&on_record).cloned().chain(pending_deletes) {
             found.pending_deletes.entry(key).or_default().insert(id.into());
         }
@@ -420,8 +422,8 @@ fn stacks_from_object_keys(
         let record = records.get(&key.state(prefix));
         let lock = records.get(&key.lock(prefix));
         let changed = record.or(lock).copied().unwrap_or_default();
-        // Earlier versions of cdkd write neither a history nor a failure marker. For their stacks, a deploy has failed if the
-        // attempted template is not older than the record.
+        // A failed deploy writes a failure marker, which the next successful one deletes. Earlier versions of cdkd write neither that nor
+        // a history, but store the template of a failed deploy as `attempted.json`. It counts unless it is older than the record.
         let attempted =
             if histories.contains_key(&key) { None } else { templates.get(&key.attempted_template(prefix)) };
         let has_failed = templates.contains_key(&history::failure_marker(&key, prefix))

@@ -2,7 +2,9 @@
 //!
 //! Most of an assembly's size is assets, and few of them change between two deploys. So each large asset becomes an archive of its own,
 //! which is uploaded only once ([`parts`]). An older installation cannot read those. For it, S3 copies the content of the app's last
-//! archive, and only the changed files and a new zip directory are appended.
+//! archive, and only the changed files and a new zip directory are appended. The same is tried for a large main archive.
+//!
+//! `Client::upload_below` takes these steps. Outside of the module `parts`, a *part* in this file is a piece of an S3 multipart upload.
 
 mod files;
 mod parts;
@@ -86,8 +88,9 @@ impl Meter<'_> {
 /// A cloud assembly on this machine.
 #[derive(Clone, Debug)]
 pub struct Assembly {
+    /// The files by their paths in the assembly.
     files: BTreeMap<String, File>,
-    /// A name for the app: the digest of the names of its stacks.
+    /// The folder of the app's archives in the bucket: a digest of the artifact ids of its stacks. For a separate asset, it is `assets`.
     app: String,
 }
 
@@ -229,7 +232,7 @@ impl Assembly {
         Ok(Self { files, app: app.chars().take(16).collect() })
     }
 
-    /// Returns the key under which the assembly is uploaded. It depends only on the content.
+    /// Returns the key under which the assembly is uploaded. It depends only on `app` and on the name, mode, size and CRC of each file.
     fn key(&self) -> String {
         let files = self.files.iter();
         let files =
@@ -281,6 +284,7 @@ impl Assembly {
     }
 
     /// Returns the bytes to append to the first `offset` bytes of an earlier archive, so that the result is an archive of this assembly.
+    /// `offset` is where the directory of the `earlier` archive begins. Its outdated files stay in the result, but are no longer listed.
     /// Returns `None` if less than half of the earlier archive can be reused, or if a size limit prevents it.
     fn continue_archive(
         &self,

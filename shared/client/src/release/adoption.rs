@@ -1,7 +1,8 @@
 //! Finds out what CloudFormation has under a stack's name, and undoes an adoption that failed or was stopped.
 //!
 //! An *adoption* moves a stack from CloudFormation to cdkd, and begins by changing the stack's template and stack policy so that all
-//! resources are retained. `cdkdctl release` on such a half-adopted stack restores both.
+//! resources are retained. `cdkdctl release` on such a half-adopted stack restores both: `check_adoption_rollback` says whether that is
+//! still safe, and `roll_back_adoption` does it. A `ReleasedStack` is a handle for any CloudFormation stack, whether or not it exists.
 
 use std::collections::BTreeMap;
 
@@ -200,8 +201,8 @@ impl<'c> ReleasedStack<'c> {
         })
     }
 
-    /// Returns the original template in a form that changes no resource. If a value from Parameter Store has changed meanwhile, the
-    /// parameters are pinned to the stack's current values.
+    /// Returns the original template in a form that changes no resource. CloudFormation reads Parameter Store again in each update. If a
+    /// value there has changed, such parameters are *pinned*: the template refers to new ones whose defaults are the deployed values.
     async fn template_without_changes(&self, found: &Stack, adoption_template: &Value) -> Result<Value> {
         let original_template = original(adoption_template);
         let values = found.parameters().iter();
@@ -217,6 +218,7 @@ impl<'c> ReleasedStack<'c> {
             let previewed =
                 self.preview_update(&change_set, &template, previous_settings(found, &template)).await?;
             self.delete_change_set(&change_set).await?;
+            // `probes::SECRET` is the temporary secret that the adoption has added to the stack, so its removal is expected.
             changed = previewed
                 .into_iter()
                 .filter(|change| changes_resource(change, &template))
@@ -258,6 +260,7 @@ fn has_other_parameters(stack: &Stack, revision: &Revision) -> bool {
         let name = parameter.parameter_key().unwrap_or_default();
         let declared = &deployed.template["Parameters"][name];
         let value = given.get(name).cloned().or_else(|| json::scalar(&declared["Default"]));
+        // CloudFormation shows a `NoEcho` parameter as `****`, so its value cannot be compared.
         let shown = parameter.parameter_value().filter(|shown| *shown != "****");
         value.zip(shown).is_some_and(|(value, shown)| items(&value) != items(shown))
     })
@@ -270,6 +273,8 @@ fn changes_resource(change: &ResourceChange, template: &Value) -> bool {
         let logical_id = change.logical_resource_id().unwrap_or_default();
         let property = target.name().unwrap_or_default();
         let is_same = target.before_value().is_some() && target.before_value() == target.after_value();
+        // `is_no_change` excuses a property that is listed only because of a pinned parameter, another resource, or a `TemplateURL` that a
+        // macro has generated again.
         target.attribute() == Some(&ResourceAttribute::Properties)
             && detail.evaluation() == Some(&EvaluationType::Static)
             && !is_same

@@ -17,7 +17,8 @@ use crate::Client;
 use crate::error::Result;
 
 impl Client {
-    /// Returns the reasons against the release. `accepted` are the resources that the user allows to be created again.
+    /// Returns the reasons not to send a second `Create` to the handlers of custom resources. Each of the `plans` is for one stack or
+    /// nested stack, and its `anew` lists what CloudFormation has to create again. The user allows that for the `accepted` resources.
     pub(super) async fn obstacles_of_handlers(
         &self,
         plans: &[&HandBack],

@@ -2,6 +2,9 @@
 //!
 //! By now, CloudFormation has imported the resources under a temporary template, and cdkd has deleted its state record. This step updates
 //! the stack to the app's real template. It can be repeated after a failure.
+//!
+//! The metadata of the temporary template has all that this step needs (`Deployed`). A *helper stack* is a CloudFormation stack through
+//! which cdkd has provisioned a single resource.
 
 use cdkd_core::assembly::stack_policy::{self, ALLOW_ALL};
 use cdkd_core::release;
@@ -23,6 +26,7 @@ impl ReleasedStack<'_> {
         let Some(deployed) = Deployed::from_template(&template) else {
             return self.repeat_failed_update(&template).await;
         };
+        // The first import has left a stack policy that denies all updates.
         self.set_policy(ALLOW_ALL).await?;
         // Import what is still in stacks of its own: each nested stack as a whole, and the one resource of each helper stack.
         let mut resources = Vec::new();
@@ -45,6 +49,7 @@ impl ReleasedStack<'_> {
             self.import(&template, &resources).await?;
         }
         self.set_policy(&release::policy_after_release(&template)?).await?;
+        // These helper stacks are deleted instead of moved, because the update creates their resources again.
         for unused in &deployed.unused {
             let unused = self.client.released_stack(&self.region, unused);
             if unused.wait_until_idle().await?.is_some() {
@@ -59,7 +64,8 @@ impl ReleasedStack<'_> {
         self.send_update(&template, deployed_settings(&deployed), policies).await
     }
 
-    /// Handles a stack that already has the app's template: repeats the update if it failed, and otherwise only cleans up.
+    /// Handles a stack that already has the app's template, and repeats the update if it failed. Otherwise it only does what follows an
+    /// update: it restores lost statements of ECR repository policies, and deletes the temporary copies of inline policies.
     async fn repeat_failed_update(&self, template: &Value) -> Result<()> {
         let Some(found) = self.wait_until_idle().await?.filter(|found| status(found) == "UPDATE_FAILED")
         else {
@@ -69,7 +75,8 @@ impl ReleasedStack<'_> {
         self.send_update(template, previous_settings(&found, template), &[]).await
     }
 
-    /// Updates the stack with a template, unless that would replace a resource. `policies` are the inline policies that it creates.
+    /// Updates the stack with a template, unless that would replace a resource. `policies` are the IAM inline policies that the update
+    /// creates again. They are first *set aside*: moved to temporary names, so that their own names are free.
     async fn send_update(
         &self,
         template: &Value,

@@ -30,6 +30,7 @@ impl Client {
             let is_released = match self.in_cloudformation(&key).await? {
                 InCloudFormation::Nothing => false,
                 InCloudFormation::BeingAdopted => true,
+                // The stack came from cdkd if it once had a record, or still has the temporary template of a release (`deployed`).
                 InCloudFormation::Deployed => {
                     former.contains(&key)
                         || self.released_stack(&key.region, name).deployed().await?.is_some()

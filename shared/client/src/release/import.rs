@@ -31,7 +31,8 @@ impl ReleasedStack<'_> {
         resources: &[ImportedResource],
     ) -> Result<String> {
         let change_set = change_set_name();
-        // CloudFormation refuses an import without resources. Only a proxy stack has an owner, and exists already.
+        // CloudFormation refuses an import without resources, so the stack is then created, or updated if it is a proxy stack. Only the
+        // template of a proxy stack names an *owner*: the state prefix of its installation.
         let kind = match (resources.is_empty(), proxy::owner(template)) {
             (false, _) => ChangeSetKind::Import(resources),
             (true, None) => ChangeSetKind::Create,
@@ -86,11 +87,12 @@ impl ReleasedStack<'_> {
             _ => Value::Null,
         };
         let Some(prefix) = proxy::owner(&template) else { return self.delete().await };
-        // The proxy stack has imported nothing.
+        // The owner stays in the template during a release, but `is_proxy` holds only while the stack has imported nothing.
         if proxy::is_proxy(&template) {
             return Ok(());
         }
         self.set_policy(ALLOW_ALL).await?;
+        // The proxy stack keeps its exports and imports, and the resources that an adoption has left in it.
         let proxy_template = UnadoptedResources::from_template(&template)
             .add_to(Proxy::from_template(&template).template(prefix));
         self.update_and_wait(&proxy_template).await?;

@@ -77,6 +77,7 @@ impl Client {
     /// Reads a resource through Cloud Control. Returns `None` if its read handler fails: CloudFormation can still import some such
     /// resources, and reports a missing one itself.
     async fn model(&self, account: &Account, key: &RecordKey, resource: &Resource) -> Result<Option<Value>> {
+        // The identifier on record may have `*` or a mask instead of the region and the account. `located` fills them in.
         let identifier = located(&resource.identifier, account, &key.region);
         let input = json!({ "TypeName": resource.type_name, "Identifier": identifier });
         let action = "CloudApiService.GetResource";

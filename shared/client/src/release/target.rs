@@ -1,7 +1,8 @@
 //! The *target* of a release is the CloudFormation stack that receives the resources of a stack from cdkd.
 //!
 //! It may not exist yet, be left from an earlier attempt, or be a *proxy stack*, which cdkd keeps under the same name to mirror exports and
-//! imports. This file refuses any other stack of that name, and runs or rehearses the import.
+//! imports. This file refuses any other stack of that name, and runs or rehearses the import. A `HandBack` is the plan for one stack: its
+//! temporary template and the resources to import, which `imports` splits into batches that CloudFormation accepts.
 
 use aws_sdk_cloudformation::types::{Stack, TemplateStage};
 use cdkd_core::NextCommand;
@@ -25,7 +26,7 @@ pub(super) struct Target<'c> {
     is_new: bool,
     /// The template, or null if there is none.
     template: Value,
-    /// The template after its macros, if a resource that remains in the stack needs one.
+    /// The template after its macros have run, if a resource that an adoption has left in the stack uses a macro. Otherwise it is null.
     processed: Value,
 }
 
@@ -46,7 +47,7 @@ impl Target<'_> {
     /// Refuses an unrelated stack of the same name, and a proxy stack with exports that the released stack could not keep.
     pub async fn check(&self, plan: &HandBack) -> Result<()> {
         let stack = &self.stack;
-        // Only the template of a proxy stack names an owner.
+        // Only the template of a proxy stack names an *owner*: the state prefix of its installation.
         if proxy::owner(&self.template).is_some() {
             let own_exports = stack.client.record(&plan.key).await?.importable();
             let proxy = Proxy::from_template(&self.template);
@@ -81,7 +82,7 @@ impl Target<'_> {
             .hint("check that nothing uses that CloudFormation stack, delete it, and run this command again"))
     }
 
-    /// Whether an earlier attempt has already imported resources.
+    /// Whether an earlier attempt has already imported resources. The stack's template then has `Deployed` in its metadata.
     fn has_imported(&self) -> bool {
         Deployed::from_template(&self.template).is_some()
     }

@@ -91,7 +91,8 @@ impl Client {
     }
 }
 
-/// Returns the physical ids in a state record, except for types whose ids can be equal in two separate copies of a stack.
+/// Returns the physical ids in a state record, except for types whose ids can be equal in two separate copies of a stack. These are
+/// custom resources, and the types that cdkd deploys as several parts (`is_expanded`), such as `AWS::IAM::Policy`.
 fn unique_ids(record: &Record) -> BTreeSet<String> {
     let states = record.resource_states().map(|(_, state)| state);
     let unique = states.filter(|state| !is_custom(state.type_name()) && !is_expanded(state.type_name()));

@@ -39,7 +39,7 @@ pub struct StackDescription {
     pub parameters: Map<String, Value>,
     /// The names of the parameters whose values CloudFormation hides.
     pub hidden_parameters: Vec<String>,
-    /// The deployed values of the parameters that come from Parameter Store, by their names there.
+    /// The values that CloudFormation has read from Parameter Store for parameters of the template, by their names in Parameter Store.
     pub fetched: BTreeMap<String, String>,
     pub tags: Map<String, Value>,
     pub termination_protection: bool,
@@ -119,7 +119,8 @@ impl StackDescription {
         self.exports.keys().map(|name| name.as_str().into()).chain(nested).collect()
     }
 
-    /// Marks each template as deployed by CloudFormation, if it has a policy or a `cfn-init` configuration that needs CloudFormation.
+    /// Marks each template as deployed by CloudFormation if it has a `CreationPolicy`, an `UpdatePolicy` or a `cfn-init` configuration.
+    /// cdkd drops both policies from a marked template, so the record lacks them, and the next deploy adds them as a change.
     pub fn note_cloudformation(&mut self) {
         let resources = self.template["Resources"].as_object();
         let has_features = |resource: &Value| {
@@ -163,7 +164,8 @@ impl StackDescription {
 
     /// Adds the templates of the stack and its nested stacks to `files`. Returns the name of the file for the stack itself.
     fn write_templates(&self, name: &str, files: &mut BTreeMap<String, Vec<u8>>) -> String {
-        // An adoption may have edited the template. Its edits and its pinned parameters are reverted.
+        // An earlier attempt to adopt the stack may have edited the template. `original` reverts the edits, and `unpinned` removes the
+        // extra parameters that keep the deployed values from Parameter Store.
         let mut template = unpinned(&original(&self.template));
         for (logical_id, nested) in &self.nested {
             let file = nested.write_templates(&format!("{name}.{logical_id}"), files);
@@ -179,7 +181,7 @@ impl StackDescription {
 fn uses_stack_id(template: &Value) -> bool {
     let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
     let mut managed = resources.filter(|resource| {
-        // Types that a plan may skip do not count.
+        // Types that cdkd may neither deploy nor record, such as `AWS::CDK::Metadata`, do not count.
         facts(resource["Type"].as_str().unwrap_or_default()).plan.is_passed_over.is_none()
     });
     managed.any(|resource| resource["Properties"].to_string().contains("AWS::StackId"))
@@ -193,7 +195,8 @@ fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Finds the custom resources whose values are used as names, as credentials, or by another handler, and lists them in
-/// [`AdoptedStack::name_sources`].
+/// [`AdoptedStack::name_sources`]. A release would create them a second time, and a handler may then return another value, such as a
+/// new random suffix for the name of a bucket.
 pub fn note_name_sources(
     stacks: &BTreeMap<RecordKey, StackDescription>,
     adopted: &mut BTreeMap<RecordKey, AdoptedStack>,
@@ -208,7 +211,7 @@ pub fn note_name_sources(
         all.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
     };
 
-    // Outputs that stay in CloudFormation have readers whose templates cannot be searched.
+    // The templates that use a kept output are not at hand, so each such output counts as if it were used as a name.
     let mut foreign_reads = Vec::new();
     for (key, stack) in adopted.iter() {
         for name in &stack.kept_outputs {
@@ -274,7 +277,7 @@ pub(crate) fn assembly(
 pub struct AdoptedStack {
     /// The ARN of the stack. It stays what `AWS::StackId` returns.
     pub stack_id: String,
-    /// The physical ids by the ids of the resources. `Ref` returns them.
+    /// The physical ids, which `Ref` returns, by the addresses of the resources.
     pub resources: IndexMap<ResourceAddress, PhysicalId>,
     /// The outputs that stay in CloudFormation, because others use them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -291,7 +294,7 @@ pub struct AdoptedStack {
     /// mirrors the exports and imports of the stack of cdkd.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_id: bool,
-    /// The ids of the handles of wait conditions. They remain too, because CloudFormation cannot give a condition another handle.
+    /// The handles of wait conditions. They stay in the stack of CloudFormation, because it cannot give a condition another handle.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub handles: BTreeSet<ResourceAddress>,
     /// The ids of the custom resources whose values [name other resources](drawn_names). They stay in the stack of CloudFormation until
@@ -312,7 +315,8 @@ impl AdoptedStack {
         self.resources.get(&path.address()).map_or(&self.stack_id, |stack_id| stack_id)
     }
 
-    /// Whether a resource is a custom one that has to remain in its stack, so that a release need not create it a second time.
+    /// Whether a custom resource has to stay in the stack of CloudFormation. CloudFormation cannot import one, so a later release would
+    /// otherwise send its handler a second `Create`.
     pub fn keeps_custom_resource(
         &self,
         address: &ResourceAddress,

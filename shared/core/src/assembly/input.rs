@@ -5,6 +5,9 @@
 //!
 //! Each state machine has a checked type here with a function `parse`, such as [`DeployInput::parse`]. It first calls `read`, which
 //! deserializes the input and warns of unknown fields. A `Form` lists the fields of one input, and creates the errors about them.
+//!
+//! `selection::Selection` is a region and names of deployed stacks. The plain `Selection` is another type: the stacks that a deploy has
+//! selected from an assembly.
 
 use std::fmt;
 
@@ -48,11 +51,11 @@ pub struct DeployInput {
     pub moves: MoveResources,
     /// Whether the deploy is refused if it would take a stack from the app that owns it.
     pub keep_owners: bool,
-    /// See [`DeployRequest::stop_to_ask`].
+    /// Whether `requireApproval` also refuses everything else about which a person at a terminal would be asked.
     pub stop_to_ask: bool,
-    /// See [`DeployRequest::import_existing_resources`].
+    /// Whether a new resource that is retained and has a fixed name is imported if that name exists.
     pub import_existing_resources: bool,
-    /// See [`DeployRequest::texts`].
+    /// For an adoption, the texts of the app's templates that have letters outside ASCII, which CloudFormation does not return.
     pub texts: Vec<String>,
     pub claims: Claims,
     /// The warnings about unknown fields.
@@ -96,7 +99,9 @@ impl Claims {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct DestroyConditions {
+    /// The id that a dry run has returned. The destroy is refused if it would do anything else.
     pub plan_id: Option<String>,
+    /// The resources with data that the destroy may delete.
     pub allow_data_loss: Vec<String>,
     pub only_if_expired: bool,
 }
@@ -168,7 +173,7 @@ pub struct ScrubInput {
 pub struct DriftInput {
     /// The stacks to check. An empty list stands for all.
     pub selection: selection::Selection,
-    /// Whether the records take what AWS has.
+    /// Whether the records are updated to the live state in AWS.
     pub accept: bool,
     /// Whether the run fails if anything has changed.
     pub fail: bool,
@@ -387,7 +392,7 @@ impl StackValues {
         Ok(Self(all))
     }
 
-    /// Returns the resources that the run imports into a stack, if these are the values of the field `adopt`.
+    /// Does the same as `for_stack` for `DeployInput::existing`, whose values are the physical ids of the resources to import.
     pub fn resources_for(&self, names: [&str; 3]) -> IndexMap<ResourceAddress, PhysicalId> {
         self.for_stack(names).into_iter().map(|(address, id)| (address.into(), id.into())).collect()
     }

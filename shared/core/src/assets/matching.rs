@@ -1,5 +1,5 @@
-//! This module decides whether a text names the old asset storage, and whether it refers to an asset of the
-//! assembly.
+//! Decides whether a text names the *old storage*, which is the bucket and the repository of `cdk bootstrap`, and whether it refers to an
+//! asset of the assembly. Such a name is *redirected*: replaced by the name of cdkd's own bucket or repository.
 //!
 //! The characters before and after a name decide whether it is complete: `….backup` and `my-…` are other
 //! buckets. If a neighbouring text is not known yet, it counts as a part of the name (requirements A2, A4).
@@ -15,7 +15,7 @@ use std::ops::Range;
 
 use super::table::{Redirection, StorageKind};
 
-/// The text that comes directly before or after the text that is searched.
+/// The text that comes directly before or after the text that is searched, such as the adjacent item of a `Fn::Join`.
 #[derive(Clone, Debug)]
 pub(super) struct Neighbour<'e> {
     /// The part of it that is known.
@@ -38,7 +38,8 @@ impl Neighbour<'_> {
 /// What is known about references to the old storage.
 #[derive(Clone, Copy)]
 pub(super) struct KnownAssets<'s> {
-    /// The object keys and image tags of all assets. `None` means that every key may belong to an asset.
+    /// The object keys and image tags of all assets. They are not stored between the steps of a run, so a later step has `None`. Every key
+    /// then counts as that of an asset, unless its reference is in `kept`.
     pub keys: Option<&'s BTreeSet<String>>,
     /// References that were left unchanged, because they do not refer to an asset.
     pub kept: &'s BTreeSet<String>,

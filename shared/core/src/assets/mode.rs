@@ -1,7 +1,8 @@
 //! This module decides whether a run leaves assets in the storage of `cdk bootstrap`, although the region has
 //! storage of cdkd's own.
 //!
-//! This is meant for apps that CloudFormation deploys too (`docs/concepts/assets.md`).
+//! This is meant for apps that CloudFormation deploys too (`docs/concepts/assets.md`). The module also has the two notices which warn that
+//! `cdk gc` may delete assets in the storage of `cdk bootstrap`.
 
 use serde_json::{Map, Value};
 

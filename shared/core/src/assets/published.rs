@@ -130,8 +130,8 @@ pub fn is_content_addressed(key: &str) -> bool {
     stem.len() == 64 && stem.bytes().all(|c| c.is_ascii_digit() || (b'a'..=b'f').contains(&c))
 }
 
-/// Whether nobody will complete a multipart upload any more. An invocation of a Lambda function ends after 15
-/// minutes at the latest, and a day is enough for a manual upload with another tool.
+/// Whether the parts of a multipart upload are abandoned, so that nobody will complete it. An invocation of a Lambda function ends after
+/// 15 minutes at the latest, and a day is enough for a manual upload with another tool.
 pub fn are_abandoned(began: Timestamp, now: Timestamp) -> bool {
     const DAY: Duration = Duration::from_hours(24);
     now.since(began) > DAY

@@ -4,8 +4,8 @@
 //! has made it (its *owner*). So a selected stack is refused in two cases:
 //!
 //! - Its documents contain a dummy value of the lookup.
-//! - It may be the owner, and nothing shows that another stack is. Only an error that another possible owner has reported shows that,
-//!   and only if this stack has reported none.
+//! - It may be the owner, and nothing shows that another stack is. A construct reports an error when its lookup has failed. So the lookup
+//!   counts as another stack's if a possible owner has reported an error, and this stack has reported none.
 //!
 //! The reader of the assembly first fetches the documents of the stacks that [`stacks_to_read`] names, and then calls [`check`].
 
@@ -67,9 +67,9 @@ pub(super) fn dummy_values(provider: &str, props: &Value) -> BTreeSet<String> {
         found.insert(format!("dummy-value-for-{name}"));
     }
 
-    // A dummy value also has real parts, such as the name of a zone, or a default that other stacks may use as well.
+    // Only the texts that look made up count. `dummyValue` may also have real ones, such as the name of a zone or a common default.
     for text in json::strings(&props["dummyValue"]).filter(|text| looks_made_up(text)) {
-        // Constructs take an ARN apart, and put it together in another form.
+        // Constructs take an ARN apart and put it together in another form, so only its last part is searched for.
         let last_part = if text.starts_with("arn:") { text.rsplit('/').next() } else { None };
         found.insert(last_part.unwrap_or(text).to_owned());
     }

@@ -35,8 +35,9 @@ pub struct Accounts {
 /// The run that deploys the stacks of one account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountRun {
-    /// Whether the run has to add the producers of missing exports by itself. A run treats a stack that names no account as one of its
-    /// own account. So this is true only for the caller's account, or if all stacks name theirs.
+    /// Whether the run may add stacks to `stacks`, because they import exports of unselected stacks that may not be deployed yet.
+    /// Otherwise it runs with `exclusively`. A run takes a stack without an account for one of its own, and could add it by mistake. So
+    /// this is true only for the caller's account, or if all stacks name their accounts.
     pub adds_exporters: bool,
     pub account: Account,
     pub stacks: Vec<AccountStack>,
@@ -79,8 +80,8 @@ struct NamedStacks {
     has_name_of_other_account: bool,
 }
 
-/// Returns the runs for a request, or `None` if it concerns only the account of the caller. No stacks, `*` and `**` mean those
-/// of that account. `document` returns a file of the assembly.
+/// Returns the runs for a request, or `None` if it concerns only the account of the caller. An empty list of stacks, `*` and `**` each
+/// mean all stacks of that account. `document` returns a file of the assembly.
 /// A name that matches no stack also gives `None`, because the run reports it.
 pub fn split(
     assembly: &Assembly,
@@ -274,7 +275,7 @@ pub struct AccountPlan {
 }
 
 impl AccountPlan {
-    /// Returns the id of all plans together: `ACCOUNT:ID` for each, with `:ACCOUNT` for each need, and commas between them.
+    /// Returns the id of all plans together. For example, `A:ID1,B:ID2:A` has the plans of the accounts `A` and `B`, and `B` needs `A`.
     pub fn join(plans: &[Self]) -> String {
         let mut parts = Vec::new();
         for plan in plans {

@@ -46,7 +46,7 @@ pub struct Request {
 pub enum Exporters {
     /// All stacks that have an imported export.
     All,
-    /// Those that have one of these exports, which do not exist yet.
+    /// Only the stacks that have one of these exports, which are known not to be deployed yet.
     OfMissing(BTreeSet<AppExport>),
 }
 
@@ -108,7 +108,7 @@ pub(crate) struct StackSelector {
     /// The imports, exports and output reads of every stack whose template has been read.
     links: BTreeMap<usize, Links>,
     pub notices: Vec<String>,
-    /// See [`Selection::expected_exports`](crate::assembly::Selection::expected_exports).
+    /// The exports of unselected stacks that the selected ones import, and that therefore have to exist already.
     pub expected_exports: BTreeSet<AppExport>,
 }
 

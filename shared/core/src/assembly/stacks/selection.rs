@@ -1,5 +1,7 @@
 //! The selected stacks of a run, with all documents that a deploy needs. An
 //! [`AssemblyReader`](crate::assembly::AssemblyReader) returns them.
+//!
+//! A *canonical* path is that of a file, relative to the root of the assembly. A *stage* is a CDK `Stage`, which has a folder of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +54,7 @@ pub struct SelectedStack {
     /// Whether the stack was not requested, but is needed by a requested one.
     pub included_as_dependency: bool,
     pub template_path: String,
-    /// The template with the bytes that the assembly has. It is a JSON object.
+    /// The template as a JSON object. Included files and the results of macros are put into it as they become known.
     pub template: Vec<u8>,
     /// What is needed of the template before it is parsed, such as whether it has resources.
     pub facts: TemplateFacts,
@@ -73,7 +75,7 @@ pub struct SelectedStack {
     /// The stacks of this selection that have to be deployed before this one, without those that follow from
     /// the dependencies of others.
     pub dependencies: Vec<RecordKey>,
-    /// The stacks of the account on which the app makes this one depend, whether or not they are selected.
+    /// The stacks of the account that the manifest names as dependencies, selected or not. The order of the run follows `dependencies`.
     pub depends_on: BTreeSet<RecordKey>,
     /// The stacks of other accounts on which it depends, as indices in the assembly.
     pub producers_in_other_accounts: Vec<usize>,
@@ -88,7 +90,7 @@ pub struct SelectedStack {
     pub do_not_refactor: Vec<ResourceAddress>,
     /// The folder of the stage in the assembly. It is empty outside of stages.
     pub stage: String,
-    /// The stage of the stack, if the input names no stack in it.
+    /// The construct path of the stage, if the input names no stack in that stage. The CDK CLI would not deploy the stack then.
     pub unnamed_stage: Option<String>,
 }
 
@@ -113,7 +115,7 @@ impl Selection {
     /// Adds stacks that come from other assemblies, and sorts all stacks again. `producers` maps each stack to those from which it imports.
     /// Such a dependency is added if one of its two stacks is new, unless it would close a cycle.
     ///
-    /// Never fails in practice, as [`Self::leave_out`].
+    /// Never fails in practice, because no cycle is created.
     pub fn add(
         &mut self,
         added: Vec<SelectedStack>,
@@ -252,7 +254,7 @@ impl SelectedStack {
         self.notification_arns = topics.into_iter().cloned().collect();
     }
 
-    /// Lets the cdkd of other accounts assume the roles with which CDK wants them to read outputs of the stack.
+    /// CDK gives a stack a role for each other account that reads its outputs. This adds that account's cdkd to the role's trust policy.
     pub fn admit_readers(&mut self) {
         if let Some(template) = admitting_cdkd(&self.template) {
             self.template = template;
@@ -308,7 +310,7 @@ impl SelectedStack {
         nested.chain([self.template.as_slice()])
     }
 
-    /// Whether the stack, or one nested in it, adds types to the registry of the account. Other stacks of the run may need them.
+    /// Whether the stack, or one nested in it, adds types to the account's CloudFormation registry. Other stacks of the run may need them.
     pub fn changes_registry(&self) -> bool {
         let has_any = |template: &[u8]| {
             let mut types = resource_types::all().filter(|facts| facts.plan.changes_registry);

@@ -3,9 +3,12 @@
 //! A file that is an asset of the app is read from the assembly, because it may not be published yet. Any other is read from S3 once
 //! the parameters have their values. Functions in a file are evaluated like those of the template.
 //!
-//! Sources: AWS CloudFormation Template Reference, "`AWS::Include` transform". That the file wins over keys beside the macro, and that
-//! it comes after them, is recorded in the tests of `LocalStack` (`test_change_set_fn_transform`) and in floci pull request 2886. Files may have
-//! anchors and numbers as keys, unlike templates (serverless-application-model issues 94 and 228).
+//! A *call* is an object such as `{"Name": "AWS::Include", "Parameters": {"Location": "s3://…"}}`. The fields of its file are added after
+//! the other fields of the object that has the call, and replace those of the same name.
+//!
+//! Sources: AWS CloudFormation Template Reference, "`AWS::Include` transform". The order of the fields is recorded in the tests of
+//! `LocalStack` (`test_change_set_fn_transform`) and in floci pull request 2886. Unlike templates, files may have YAML anchors, and numbers
+//! as keys (serverless-application-model issues 94 and 228).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,6 +4,9 @@
 //! The caller works in rounds. It asks [`SelectedStack::missing_templates`] what can be done now, does that, and hands the results back
 //! with [`SelectedStack::set_expanded`] and [`SelectedStack::set_downloaded`]. A completed template may reveal further nested stacks,
 //! so it repeats that until nothing is missing.
+//!
+//! To *expand* a template is to let CloudFormation run its macros. Parameters are *bound* once they have their values. A `Parent` is a
+//! finished template with its bound parameters, from which the `TemplateURL` and the `Parameters` of its nested stacks are evaluated.
 
 use std::collections::BTreeMap;
 
@@ -32,13 +35,15 @@ use crate::template::{
 /// What can be done next to complete the templates of a stack. Each pair has the path of its stack.
 #[derive(Default)]
 pub struct MissingTemplates {
+    /// The templates whose macros have to run. Each result goes to `set_expanded`.
     pub expansions: Vec<(StackPath, Expansion)>,
+    /// The templates of nested stacks that have to be read from S3. Each goes to `set_downloaded`.
     pub downloads: Vec<(StackPath, TemplateUrl)>,
-    /// The files in S3 that templates include, by their URIs.
+    /// The files in S3 that templates include, by their URIs. The next round gets them in `KnownValues::included_files`.
     pub files_to_include: BTreeMap<String, TemplateUrl>,
-    /// The templates into which all included files have been inserted.
+    /// The templates into which all included files have been inserted. Each goes to `set_expanded` as it is.
     pub completed: Vec<(StackPath, Vec<u8>)>,
-    /// What the addresses of further templates need from other stacks.
+    /// The exports and outputs of other stacks that a `TemplateURL` uses. The next round gets them in `KnownValues::imports`.
     pub reads: Reads,
 }
 
@@ -47,6 +52,7 @@ pub struct MissingTemplates {
 pub struct KnownValues<'a> {
     /// The parameters of the root stack.
     pub parameters: &'a BoundParameters,
+    /// The values that have been looked up in AWS, such as SSM parameters.
     pub lookups: &'a Lookups,
     /// What has been read from other stacks so far. `imports` has the values.
     pub reads: &'a Reads,
@@ -150,9 +156,9 @@ impl SelectedStack {
     }
 
     /// Returns the templates that can be expanded or downloaded now. That of a nested stack has to wait for its parent's.
-    /// `allowed` are the patterns of the macros of the user that may run.
+    /// `allowed` is the installation's parameter `Macros`: globs for the names of the user's own macros that may run.
     ///
-    /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for another macro.
+    /// Fails as [`Expansion::new`], and with `UnsupportedIntrinsic` for a macro that is not allowed.
     pub fn missing_templates(&self, known: KnownValues<'_>, allowed: &[String]) -> Result<MissingTemplates> {
         // The templates that are in their final form. Parents come first, so each is here before its nested stacks are looked at.
         let mut parents = BTreeMap::<&StackPath, Parent<'_>>::new();

@@ -20,8 +20,8 @@ pub struct NestedTemplate {
 /// Finds the templates of the stacks that are nested directly in `template`. Returns their canonical paths by
 /// logical id.
 ///
-/// The path is in the metadata `aws:asset:path`, which the CDK writes. Without this metadata, the file is
-/// meant that an asset manifest publishes under the key in `TemplateURL`. If neither leads to a file, the
+/// The path is in the metadata `aws:asset:path`, which the CDK writes. Without this metadata, the template is
+/// the file that an asset manifest publishes under the key in `TemplateURL`. If neither leads to a file, the
 /// result lacks the stack.
 ///
 /// `folder` is the folder of the root stack's template, also if `template` belongs to a nested stack. Fails

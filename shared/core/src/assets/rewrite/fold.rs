@@ -15,7 +15,7 @@ use crate::template::syntax::sub::{SubPart, parts};
 pub(super) enum FunctionKind {
     /// The function builds text from its arguments.
     Text,
-    /// The function returns one of several values, which then has the neighbours of the whole expression.
+    /// The function returns one of several values. So the text before and after the whole expression also surrounds each of these values.
     Choice,
     /// The arguments are names of exports, outputs, attributes or conditions. None of them names a bucket.
     Names,
@@ -52,7 +52,7 @@ pub(super) fn function_call(fields: &Map<String, Value>) -> Option<(&str, &Value
 pub(super) enum Fragment<'b> {
     /// Text that is constant for the deploy.
     Text(Cow<'b, str>),
-    /// The value of a parameter. It may still change when the stack is locked and its record is read.
+    /// The value of a parameter, as far as it is known before the stack is locked. The previous value in the record may still replace it.
     Parameter { name: &'b str, value: &'b str },
     /// A variable `${name}` of a `Fn::Sub` that is not constant.
     Variable(&'b str),
@@ -70,7 +70,7 @@ pub(super) struct ConstantEvaluator<'f> {
 
 impl<'f> ConstantEvaluator<'f> {
     /// Whether [`Self::for_each_fragment`] can split an expression: it is a constant, an `Fn::Sub`, or an `Fn::Join` of a literal list
-    /// whose delimiters are all certain.
+    /// that cannot lose a delimiter through `AWS::NoValue` (see `has_optional_items`).
     pub(crate) fn is_sequence(self, value: &Value) -> bool {
         match value.as_object().and_then(function_call) {
             Some(("Fn::Join", argument)) => join_arguments(argument)

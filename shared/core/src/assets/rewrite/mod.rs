@@ -1,18 +1,20 @@
-//! This module redirects references to assets in a template, before the template is evaluated.
+//! Redirects references to assets in a template, before the template is evaluated. The names of the *old storage*, which is the bucket and
+//! the repository of `cdk bootstrap`, are replaced by those of cdkd's own storage.
 //!
 //! A name of the old storage may be split over several `Fn::Join` and `Fn::Sub`. Therefore the rewrite first
 //! evaluates all constant parts of such an expression to text and then looks for names. This way it sees
-//! which characters are before and after a name. Anything that is not constant counts as a part of the name.
+//! which characters are before and after a name. A name that touches text that is not constant stays, because
+//! that text may make it another name.
 //! An expression without a name stays byte for byte as it is. One with a name is replaced by a `Fn::Join` of
 //! the texts and the remaining expressions.
 //!
 //! For example, `{"Fn::Sub": "cdk-hnb659fds-assets-${AWS::AccountId}-${AWS::Region}"}` becomes the literal name of cdkd's bucket.
 //! The *neighbours* of a value are the texts that will stand directly before and after it once the enclosing expression is evaluated.
 //!
-//! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why.
+//! `docs/contributing/decisions/assets.md#only-constant-text-is-redirected` says why only constant text is redirected.
 //!
-//! The *old storage* is the bucket and the repository of `cdk bootstrap`. [`AssetRedirections::rewrite`] is the entry point. It passes each
-//! value to `redirect_value`, which descends to the texts and works out their neighbours on the way.
+//! [`AssetRedirections::rewrite`] is the entry point. It passes each value to `redirect_value`, which descends to the texts and works out
+//! their neighbours on the way.
 
 mod fold;
 
@@ -50,7 +52,7 @@ pub struct Rewritten {
     /// The number of texts that were changed.
     pub changed: usize,
     /// References to the old storage that were left unchanged, because they do not refer to an asset. Each
-    /// has the logical id of its resource or the name of its output.
+    /// pair has the logical id of the resource or the name of the output, and then the reference as `STORAGE/KEY`.
     pub left: Vec<(String, String)>,
     /// Those of the references in `left` that ought to refer to an asset, because the metadata of their resource says so.
     pub missing: Vec<(String, String)>,
@@ -125,9 +127,8 @@ enum JoinItem {
     Expression(Value),
 }
 
-/// Constant text that remembers which parts of it are values of parameters. A parameter that is not a part of
-/// a name becomes a `Ref` again, because its value may be another one when the stack is locked and its record
-/// is read.
+/// Constant text that remembers which parts of it are values of parameters. A parameter outside of a redirected name becomes a `Ref` again.
+/// The rewrite runs before the stack is locked, and the previous value in the record may still replace the value that is known now.
 #[derive(Clone, Default)]
 struct ConstantText {
     text: String,
@@ -236,7 +237,7 @@ impl Rewriter<'_> {
         is_changed
     }
 
-    /// Redirects the references in a text. Returns the same as [`AssetRedirections::redirect`].
+    /// Redirects the references in a text. Returns the old range and the new length of each name that it has replaced.
     fn redirect_text(
         &mut self,
         text: &mut String,
