@@ -89,7 +89,9 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                     to_renew.push(id.clone());
                     outdated.clear();
                 }
-                to_renew.extend(findings.has_frozen_patch.then(|| id.clone()));
+                if findings.has_frozen_patch || !findings.frozen_settings.is_empty() {
+                    to_renew.push(id.clone());
+                }
 
                 // `showing` returns the snapshots, such as Lambda versions, that have captured an outdated property.
                 to_renew.extend(showing(&records.record, id, &outdated));

@@ -8,7 +8,7 @@ use cdkd_core::drift::code::{self, CodeHash};
 use cdkd_core::drift::not_compared::NotCompared;
 use cdkd_core::drift::report::ChangedResource;
 use cdkd_core::drift::rotation::OutdatedText;
-use cdkd_core::stack_plan::live::compare::Differences;
+use cdkd_core::stack_plan::live::compare::{Difference, Differences};
 use cdkd_core::stack_plan::live::resource::Resource;
 use cdkd_core::{Code, Error};
 use serde_json::Value;
@@ -38,6 +38,8 @@ pub(crate) struct Findings {
     pub is_code_compared: bool,
     /// Whether the resource is a Lambda version that was published while its function had hand-patched code.
     pub has_frozen_patch: bool,
+    /// For a Lambda version, the settings of its function that had been changed by hand when it was published.
+    pub frozen_settings: Vec<Difference>,
 }
 
 impl Findings {
@@ -66,6 +68,7 @@ impl Findings {
         changed.differences = self.differences.clone();
         changed.differences.deployed.extend(self.outdated.iter().map(OutdatedText::difference));
         changed.differences.deployed.extend(self.has_frozen_patch.then(code::difference));
+        changed.differences.deployed.extend(self.frozen_settings.iter().cloned());
         changed.undeliverable = self.undeliverable.iter().map(OutdatedText::difference).collect();
         (changed != unchanged(resource)).then_some(changed)
     }

@@ -17,6 +17,7 @@ mod finish;
 mod list;
 mod reading;
 mod rotation;
+mod versions;
 
 use cdkd_aws::Invocation;
 use cdkd_aws::edge::batches::{BatchRef, ListPayload};

@@ -119,6 +119,10 @@ impl<'r> StackReading<'r> {
             .iter()
             .map(|version| async move { self.compare_code_of_version(version.as_ref()?).await });
         let code_findings = concurrently(AT_ONCE, reads).await;
+        let reads = versions
+            .iter()
+            .map(|version| async move { self.compare_settings_of_version(version.as_ref()?).await });
+        let setting_findings = concurrently(AT_ONCE, reads).await;
 
         for ((seen, secrets), code) in seen_resources.iter_mut().zip(secret_findings).zip(code_findings) {
             let Seen::Exists(findings) = seen else { continue };
@@ -129,6 +133,12 @@ impl<'r> StackReading<'r> {
             if let Some(code) = code {
                 findings.has_frozen_patch = code.has_frozen_patch;
                 findings.not_compared.extend(code.not_compared);
+            }
+        }
+        for (seen, settings) in seen_resources.iter_mut().zip(setting_findings) {
+            if let (Seen::Exists(findings), Some(settings)) = (seen, settings) {
+                findings.frozen_settings = settings.frozen_settings;
+                findings.not_compared.extend(settings.not_compared);
             }
         }
         seen_resources

@@ -133,23 +133,12 @@ pub enum Next {
     AskLater(ServiceRequest),
     /// The service is not done. `identifier` names the resource if a create has made it, and there is a `model` if its attributes are
     /// known already.
-    Wait {
-        identifier: Option<String>,
-        model: Option<Value>,
-        waiting: Waiting,
-    },
+    Wait { identifier: Option<String>, model: Option<Value>, waiting: Waiting },
     /// The resource is as it shall be. `model` has at least the attributes that only AWS knows.
-    Done {
-        identifier: String,
-        model: Value,
-    },
+    Done { identifier: String, model: Value },
     /// `code` is one of Cloud Control, or `MalformedPolicyDocument`. `identifier` names the resource if it
     /// exists by now.
-    Failed {
-        identifier: Option<String>,
-        code: &'static str,
-        message: String,
-    },
+    Failed { identifier: Option<String>, code: &'static str, message: String },
     /// This module does not know the type or one of its properties.
     ByCloudControl,
 }

@@ -24,3 +24,4 @@ pub mod rotation;
 pub mod secrets;
 pub mod settings;
 pub mod steps;
+pub mod versions;

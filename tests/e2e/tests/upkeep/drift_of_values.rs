@@ -137,6 +137,30 @@ fn a_revert_gives_a_rotated_secret_to_a_function_behind_an_alias_and_to_a_servic
 }
 
 #[test]
+fn a_revert_renews_a_version_that_has_frozen_a_setting_made_by_hand() {
+    let world = world();
+    let api = world.aws.api();
+    let name = "DriftFrozen";
+    let mut resources = function_behind_alias(&json!({ "KEY": "deployed" }));
+    world.deploy(Stack::with(name, &resources));
+    let function = format!("functions/{}", world.physical_id(name, "Handler"));
+    let live = || ask_lambda(api, Method::GET, &format!("{function}:live/configuration"), &Value::Null);
+    run(api, &["drift", name, "--fail"]).shows("No drift");
+
+    let by_hand = json!({ "MemorySize": 1024, "Environment": { "Variables": { "KEY": "by-hand" } } });
+    ask_lambda(api, Method::PUT, &format!("{function}/configuration"), &by_hand);
+    resources["Handler"]["Properties"]["Code"]["ZipFile"] = json!(format!("{CODE}\n# new"));
+    world.deploy(Stack::with(name, &resources));
+    assert_eq!(live()["MemorySize"], 1024);
+
+    run(api, &["drift", name, "--revert", "--yes"]).shows("deployed");
+    assert_eq!(live()["MemorySize"], 128);
+    assert_eq!(live()["Environment"]["Variables"]["KEY"], "deployed");
+    run(api, &["drift", name, "--fail"]).shows("No drift");
+    assert_eq!(world.deploy(Stack::with(name, &resources)).word(), "unchanged");
+}
+
+#[test]
 fn a_revert_moves_a_subscription_to_the_rotated_endpoint() {
     let world = world();
     let api = world.aws.api();

@@ -1,0 +1,28 @@
+//! Checks whether a Lambda version has frozen a setting that was changed by hand. `reading` calls this for each version.
+
+use cdkd_core::drift::versions::frozen_settings;
+use cdkd_core::stack_plan::changes::snapshots::follows_code;
+
+use crate::findings::Findings;
+use crate::reading::{PublishedVersion, StackReading};
+
+impl StackReading<'_> {
+    /// Compares the settings of a function's current version. Returns `None` if the version may be pinned to earlier settings.
+    pub async fn compare_settings_of_version(&self, published: &PublishedVersion<'_>) -> Option<Findings> {
+        let version = published.version;
+        if !follows_code(&version.address, self.record.view(&version.address)?) {
+            return None;
+        }
+
+        let mut findings = Findings::default();
+        match self.functions().describe(&version.identifier).await {
+            Ok(response) => {
+                let mut differences = frozen_settings(published.function, &response);
+                self.secrets.hide_in(&mut differences);
+                findings.frozen_settings = differences.deployed;
+            }
+            Err(error) => findings.skip_after(version, "Configuration", &error),
+        }
+        Some(findings)
+    }
+}
