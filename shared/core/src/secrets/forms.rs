@@ -170,6 +170,10 @@ impl Forms {
             if plain.bytes().any(|byte| byte.is_ascii_alphabetic()) {
                 forms.push(Form::ignoring_case(trimmed));
             }
+            // In a form (WHATWG URL Standard), a plus sign stands for a space.
+            if trimmed.contains(' ') {
+                forms.push(Form::exact(trimmed.replace(' ', "+")));
+            }
             forms.extend(in_json(plain).map(Form::exact));
             forms.extend(in_base64(plain));
         }
@@ -195,7 +199,7 @@ impl Forms {
         }
         if let Some(unescaped) = haystack.unescaped.get_or_init(|| Unescaped::parse(haystack.text)) {
             unescaped.find(&self.plain, &mut found);
-            // In a form (WHATWG URL Standard), a plus sign stands for a space.
+            // A form may have both escapes and plus signs.
             if self.plain.contains(' ') {
                 unescaped.find(&Zeroizing::new(self.plain.replace(' ', "+")), &mut found);
             }
@@ -303,6 +307,7 @@ mod tests {
                 "all=%63%6f%72%72%65%63%74 %68orse/battery+staple%0a.",
                 "%63%6f%72%72%65%63%74 %68orse/battery+staple%0a",
             ),
+            ("my pass", "q=my+pass", "my+pass"),
             ("100%", "%31%30%30%25 and %", "%31%30%30%25"),
             ("hunter2!", "Basic dXNlcjpodW50ZXIyIQ==", "podW50ZXIyIQ"),
             ("hunter2!", "Basic dTpodW50ZXIyIQ==", "podW50ZXIyIQ"),
