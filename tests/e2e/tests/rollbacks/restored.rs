@@ -8,7 +8,7 @@ use cdkd_e2e::{
 use cdkd_test_support::Json;
 use serde_json::{Value, json};
 
-use crate::command_line::command::{folder, run, run_as_printed, text};
+use crate::command_line::command::{folder, run, run_as_printed, run_hinted, text};
 use crate::deploys::nested::nested;
 use crate::resources::lifecycle::resources::table;
 
@@ -464,6 +464,24 @@ fn the_rename_of_a_stack_is_rolled_back_after_its_consumer_has_failed() {
         run(api, &["rollback", &old, &new, &user, "--yes"]).shows(&format!("run `{}` of ", failed.name()));
         assert!(has_marker(&world, &old, "Q", &url));
     }
+}
+
+#[test]
+fn the_rollback_of_only_the_new_name_of_a_stack_hints_at_both_names() {
+    let world = cdkd_e2e::world_of_cloud_control();
+    let api = world.aws.api();
+    let deploy = |name: &str| {
+        let options = json!({ "appName": "Solely", "prune": true, "moveResources": "auto" });
+        world.deploy_with(Stack::with(name, &json!({ "Q": queue() })), options).output();
+    };
+    deploy("SolelyOld");
+    let url = mark(&world, "SolelyOld", "Q");
+    deploy("SolelyNew");
+
+    let refusal =
+        run(api, &["rollback", "SolelyNew", "--yes"]).refuses("cdkdctl rollback SolelyNew SolelyOld");
+    run_hinted(api, &refusal, "cdkdctl rollback").shows("SolelyOld us-east-1: deployed");
+    assert!(has_marker(&world, "SolelyOld", "Q", &url));
 }
 
 #[test]

@@ -439,11 +439,13 @@ impl<'p> Replay<'p> {
                      its former stack is not part of the rollback",
                     trace.original
                 );
-                errors.push(refusal(message).hint(
-                    "add the former stack to the command, even if it has been renamed since; or, \
-                     instead of a rollback, deploy the earlier version of the app, and list the move \
-                     back in a mapping file (`--moves FILE`)",
-                ));
+                let stacks = self.stacks.keys().copied().chain([&trace.original.stack]);
+                let keys: Vec<RecordKey> =
+                    stacks.map(|stack| RecordKey::new(stack.clone(), self.region.clone())).collect();
+                errors.push(refusal(message).hint(format!(
+                    "roll back the former stack too, even if the app has renamed it since: {}",
+                    NextCommand::rollback_to(&keys, &point.name())
+                )));
             }
         }
         errors

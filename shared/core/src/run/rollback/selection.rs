@@ -336,7 +336,11 @@ impl<'a> RollbackScope<'a> {
         let histories = self.log.histories.iter().filter(|(key, _)| self.summary.stack(key).is_some());
         let omitted =
             histories.filter(|(key, history)| !self.named.have(key) && self.point.has_changed(key, history));
-        omitted.map(|(key, _)| self.left_behind(key, "it is not selected")).collect()
+        omitted
+            .map(|(key, _)| {
+                self.left_behind(key, "a deploy has changed it since, but this command does not name it")
+            })
+            .collect()
     }
 
     /// Returns the stacks that existed at the rollback point, and have no history. They have been destroyed,

@@ -149,6 +149,8 @@ impl<'p> Pruning<'p> {
         {
             reason = Some(StackReason::MoveSource);
             format!("the stack is removed once its resources have moved to `{new}`")
+        } else if unselected_successor.is_some() && stacks_of_stage.is_empty() {
+            "the stack is kept until you deploy its stage".to_owned()
         } else if let Some((new, _)) = unselected_successor {
             format!(
                 "the stack is kept, because its resources may belong to the new stack {new}, which is \

@@ -21,7 +21,7 @@ use crate::next_command::NextCommand;
 use crate::resource_types::companion;
 use crate::run::plan::names::Names;
 use crate::run::plan::{RunPlan, StackPlan};
-use crate::stack_plan::identity::kind_of;
+use crate::stack_plan::identity::{kind_of, names};
 use crate::stack_plan::removal::companions::works_on;
 use crate::stack_plan::removal::leftovers::release_command;
 use crate::stack_plan::removal::losses::{
@@ -226,7 +226,10 @@ impl RunPlan<'_> {
         }
 
         if let Some(retained) = &step.leaves_behind {
-            return Some(format!("{}; otherwise ", way_back(key, step, retained)));
+            // An empty resource cannot be created under the name that the retained one has.
+            let rename =
+                if names(&step.desired, retained) { "give the new resource another name, and " } else { "" };
+            return Some(format!("{}; otherwise {rename}", way_back(key, step, retained)));
         }
 
         if overwrites_secret(step).is_some() {
