@@ -37,6 +37,9 @@ const RETRIES: u32 = 5;
 
 impl SecretReader {
     /// Moves the secrets in the `Data` of a handler's response to a store, and returns the data with references to them.
+    ///
+    /// `flow` says which secrets can have reached the resource, and so are searched for in `data`. `response` has the context of the
+    /// response: the resource, the attributes that templates use, and the name of the store.
     pub async fn conceal_data(
         &self,
         mut data: Value,
@@ -65,8 +68,8 @@ impl SecretReader {
         Ok(self.conceal_data(data, flow, response).await?.as_object().cloned())
     }
 
-    /// Reads the attributes of an adopted resource from the temporary secret to which CloudFormation has written them. Moves those that
-    /// must not be recorded to a store.
+    /// Reads the *probed* attributes of an adopted resource: those that CloudFormation has written to a temporary secret for cdkd. Moves
+    /// those that must not be recorded to the store with the name `store`, and returns the attributes to record.
     pub async fn conceal_probes(
         &self,
         probed: &ProbedResource<'_>,
@@ -78,7 +81,8 @@ impl SecretReader {
         self.edit_store(store, |store| probed.conceal(fetched.plain.reveal(), store)).await
     }
 
-    /// Resolves the references in a text. This is only allowed for values that were concealed as a precaution, and fails for real secrets.
+    /// Resolves the references in a text. Each must refer to a value in an attribute store that was concealed only as a precaution, and
+    /// is not known to be a credential. Any other secret is an error.
     pub async fn reveal(&self, text: &Text) -> Result<String> {
         if let Some(secret) = text.secrets().find(|secret| !is_kept_on_suspicion(secret)) {
             return Err(super::masked_value_error(secret));
@@ -87,7 +91,7 @@ impl SecretReader {
         self.text_with_plaintexts(text, &BTreeMap::new())
     }
 
-    /// Resolves the references in a text, and returns the result in Base64.
+    /// Resolves the references in a text, and returns the result in Base64. This is the value of an `Fn::Base64` of concealed attributes.
     pub(super) async fn encode(&self, text: &Text) -> Result<Fetched> {
         let reading: Pending<'_, _> = Box::pin(self.read_secrets(text.secrets().collect::<Vec<_>>()));
         reading.await?;

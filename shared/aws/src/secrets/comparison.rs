@@ -17,8 +17,11 @@ use super::SecretReader;
 use super::plaintext::{Plaintext, wipe};
 
 impl SecretReader {
-    /// Compares the recorded and the desired form of each value. `model` has the resource's current properties in AWS, which may contain
-    /// plaintexts. `properties` are the desired ones.
+    /// Returns for each value whether the desired text changes it, once the secrets in the recorded and the desired text are resolved.
+    ///
+    /// `model` has the resource's current properties in AWS, which may contain plaintexts. They take precedence over the record, because
+    /// a secret may have been rotated since the last deploy. `properties` are the desired ones. They serve to find the value in `model`,
+    /// where AWS may have reordered a list.
     ///
     /// Fails only with a retryable error.
     pub async fn compare(

@@ -54,10 +54,11 @@ pub struct SecretReader {
     account: Account,
     /// The region of the stack.
     region: Region,
-    /// The secrets in which the stack kept secret attributes of its resources when the invocation began.
+    /// The names of the stack's attribute stores when the invocation began. Such a store is a secret in Secrets Manager in which cdkd
+    /// keeps the secret attributes of one resource.
     own_stores: BTreeSet<String>,
     run: Run,
-    /// The values that have been read.
+    /// The value of each reference that has been read. If the reference names a JSON key, this is only the value of that key.
     known: RefCell<BTreeMap<RequestedSecret, Rc<Fetched>>>,
     /// The complete values of secrets in Secrets Manager, because several JSON keys of one secret may be used.
     whole_secrets: RefCell<BTreeMap<SecretVersion, Rc<Fetched>>>,
@@ -166,6 +167,7 @@ impl SecretReader {
 
     /// Reads one secret from wherever it is. A `version` overrides the version or stage in the reference.
     async fn fetch_one(&self, secret: &Secret, version: Option<&str>) -> Result<Fetched> {
+        // An `Fn::Base64` of concealed attributes travels as one secret, because it can be encoded only after they are read.
         if let Some(text) = text_to_encode(secret) {
             return self.encode(&text).await;
         }
@@ -181,7 +183,8 @@ impl SecretReader {
         let token = tokens.first().ok_or_else(|| masked_value_error(secret))?;
         let reference = reference::parse(token)?;
 
-        // The *home* is the account and region in the reference, if that is an ARN.
+        // The *home* is the account and region in the reference, if that is an ARN. A plain name from another account is refused, because
+        // it would be looked up in this one.
         let home = reference.home();
         if home.is_none() && secret.account.as_deref().is_some_and(|account| account != self.account.as_str())
         {
@@ -276,7 +279,7 @@ impl SecretReader {
             .detail("attribute", attribute.as_str())
         };
 
-        // The handler's response is kept in the resource's attribute store, a secret that cdkd has created.
+        // The handler's response is kept in the resource's attribute store, under the client token of the `call` that it answered.
         let KeptResponse { call, store: name } = KeptResponse::parse(identifier).ok_or_else(gone)?;
         let has_response = |content: &str| AttributeStore::new(name, content).response(call).is_some();
         let store =
@@ -556,7 +559,8 @@ impl LookupService {
         BoundStack::new(inputs, parameters, lookups, &self.settings.account, stack_id)
     }
 
-    /// Calls `evaluate` until it needs no further lookups. The lookups that it asks for are made between the calls.
+    /// Calls `evaluate` until it needs no further lookups. The core cannot call AWS, so an evaluation notes in `lookups` which values it
+    /// lacks. These are looked up between the calls, and added to `lookups`.
     ///
     /// Fails with the error of the last call, and as [`Self::look_up`].
     pub async fn evaluate<T>(
@@ -582,6 +586,7 @@ impl LookupService {
     pub async fn look_up(&self, region: &Region, lookups: &Lookups) -> Result<bool> {
         let asked = lookups.take_asked();
         let reads = asked.iter().map(|lookup| async move {
+            // `note_missing` returns false if these lookups allow no missing parameter. The error is then passed on.
             match self.answer_lookup(region, lookup).await {
                 Err(error) if error.code() == Code::ParameterNotFound && lookups.note_missing(lookup) => {
                     Ok(None)
@@ -594,7 +599,8 @@ impl LookupService {
         Ok(!asked.is_empty())
     }
 
-    /// Looks up the dynamic references to `ssm` for which the last evaluation has asked. Returns whether there were any.
+    /// Looks up the dynamic references to `ssm` for which the last evaluation has asked. Returns whether there were any. `provision` uses
+    /// this instead of `look_up`, because its plan has to contain all other lookups.
     ///
     /// Fails as [`Self::look_up`], and with `InternalError` if the evaluation has asked for anything else.
     pub async fn look_up_references(&self, region: &Region, lookups: &Lookups) -> Result<bool> {

@@ -167,7 +167,7 @@ impl<'a> Bucket<'a> {
             self.tag_as_own().await?;
         }
 
-        // Service control policies often deny the calls for the settings that S3 gives a new bucket by itself.
+        // The settings are read even for a new bucket. S3 gives it some by itself, and service control policies often deny writing those.
         let missing = if force { self.wanted_settings() } else { self.missing_settings().await? };
 
         // The lifecycle rule is written first. A later run that finds all other settings can then assume that it

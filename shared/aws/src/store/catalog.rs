@@ -1,4 +1,4 @@
-//! Lists all stacks in the state bucket, and reads the exports and imports of all of them for a scan.
+//! Lists all stacks in the state bucket, and reads their exports and imports for a *scan*: a search for the stacks that use an export.
 //!
 //! A scan needs only an *extract* of each state record ([`RecordReferences`]). Each region caches these in
 //! `references.json`, with the `ETag` of each record. So this module reads only the records that have changed since,
@@ -65,7 +65,8 @@ pub struct RegionReferences {
 }
 
 impl RegionReferences {
-    /// Returns what the last versions of lost records say. One without such a version counts as unreadable.
+    /// Returns the extracts of *lost* records, which somebody has deleted or overwritten. Each comes from the version that cdkd wrote
+    /// last. A record without such a version counts as unreadable.
     pub(crate) fn from_lost_records(region: &Region, lost: &[LostRecord]) -> Self {
         let extract = |lost: &LostRecord| {
             let references = lost.last_written.as_ref().map(RecordReferences::from_record);

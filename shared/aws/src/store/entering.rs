@@ -42,7 +42,8 @@ pub(super) async fn enter(
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
 
-/// Enters a stack for the first time after the run has `taken` its lock.
+/// Enters a stack for the first time after the run has `taken` its lock. If the stack had a lock (`taken.over`) or a journal already, its
+/// records are also rewritten.
 pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, taken: &Taken) -> Result<EnteredStack> {
     let effects = Effects::new(invocation, lease, Mode::TakeOver, None);
     let entered = drive(&effects, TakeOver::new(lease.clone(), taken.over)).await?;
@@ -132,6 +133,7 @@ impl EffectHandler for Effects<'_> {
                 Effect::Rewrite => {
                     let mut read = self.records.lock().await;
                     let (records, stack_id) = read.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
+                    // Resources that are only in the journal get their first record here, which has to be marked as cdkd's.
                     note_first_deploy(records, stack_id);
                     self.within_time_limit(Box::pin(records.rewrite())).await.map(|()| Reply::Done)
                 }

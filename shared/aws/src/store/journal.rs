@@ -162,7 +162,8 @@ impl Writer {
 
     /// Stores entries together with the next ones. They are lost if the invocation dies before that.
     pub fn append_later(&self, entries: Vec<Entry>) {
-        // The entries are applied at once, so that a checkpoint includes them even before they are stored.
+        // The entries are applied at once, so that a checkpoint includes them even before they are stored. `write_queued` applies them
+        // again, so only entries for which that is harmless may be passed, such as the request token of a call.
         for entry in &entries {
             self.state.borrow_mut().apply(entry.clone());
         }

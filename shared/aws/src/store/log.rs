@@ -35,7 +35,7 @@ impl StateBucket {
         DeploySummary::read(run, &object.body)
     }
 
-    /// Adds the summary of a run to the log, unless its plan changes nothing.
+    /// Adds the summary of a run to the log. `summary` is `None` if the plan changes nothing.
     pub async fn log_deploy(&self, summary: Option<&(LogKey, DeploySummary)>) -> Result<()> {
         let Some((key, summary)) = summary else { return Ok(()) };
         let object_key = key.object_key(&self.settings.prefix);
@@ -56,7 +56,7 @@ impl StateBucket {
             .map(drop)
     }
 
-    /// Notes that a deploy has found nothing to change.
+    /// Notes that a deploy has found nothing to change, so that a later rollback does not go back past this version of the app.
     pub async fn log_confirmation(&self, run: &str, summary: &DeploySummary) -> Result<()> {
         let object_key = log::confirmation_key(&self.settings.prefix, run, &summary.keys(), settings::now());
         self.aws

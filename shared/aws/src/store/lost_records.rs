@@ -3,7 +3,10 @@
 //!
 //! This module reads the evidence from S3, and the core decides. The cheap evidence is the record itself and the
 //! *traces*, the revisions and history entries that earlier deploys have left. Only if these raise a doubt are the S3
-//! versions of the record read. "The tool" is the cdkd command line tool, which uses the same bucket and may delete a
+//! versions of the record read. Traces *contradict* a record if they show a run that the record does not reflect.
+//! `contradict(None)` asks that for a missing record, and is true if there is any trace.
+//!
+//! "The tool", or "the command line tool", is the separate npm tool `cdkd`, and not `cdkdctl`. It uses the same bucket, and may delete a
 //! record legitimately.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,7 +57,8 @@ impl<'a> LostRecords<'a> {
         Ok(Traces::new(key, &settings.prefix, objects))
     }
 
-    /// Fails if one of the records in `tree` is lost. Without `traces`, only the records themselves can raise a doubt.
+    /// Fails if one of the records in `tree` is lost. It calls `refuse` only if the cheap evidence raises a doubt. Without `traces`,
+    /// only the records themselves can raise one.
     pub async fn check(self, key: &RecordKey, tree: &RecordTree, traces: Option<&Traces>) -> Result<()> {
         if tree.is_doubtful() || traces.is_some_and(|traces| traces.contradict(tree.root())) {
             return self.refuse(key).await;
@@ -62,7 +66,7 @@ impl<'a> LostRecords<'a> {
         Ok(())
     }
 
-    /// Fails if the record of a stack, or of one that is nested in it, is lost.
+    /// Fails if the record of a stack, or of one that is nested in it, is lost. Unlike `check`, this always reads the S3 versions.
     pub async fn refuse(self, root: &RecordKey) -> Result<()> {
         self.in_stack(root).await?.first().map_or(Ok(()), |lost| Err(lost.to_error()))
     }
@@ -82,7 +86,8 @@ impl<'a> LostRecords<'a> {
             let evidence = Evidence::OfRoot { traces: &traces, log: log.as_ref() };
             let record = note_if_lost(root, versions, evidence, &mut found);
 
-            // Walk the nested stacks. For them, the evidence is that their parent lists them.
+            // Walk the nested stacks. For them, the evidence is that their parent lists them. A record is *intact* if it has a checksum
+            // that matches its content.
             let is_deployed_by_cdkd = record.as_ref().is_some_and(Record::is_intact);
 
             let mut to_visit = nested_paths(StackPath::root(), record.as_ref());
@@ -168,6 +173,7 @@ impl<'a> LostRecords<'a> {
             return Ok(());
         }
 
+        // This writes an empty record and deletes it again, so the version that cdkd wrote last has no resources.
         let removed = LostRecord { key: key.clone(), loss: Loss::Missing, current: None, last_written: None };
         self.replace(&removed, &RestoredRecord::from_present(&removed, |_| false)?).await
     }

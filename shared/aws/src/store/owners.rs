@@ -42,6 +42,8 @@ impl Wanted {
     ///
     /// That is not so for a type that cdkd expands into several resources. The name of a policy, for example, is unique only
     /// within its role. The owners of such parts are checked when the plan is applied.
+    ///
+    /// `kind_of` is equal for types that can stand for one physical resource, such as a DynamoDB table and a global table.
     fn is_comparable_to(&self, key: &RecordKey, state: &ResourceState) -> bool {
         !is_expanded(&self.type_name)
             && key.region == self.key.region
@@ -84,6 +86,7 @@ fn check_current_resources(key: &RecordKey, record: &Record, wanted: &[Wanted]) 
                 continue;
             }
 
+            // The wanted id is compared with the value of `Ref`, which may differ from the identifier in the record.
             if Recorded(record).reference(logical_id).as_plain() == Some(&resource.physical_id) {
                 let hint = format!(
                     "release it from that stack first: {}",
@@ -141,6 +144,7 @@ pub async fn check_not_in_cloudformation(invocation: &Invocation, wanted: &[Want
     Ok(())
 }
 
+/// Whether a pending delete will really delete its resource. One with a `destination` stands for a resource that has moved there.
 fn is_to_be_deleted(pending: &ResourceState) -> bool {
     pending.destination().is_none() && pending.deletion_policy() != Some(DeletionPolicy::Retain)
 }

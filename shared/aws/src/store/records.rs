@@ -60,7 +60,8 @@ impl RecordTree {
         })
     }
 
-    /// Returns the records that need a [`conversion`] with their keys. Each comes after those nested in it.
+    /// Returns the records that need a [`conversion`] with their keys: those that the npm tool `cdkd` has written in a newer format.
+    /// Each comes after those nested in it.
     pub fn to_convert(&self, root: &RecordKey) -> Vec<(RecordKey, &Loaded)> {
         let newer = self.0.iter().rev().filter(|(_, loaded)| conversion::is_needed(&loaded.record));
         newer.map(|(path, loaded)| (path.record_key(root), loaded)).collect()
@@ -90,7 +91,8 @@ impl StateBucket {
         Records { state: self, parse: Record::parse }
     }
 
-    /// Returns a reader for the records of stacks that the run does not work on ([`Record::parse_other`]).
+    /// Returns a reader for the records of stacks that the run does not work on ([`Record::parse_other`]). Unlike `records`, it also
+    /// accepts the known format versions of the npm tool `cdkd`.
     pub fn other_records(&self) -> Records<'_> {
         Records { state: self, parse: Record::parse_other }
     }

@@ -3,6 +3,9 @@
 //! A *revision* has the templates and settings from which a stack was deployed, and is stored under its digest. The
 //! state record names the current revision. The *history* has an entry for each recent deploy, which names the revision
 //! before that deploy, so that a rollback can return to it.
+//!
+//! Earlier versions of cdkd stored no revision, but a separate template for each stack and nested stack. These are the *templates* that
+//! this module also lists and deletes. The *versions* that its methods return are S3 versions of objects.
 
 use std::collections::BTreeMap;
 

@@ -4,9 +4,10 @@
 //! step writes a document such as `plan.json`, and adds its digest to the payload: a [`Run`] or a [`StackRef`]. The
 //! methods named `read…` check that digest.
 //!
-//! The `read_own…` methods have no digest to check. They accept a document only if this execution wrote it. A
-//! method that ends in `_of` is about one stack, and one that ends in `_part` about one of several documents of a
-//! type.
+//! The `read_own…` methods have no digest to check. They accept a document only if this execution wrote it.
+//!
+//! `read` and `write` are about the whole run, and a method that ends in `_of` or `_for_stack` is about one stack. If there are several
+//! documents of one type, `_part` selects one of the run's, and `_named` one of a stack's.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -139,7 +140,8 @@ impl RunDocuments<'_> {
         self.read().await.map(Some)
     }
 
-    /// Returns the `ETag`s of the locks that a scan has found to be cdkd's own, for [`Prepared::locks`].
+    /// Returns the `ETag`s of the locks that a scan has found to be cdkd's own, for [`Prepared::locks`]. A *scan* searches for the
+    /// consumers of exports. It needs the locks of other tools, and does not read a lock again that is known to be cdkd's.
     pub fn known_locks(&self) -> Vec<String> {
         self.runs.aws.known_locks.borrow().iter().cloned().collect()
     }
@@ -154,6 +156,7 @@ impl RunDocuments<'_> {
     /// Like [`Self::recall_locks`], for a step that seldom scans. The extra read pays off only if the run has many
     /// locks.
     pub async fn recall_locks_of_large_run(&self) {
+        // Only a large run, which deploys its stacks in batches, has this document.
         if self.run.documents.contains_key(WaveQueue::NAME) {
             self.recall_locks().await;
         }
@@ -325,7 +328,7 @@ impl RunDocuments<'_> {
         self.read_at(&self.run.document(&part_name::<D>(part)), Some(digest)).await
     }
 
-    /// Reads the latest of several documents of the same type that have their digests in their names.
+    /// Reads a document of which each version has its digest in its name. The run's payload has the digest of the latest version.
     pub(crate) async fn read_by_digest<D: Document>(&self) -> Result<D> {
         let digest = self.run.documents.get(D::NAME);
         let part = digest.map(Digest::to_string).unwrap_or_default();

@@ -102,7 +102,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Works on a stack under the lock of the run. Afterwards it stores that this invocation has ended,
+    /// Works on a stack under the lock of the run. Afterwards it stores in the journal that this invocation has ended,
     /// whatever the result. Returns the result with the number of the journal's next object ([`StackRef::journal`]).
     ///
     /// Fails with `LockLostError` before any call, with `EarlierInvocationAlive` if an earlier invocation may
@@ -245,6 +245,7 @@ impl Session {
         let lease = new_lease(invocation, run, stack.key(), stack.nonce.clone().unwrap_or_default(), "")?;
         let entered_stack = entering::enter(invocation, &lease, stack.journal).await?;
         let renewed = entered_stack.entered.renewed;
+        // `stack.revision` comes from the record that the stack had when it was locked. It is dropped once the stack is planned.
         let had_record = stack.revision.is_some() || run.operation == RunOperation::Destroy;
         let session = Self { had_record, ..Self::new(invocation, run, lease, entered_stack) };
         if renewed {
@@ -294,6 +295,7 @@ impl Session {
 
     fn new(invocation: &Invocation, run: &Run, lease: Lease, entered_stack: EnteredStack) -> Self {
         let EnteredStack { entered, records } = entered_stack;
+        // `found` is the journal without the fence of this invocation, and `now` is the journal with it.
         let Entered { found, now, next, until, .. } = entered;
         Self {
             invocation: invocation.clone(),
@@ -322,8 +324,8 @@ impl Session {
         self.checked_record(true).await
     }
 
-    /// Returns the records. If one is doubtful, or is missing although it may have existed, checks that it is not
-    /// lost.
+    /// Returns the records. Fails if one is *lost*: somebody has deleted or overwritten the version that cdkd wrote last. That is checked
+    /// only if a record looks overwritten, or if the root's is missing although it may have existed.
     async fn checked_record(&self, may_have_had_one: bool) -> Result<StackRecordStore> {
         let mut records = match self.records.take() {
             Some(records) => records,
@@ -333,6 +335,7 @@ impl Session {
             Box::pin(self.invocation.state.lost_records().refuse(&self.key)).await?;
         }
 
+        // If the stack has resources but no stored record, its first record has to be marked as cdkd's.
         note_first_deploy(&mut records, &self.stack_id);
         Ok(records)
     }
@@ -393,6 +396,7 @@ impl Session {
     /// Ends the work of an invocation that has changed nothing. If it has created the journal, the journal is
     /// removed.
     async fn leave_unchanged(&self) -> Result<()> {
+        // The journal had objects before this invocation, so it has to stay.
         if self.found.next > 0 {
             return self.journal.append(vec![self.end_entry()]).await;
         }

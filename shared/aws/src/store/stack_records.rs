@@ -79,6 +79,7 @@ impl StackRecordStore {
         let (tree, traces) =
             futures::try_join!(invocation.state.records().tree(key, changes), lost_records.traces(key))?;
         lost_records.check(key, &tree, Some(&traces)).await?;
+        // The stack has traces of earlier deploys, and its record is missing but not lost. The npm tool `cdkd` may have destroyed it.
         if tree.root().is_none() && traces.contradict(None) {
             Box::pin(lost_records.note_removal_by_tool(key)).await?;
         }
@@ -103,6 +104,7 @@ impl StackRecordStore {
         for change in changes {
             change.apply(&mut records.record);
         }
+        // The changes went to the merged record. This copies them to the records of the nested stacks.
         records.sync();
         Self {
             invocation: invocation.clone(),
@@ -156,6 +158,7 @@ impl StackRecordStore {
             };
             self.records.note_written(&path, written);
         }
+        // Forget the nested stacks that are no longer part of the tree.
         self.records.prune();
         let stored = self.records.all_stored();
         self.tags_by_path.retain(|path, _| stored.contains_key(path));
@@ -182,9 +185,10 @@ impl StackRecordStore {
 
     /// Replaces a record by one conditional write. A record is never deleted and written again (requirement L8).
     async fn put(&mut self, path: &StackPath, mut record: Record) -> Result<Record> {
-        // This does not raise the version of the record. Only a step that publishes outputs does so, because
+        // This does not raise the format version of the record. Only a step that publishes outputs does so, because
         // a record below version 9 cannot say which of its outputs are exports.
         let key = self.key_of(path);
+        // A record of format version 1 may not name its region yet.
         record.locate(&key);
         record.touch(settings::now());
         let settings = &self.invocation.settings;

@@ -22,7 +22,8 @@ use crate::screen::terminal::Terminal;
 pub enum Names<'n> {
     /// The command needs an app, and the first argument may be its path.
     AppOrStacks(&'n [String]),
-    /// The command works on deployed stacks and needs no app, so it prefers to read valid stack names as stacks.
+    /// The command works on deployed stacks and needs no app, so it prefers to read valid stack names as stacks. The first word can be an
+    /// app only if some word is not a valid stack name, or if several words come with `--app`, `--context` or `--output`.
     Deployed(&'n [String]),
     /// No argument can be an app.
     OnlyStacks(&'n [String]),

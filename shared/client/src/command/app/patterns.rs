@@ -79,7 +79,8 @@ pub fn glob(word: &str) -> Option<GlobMatcher> {
     )
 }
 
-/// Returns the stacks that one word matches.
+/// Returns the stacks that one word matches. `glob_matches` and `find_stacks` have the simpler rules of the deploy in AWS, whose only
+/// wildcards are `*`, `**` and `?`. `find_stacks` compares the word with stack names, construct paths and artifact ids.
 fn find(assembly: &Assembly, word: &str, wildcards: Wildcards) -> Indices {
     let glob = glob(word);
     let by_path = indices(assembly, |stack| {

@@ -1,7 +1,7 @@
 //! Rewrites a command line that may have been written for the CDK CLI into one that clap can parse. Flags of `cdkdctl` are normalized.
 //! Flags that only the CDK CLI has are ignored, set aside for it, or refused, as `cdk_flags` says.
 //!
-//! That tool takes flags before the command, too, and each in several spellings: `--asset-prebuild`, `--assetPrebuild`,
+//! The CDK CLI takes flags before the command, too, and each in several spellings: `--asset-prebuild`, `--assetPrebuild`,
 //! `--no-asset-prebuild`, `--asset-prebuild=false` and `--asset-prebuild false`.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,9 @@ const READING_COMMANDS: &str = "plan list synth";
 
 /// A command line, split by who gets its arguments. Variables and keys of `cdk.json` are [added](Self::add) to it as flags.
 pub struct CommandLine<'c> {
+    /// The clap definition of `cdkdctl` itself, with the global flags.
     root: &'c Command,
+    /// The definition of the subcommand, or `root` if the line names none.
     command: &'c Command,
     /// The arguments for the parser of `cdkdctl`.
     pub own: Vec<OsString>,
@@ -222,6 +224,7 @@ impl<'c> CommandLine<'c> {
         // `on` is the argument `--x`, and `off` is the argument `--no-x`.
         let on = self.find_own_flag(&flag.name);
         let off = flag.name.strip_prefix("--").and_then(|long| self.find_own_flag(&format!("--no-{long}")));
+        // A flag with a value cannot be negated. If the value is the next word, `take_words` passes it on like any other word.
         if on.is_some_and(|on| on.get_action().takes_values()) {
             if !flag.is_negated {
                 let value = flag.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
@@ -240,6 +243,7 @@ impl<'c> CommandLine<'c> {
     /// Handles a flag that only the CDK CLI has, and returns whether this is such a flag. `word` is the flag as the user typed it.
     fn take_cdk_flag(&mut self, flag: &Flag, word: &str, rest: &mut Words) -> Result<bool, String> {
         let name = &flag.name;
+        // `-j` is the CDK CLI's short form of `--json`.
         if name == "-j" {
             let json = Flag { name: "--json".to_owned(), is_negated: false, value: flag.value.clone() };
             return Ok(self.take_own_flag(&json, rest));
@@ -284,7 +288,8 @@ impl<'c> CommandLine<'c> {
             Use::Refused { unless, .. }
                 if unless.split(' ').any(|spelling| spelling == value && !spelling.is_empty()) => {}
             Use::Refused { unless, instead } => {
-                // The message shows the value only if the value is what makes the flag unsupported.
+                // The message shows the flag without a value if no value is harmless, or if it is a switch that was typed without one,
+                // such as `--no-staging`. Otherwise the value is the problem, as in `--method=prepare-change-set`.
                 let shown =
                     if unless.is_empty() || !word.contains('=') && value == (!flag.is_negated).to_string() {
                         word.split('=').next().unwrap_or_default()

@@ -113,7 +113,8 @@ impl Config {
         self.origin(name) == Some(&Origin::Flag)
     }
 
-    /// Whether a setting would be missing from the next command in this folder, so that a command in a hint has to repeat the flag.
+    /// Whether a setting would be missing from the next command in this folder, so that a command in a hint has to repeat the flag. A key
+    /// would be missing if the command line names the app, because the next command may then read another `cdk.json`.
     pub fn is_only_for_this_command(&self, name: &str) -> bool {
         match self.origin(name) {
             Some(Origin::Flag) => true,

@@ -2,6 +2,9 @@
 //!
 //! Each account has its own installation of cdkd, which deploys only to that account. So `cdkdctl` assumes a role in each account, starts
 //! one run (a Step Functions execution) there in the order of the dependencies, and merges the results. `request` calls this.
+//!
+//! A run that has ended is an `Ended`. Its `result` is the JSON of `result.json`, and its `view` is that JSON parsed. For a dry run,
+//! `shown` has the plans of the stacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,6 +103,8 @@ impl Installations {
     ) -> Result<Ended> {
         let start = |run: &AccountRun, earlier: &Results| {
             let mut input = DeployRequest { start: input_of(run, &input.start), ..input.clone() };
+            // The records of the other accounts still have the old values of the outputs that will change, so the plan treats these
+            // outputs as unknown.
             for (account, planned) in earlier.iter().filter(|(account, _)| run.needs.contains(account)) {
                 input.start.pending_outputs.add(account.as_str(), planned.shown());
             }
@@ -267,6 +272,8 @@ fn input_of(run: &AccountRun, whole: &StartDeploy) -> StartDeploy {
         |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_of(key)));
     let mut input = whole.clone();
     input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
+    // A run takes a stack that names no account for one of its own. So it may add the producers of missing exports only in the caller's
+    // account, or if all stacks name their accounts.
     input.options.exclusively = !run.adds_exporters;
     keep_own_stacks(&mut input.parameters);
     if let Some(Adoption::Resources(resources)) = &mut input.adopt {

@@ -4,6 +4,8 @@
 //! and fails before any change if the plan needs an approval. So a run that waits in line (`--wait-in-line`) has to queue only once.
 //!
 //! Otherwise, or after such a failure, the command makes a saved plan, shows it, asks, and deploys exactly that plan.
+//!
+//! A plan is the result of a dry run, so it is an `Ended` like that of any other run. `shown` returns the plan of each stack.
 
 use cdkd_client::{Error, Result};
 use cdkd_core::error::Cause;
@@ -86,7 +88,7 @@ enum Consent {
 }
 
 impl Approver {
-    /// Returns the changes that need an approval even without a terminal.
+    /// Returns the approval level that applies even without a terminal. With `--yes`, or if the user has set none, it is `Never`.
     pub fn demanded(self) -> Approval {
         if self.has_yes_flag { Approval::default() } else { self.approval.unwrap_or_default() }
     }
@@ -96,7 +98,7 @@ impl Approver {
         terminal.can_ask() && !self.has_yes_flag && self.approval != Some(Approval::Never)
     }
 
-    /// Whether the user has set no approval level. The deploy then needs an approval only if a stack would pass to another owner.
+    /// Whether the user has set no approval level. The deploy then needs an approval only if it would take a stack from its app.
     const fn is_undecided(self) -> bool {
         self.approval.is_none() && !self.has_yes_flag
     }
@@ -108,6 +110,7 @@ impl Approver {
         input.start.options.require_approval = self.demanded();
 
         if self.asks(terminal) {
+            // The run then also fails for everything else about which a person is asked, such as an offer to move resources.
             input.stop_to_ask = true;
             input.start.options.require_approval = self.approval.unwrap_or(Approval::Broadening);
             // A run that waits in line may go to an older installation that ignores `stopToAsk`, so data loss is refused explicitly.
@@ -191,6 +194,7 @@ impl Approver {
         mut earlier: Earlier<'_>,
         terminal: &Terminal,
     ) -> Result<(Ended, Consent)> {
+        // This terminal hides the id of the dry run unless it fails, so that the command shows only the id of the deploy.
         let planning = &terminal.for_tentative_run();
         let planned = request.plan(planning).await?.succeeded()?;
         // Only an old installation returns plans without saving them.
@@ -311,7 +315,8 @@ fn has_guards(request: &Request, approver: Approver) -> bool {
     approver.demanded() != Approval::Never || needs_recent_installation(&request.input)
 }
 
-/// Whether the command has to show a plan before it starts a deploy, instead of leaving the checks to the run.
+/// Whether the command has to show a plan before it starts a deploy, instead of leaving the checks to the run. `stops_to_ask` and
+/// `obeys_guards` say whether the installed version of cdkd is recent enough to make these checks.
 async fn has_to_plan_first(request: &Request, approver: Approver, terminal: &Terminal) -> bool {
     // No account may change if the plan of another one is refused.
     if request.has_other_accounts() {

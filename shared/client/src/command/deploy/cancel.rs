@@ -101,6 +101,8 @@ impl Cancel {
         if !run.is_only_stopped() {
             terminal.note(DURATION_NOTICE);
         }
+        // `cancel` writes a marker to S3 for which the deploy looks, and `stop` aborts the execution. A deploy that has not begun gets
+        // both, and an error of `cancel` is then ignored.
         if run.execution.machine == Machine::Deploy {
             let cancelled = client.cancel(execution).await;
             if run.has_begun {
@@ -224,14 +226,15 @@ fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> 
     Ok(runs.pop())
 }
 
-/// Returns how the stacks are rolled back that had finished before a deploy was cancelled.
+/// Returns how to undo the stacks that had finished before a deploy was cancelled: by a rollback, or by a destroy if the deploy has
+/// created all of them.
 async fn way_back(client: &Client, run: &Running, ended: &Ended) -> Option<WayBack> {
     let detail = ended.error.as_ref().and_then(|error| error.details.get(WayBack::DETAIL));
     if let Some(way_back) = detail.and_then(|detail| serde_json::from_value(detail.clone()).ok()) {
         return Some(show::with_short_run(way_back));
     }
 
-    // A deploy that has succeeded has no error, so the history has to tell whether it was the first.
+    // A deploy that has succeeded has no error, so the history has to tell whether it was the first deploy of its stacks.
     if ended.error.is_none()
         && let Ok(Some(way_back)) = client.way_back_from(run.execution.name()).await
     {

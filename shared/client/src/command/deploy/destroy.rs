@@ -3,6 +3,10 @@
 //! The command finds the stacks, lists what will be deleted and which other stacks depend on them, asks, and starts the *run* (the
 //! execution). Stacks in several regions may need several runs, each described by a copy of [`Destroy`]. A *consumer* is a stack that
 //! imports an export of a destroyed stack, and blocks the destroy. A *reader* uses `Fn::GetStackOutput`, and only causes a warning.
+//!
+//! The user is asked in one of two ways. Usually `confirm` lists the resources from the state records. If the installation's parameter
+//! `SavedPlanStacks` covers a stack, a person has to confirm the saved plan of a dry run instead, in `confirm_plan`. That happens before
+//! the run (`plan_confirmed_in_advance`), or after the run was refused for lack of a plan (`confirmed_plan`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
@@ -94,7 +98,8 @@ impl Destroy {
         let among = if waits_for_queued_deploys { Stacks::AlsoAwaited } else { Stacks::OnRecord };
         let deployed = Deployed { client: &client, config, terminal };
         let existing = Box::pin(deployed.existing(self.all, among)).await?;
-        // Without the app, a name may hit the wrong stack, and with `--yes` nobody would notice.
+        // `Guessed` means that the app failed to synthesize or differs from the deployed one, so the arguments were taken as names in AWS.
+        // A name may then hit the wrong stack, and with `--yes` nobody would notice.
         if matches!(existing, Existing::Guessed(_))
             && self.yes
             && self.plan.is_none()
@@ -114,6 +119,7 @@ impl Destroy {
             Box::pin(check_not_in_cloudformation(&client, missing, terminal)).await?;
         }
 
+        // There is more than one run only if a selected name is deployed in several regions.
         let found = existing.runs();
         if found.is_empty() {
             print_nothing_to_destroy(config, terminal);
@@ -291,6 +297,7 @@ impl Destroy {
 
         let planned = self.plan_for_question(client, terminal).await?;
         let Some(notice) = saved_plans::reason(&planned) else { return Ok(None) };
+        // The notice ends with the advice to add `--plan`, which does not apply when the user is asked here.
         let reason = notice.split(": add `--plan").next().unwrap_or_default();
         self.confirm_plan(&planned, Error::with_code(Code::RefusedByRule, reason), terminal).map(Some)
     }
@@ -449,6 +456,7 @@ impl Destroy {
 
     /// Returns lines about the `Deny` statements that are deleted with a stack, while the resources that they restrict stay.
     fn lifted_denials(&self, key: &RecordKey, resources: &[DeployedResource]) -> Vec<String> {
+        // Plan the destroy locally, from a record that is rebuilt from the resources, and render the permissions that the plan widens.
         let mut record = Record::new(key);
         for resource in resources.iter().filter(|resource| !resource.is_pending_delete) {
             record.put_resource(ResourceAddress::borrowed(&resource.logical_id), resource.state.clone());

@@ -33,8 +33,9 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Records what the CLI has added to the environment. The CLI was started with `cli_variables`, and `added` comes in with all variables
-    /// of the app. `assembly` is the output folder, and `arguments` are the values of `--context`.
+    /// Records what the CLI has added to the environment. The CLI was started with `cli_variables`. The caller passes all variables of the
+    /// app as `added`, and those that the CLI only inherited are removed here. `assembly` is the output folder, and `arguments` are the
+    /// values of `--context`.
     ///
     /// Returns `None` if a variable may not be stored, or if [`Self::restore`] would not reproduce the variables exactly.
     pub fn record(

@@ -78,7 +78,8 @@ impl Synthesis<'_> {
             return self.list(Relayed::Errors).map(|()| Bundled::Only(guess));
         }
         let Err(error) = self.bundle(&guess) else { return Ok(Bundled::Only(guess)) };
-        // The guess may have failed because of a stack that is not selected or does not exist. Only otherwise is the error reported.
+        // List the stacks to check the guess. If it had a stack that is not selected or does not exist, that stack may have caused the
+        // failure, and `complete` bundles the right ones. If it had only selected stacks, the error is reported.
         match self.list(Relayed::Nothing).and_then(|()| self.selected_on_disk()) {
             Ok(selected_on_disk) if !guess.is_subset(&selected_on_disk) => Ok(Bundled::Only(Paths::new())),
             _ => Err(error),
@@ -118,6 +119,8 @@ impl Synthesis<'_> {
         let file = |path: &str| self.runner.app.file(path);
         for _ in 0..MAX_RUNS {
             let assembly = self.runner.app.all_stacks()?;
+            // `chosen` are the stacks that the request deploys. `skipped` are the unbundled stacks that are chosen themselves, or whose
+            // assets a chosen template depends on, as that of a pipeline does.
             let chosen = chosen(&assembly, request, &file);
             let skipped = wrongly_skipped(&assembly, &chosen, &file);
             let needed = paths(&assembly, chosen.union(&skipped));
@@ -125,7 +128,8 @@ impl Synthesis<'_> {
                 if skipped.is_empty() {
                     return Ok(());
                 }
-                // Older versions of CDK do not bundle a nested stack for the name of its parent.
+                // CDK was told to bundle these stacks, and still skipped some assets. Older versions do so for nested stacks when they
+                // are given only the name of the parent.
                 break;
             }
             bundled.extend(needed);
