@@ -54,6 +54,7 @@ impl Error {
     pub fn with_errors_of(mut self, stacks: &[StackResult]) -> Self {
         let errors = stacks.iter().filter_map(|result| Some((result.summary.key(), result.error.as_ref()?)));
         // A stack that was rolled back because of an alarm or a cancellation has not failed itself.
+        // If its rollback has failed, its error has the cause in the detail `rollback`, and is reported.
         let is_rolled_back = |error: &Cause| {
             ["AlarmTriggered", "Cancelled"].contains(&error.code.as_str())
                 && !error.details.contains_key("rollback")

@@ -30,7 +30,9 @@ use crate::stacks::{CONCURRENT_READS, StateStorage};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryItem {
     pub stack: RecordKey,
+    /// What the S3 key of the entry says: the time, the run and its kind, and the revision that the stack had before.
     pub key: EntryKey,
+    /// The content of the S3 object, such as the planned changes.
     pub entry: Entry,
     pub fate: EntryStatus,
 }
@@ -56,6 +58,7 @@ pub struct FormerDeploy {
     pub at: Timestamp,
     pub kind: RunKind,
     pub app: Option<String>,
+    /// Who started the run, and from which commit, according to its input.
     pub claims: Claims,
 }
 
@@ -65,6 +68,7 @@ pub struct FormerDeploy {
 pub struct LiveDeploys {
     /// The commit that has last changed each stack, if its deploy has named one.
     pub commits: BTreeMap<RecordKey, String>,
+    /// The deploys that have finished only some of their stacks.
     pub partial: Vec<PartialDeploy>,
 }
 
@@ -123,6 +127,7 @@ impl Client {
         let log = self.read_log(storage).await?;
         let attempts = Box::pin(search.find(&log, &StoredLog { client: self, storage })).await?;
 
+        // The attempts are the last deploy and the incomplete runs directly before it. The rollback goes to just before the earliest.
         let is_before_run = true;
         Ok(attempts.first().point(is_before_run).name())
     }
@@ -177,7 +182,7 @@ impl Client {
     pub async fn live_deploys(&self) -> Result<LiveDeploys> {
         const RETRIES: usize = 3;
 
-        // A run of any app may delete an entry between the listing and the read.
+        // A run of any app may delete an entry between the listing and the read. The reads in this file report that as `PlanOutdated`.
         for _ in 0..RETRIES {
             match self.read_live_deploys().await {
                 Err(error) if error.is(Code::PlanOutdated) => {}
@@ -326,8 +331,9 @@ impl Client {
                     EntryStatus::Current,
                 ),
             };
-            // A run has published its revision if the stack had that revision afterwards. If another tool changed the stack next, that
-            // cannot be checked, and is assumed.
+            // A run has published its revision if the stack had that revision afterwards. `Before::New` means that the stack was not
+            // deployed, which matches an entry without a revision. `Before::Other` means that it had no revision, as after a deploy by
+            // another tool. Then nothing can be checked, and the revision counts as published.
             let is_published = revision_after.clone().filter(|before| *before != Before::New)
                 == entry.revision.clone().map(Before::Revision)
                 || revision_after == Some(Before::Other);

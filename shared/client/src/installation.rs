@@ -252,8 +252,9 @@ impl Client {
         self.deploy_stack(found, &storage, wanted, log).await
     }
 
-    /// Returns the extra parameter for a first installation, unless the user has `given` it. An upgrade must not get it, because
-    /// CloudFormation would then delete the settings from the existing buckets.
+    /// Returns `WriteBucketDefaults=off` for a first installation, unless the user has `given` that parameter. Service control policies
+    /// often deny the calls that write these settings. An upgrade must not switch it off, because CloudFormation would then delete the
+    /// settings from the existing buckets.
     pub fn parameters_of_new(
         package: &Package,
         given: &BTreeMap<String, String>,
@@ -262,7 +263,8 @@ impl Client {
             .then(|| (BUCKET_DEFAULTS.to_owned(), "off".to_owned()))
     }
 
-    /// Notes that [`Client::finish_installation`] has to create asset storage, even if another process calls it.
+    /// Notes that [`Client::finish_installation`] has to create asset storage. A first installation calls this before it creates the stack.
+    /// The note is an object in S3, so it still holds if the command is interrupted and run again.
     ///
     /// # Errors
     /// Fails if S3 refuses the bucket of the artifacts.

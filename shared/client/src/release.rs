@@ -4,6 +4,10 @@
 //! A release is planned first, as one [`HandBack`] for each stack or nested stack, and checked for *obstacles*. Then CloudFormation imports
 //! the resources, cdkd *forgets* the stack by deleting its state record, and CloudFormation gets the app's template.
 //!
+//! The methods for these steps are `draft_release`, `obstacles_of_release`, `import_stacks` and `finish_release`. Before the last, the
+//! caller starts the destroy that forgets the stack. The *import template* carries the app's template and settings as metadata
+//! (`Deployed`). So `stack.deployed()` is `Some` from the import until the final update, and a repeated release can continue from there.
+//!
 //! [`release::draft`] decides what CloudFormation can import. Until cdkd has forgotten a stack, CloudFormation may not change
 //! its resources, and it would retain all of them if its stack were deleted.
 //!
@@ -93,7 +97,7 @@ impl Client {
         if stack.is_being_adopted().await? {
             return stack.check_adoption_rollback(root, &records).await.map(|()| Vec::new());
         }
-        // The root stack has the empty path.
+        // The root stack has the empty path. `wait_until_idle` returns `None` if CloudFormation has no such stack.
         let is_forgotten = match records.get("") {
             // The destroy that forgets the stack has emptied the record, but was stopped before it could delete it.
             Some(record) if record.is_empty() && stack.wait_until_idle().await?.is_some() => {
@@ -143,7 +147,8 @@ impl Client {
         Ok(plans)
     }
 
-    /// Corrects and checks the record against the resources that an adoption had to leave in a CloudFormation stack.
+    /// An adoption may have had to leave resources in the stack's former CloudFormation stack. This corrects, in memory, the entries of the
+    /// record that expect a resource there that is gone. It fails if that stack has such a resource that the record no longer lists.
     async fn compare_unadopted(&self, region: &Region, record: &mut Record) -> Result<()> {
         let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
         // A stack id is an ARN that ends with `stack/NAME/UUID`.
@@ -170,7 +175,8 @@ impl Client {
         Ok(exports)
     }
 
-    /// Makes CloudFormation import the resources of stacks. It may not change them until [`Client::finish_release`].
+    /// Makes CloudFormation import the resources of stacks. It may not change them until [`Client::finish_release`]. `begin` is called
+    /// before the import of each stack.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation refuses a resource, or would replace one when it gets the template of the app.
@@ -349,6 +355,8 @@ impl Client {
         }
 
         let finished = stack.finish().await;
+        // The update of a parent may update its nested stacks again, which removes the statements that AWS has added to the policies of
+        // their ECR repositories. They are put back even if the update has failed.
         let restored = stack.restore_nested_statements().await;
         finished.and(restored).map(|()| Vec::new())
     }

@@ -144,8 +144,10 @@ impl Deploy {
         }
     }
 
-    /// Deploys once, and prints the result. Returns the client and the result, or `None` if no run was started. `earlier` is the client of
-    /// the previous deploy of `watch`.
+    /// Deploys once, and prints the result. Returns the client and the result, or `None` if no run was started.
+    ///
+    /// Two arguments serve `watch`: `standby` may hold a synthesis that it has started in advance, and `earlier` is the client of its
+    /// previous deploy.
     pub async fn once(
         &self,
         standby: &Standby,
@@ -161,7 +163,8 @@ impl Deploy {
             },
         };
         let mut approver = self.apply_execution_options(&mut request, config);
-        // The same ARN of the state machine means the same installation as in the previous deploy.
+        // Before it relies on guards, a deploy checks that the installed version of cdkd obeys them. `watch` skips that check if the
+        // previous deploy used the same installation, which the ARN of the state machine identifies.
         approver.is_installation_proven = earlier.is_some_and(|earlier| {
             earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
@@ -170,7 +173,7 @@ impl Deploy {
             // hold data by now.
             request.input.recreate.clear();
         }
-        // Saving a file is no consent to the loss of data, and CDK's hotswap deletes nothing.
+        // Unless the user is asked, these modes refuse data loss: saving a file is no consent to it, and CDK's hotswap deletes nothing.
         if (self.watch || self.hotswap) && !approver.asks(terminal) {
             request.input.options.on_data_loss = OnDataLoss::Refuse;
         }
@@ -185,8 +188,8 @@ impl Deploy {
         if !self.has_run.get() {
             let may_add_producer =
                 Box::pin(extra_stacks::warn(&request, &self.planning.selection, terminal)).await;
-            // The run may add a stack that has a missing export. Nobody has asked to deploy that stack's edits, so they must not delete
-            // data.
+            // If a selected stack imports an export that does not exist yet, the run may also deploy the stack that declares it. Nobody
+            // has asked to deploy that stack's edits, so they must not delete data.
             if may_add_producer && !approver.asks(terminal) {
                 request.input.options.on_data_loss = OnDataLoss::Refuse;
             }
@@ -229,7 +232,8 @@ impl Deploy {
         let before = app.synthesized_at();
         let request = self.planning.request_with(standby, config, terminal).await;
 
-        // `cdk synth` fails for an app without stacks, so only a fresh assembly distinguishes that from a broken app.
+        // The request fails both for an app without stacks and for a broken app. Only the former has just written a new assembly. Without
+        // a `source`, the user has given a synthesized assembly, which counts as current.
         let is_current = app.source.is_none() || app.synthesized_at() != before;
         if self.ignore_no_stacks
             && is_current
@@ -254,7 +258,8 @@ impl Deploy {
         options.stack_concurrency = self.stack_concurrency;
         options.lock_timeout =
             LockTimeout { lock_wait_seconds: self.wait_in_line.unwrap_or(0), supersede: self.supersede };
-        // `--prune` destroys stacks. As for `destroy`, a lax approval level from `cdk.json` or a variable does not approve that.
+        // `--prune` destroys stacks, so its approval level is `destructive`, as for `destroy`. The command line can choose any other level,
+        // but `cdk.json` or a variable only the stricter `any-change`.
         let level_for_prune = self.planning.prune.then_some(Approval::Destructive);
         let applies = |approval: &Approval| {
             level_for_prune.is_none()

@@ -64,7 +64,8 @@ async fn reveal(outputs: &mut Map<String, Value>, key: &RecordKey, client: &Clie
     }
 }
 
-/// Resolves the secrets in a text that AWS has generated, or that cdkd itself has stored.
+/// Returns the text with two kinds of secrets filled in: those that AWS has generated as an attribute of a resource (`minted`), and those
+/// that cdkd itself keeps in Secrets Manager (`is_kept`).
 async fn plaintext(text: &Text, key: &RecordKey, client: &Client) -> Result<String> {
     let mut plain = String::new();
     for piece in text.pieces() {

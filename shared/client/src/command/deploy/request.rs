@@ -1,7 +1,8 @@
 //! Turns the arguments of `deploy`, `plan`, `import` and `publish-assets` into a [`Request`]: a signed-in client, a synthesized assembly to
 //! upload, and the input of a *run*, which is an execution of one of cdkd's state machines.
 //!
-//! The request then uploads the assembly, starts the run, and follows it to its end. Stacks in other accounts are handled by `accounts`.
+//! The request then uploads the assembly, starts the run, and follows it to its end. If the app has stacks in other accounts,
+//! `reach_accounts` has to be called first. The module `accounts` then starts one run in each account.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -179,6 +180,8 @@ pub fn by_name(values: &[(String, String)]) -> Map<String, Value> {
 /// A run that is ready to start.
 pub struct Request {
     pub client: Client,
+    /// Most of the run's input. `whole_input` adds the next two fields, which `StartDeploy` cannot gain without breaking programs that use
+    /// the client library.
     pub input: StartDeploy,
     /// See [`DeployRequest::no_early_creates`].
     pub no_early_creates: bool,
@@ -203,7 +206,8 @@ pub enum Upload {
 }
 
 impl Upload {
-    /// Uploads the assembly, and returns its S3 address. With `only_plans`, a denied upload is tried again below [`PLAN_UPLOAD_PREFIX`].
+    /// Uploads the assembly, and returns its S3 address. `only_plans` says that it is for a dry run. A denied upload is then tried again
+    /// below [`PLAN_UPLOAD_PREFIX`].
     pub async fn send(&self, client: &Client, only_plans: bool, terminal: &Terminal) -> Result<String> {
         terminal.status("uploading the cloud assembly");
         let meter = terminal.meter();
@@ -223,7 +227,8 @@ impl Upload {
 }
 
 impl StackSelection {
-    /// Synthesizes the app, signs in, and adds the selected stacks to `input`.
+    /// Synthesizes the app, signs in, and adds the selected stacks to `input`. `standby` may hold a synthesis that `watch` has started in
+    /// advance.
     pub async fn request(
         &self,
         mut input: StartDeploy,
@@ -234,7 +239,8 @@ impl StackSelection {
         let app = config.app()?;
         assembly_lock::remove_stale(&app.assembly);
 
-        // The sign-in runs in parallel with the app, unless both might prompt the user at the same time.
+        // The sign-in runs in parallel with the app, further below. It is done here instead if there is no app to run (no `source`), or if
+        // both might prompt the user at the same time.
         let signed_in = OnceLock::new();
         if app.source.is_none() || sign_in_may_prompt() {
             let client = sign_in(config.region.as_deref(), config).await;
@@ -294,7 +300,7 @@ impl StackSelection {
         Ok(Request { app: Some(app), upload: Some(upload), lock, ..Request::new(client, input) })
     }
 
-    /// Returns the names for the input of the run.
+    /// Returns the field `stacks` of the run's input, from the stack arguments or from `--all`.
     fn stacks(
         &self,
         app: &App,
@@ -392,6 +398,7 @@ impl PlanArguments {
     /// Connects to the other accounts that the request's stacks or saved plan include, and fails if one cannot be reached.
     pub async fn reach_accounts(&self, request: &mut Request, terminal: &Terminal) -> Result<()> {
         let found = match &request.input.plan_id {
+            // The id of a plan for several accounts lists the saved plan of each. These have their stacks, so no `runs` are needed.
             Some(id) => AccountPlan::parse(id)?.map(|plans| Accounts {
                 accounts: plans.into_iter().map(|plan| plan.account).collect(),
                 runs: Ok(Vec::new()),
@@ -404,7 +411,8 @@ impl PlanArguments {
         match Installations::connect(&request.client, &accounts, role_path, request.input.options.dry_run)
             .await?
         {
-            // If no other account trusts this one, each is probably deployed by a command of its own.
+            // If none of the other accounts can be reached, each is probably deployed by a command of its own. They are left out, unless
+            // the user's selection needs one of their stacks (`are_required`).
             (reached, Some(error)) if !are_required && reached.are_only(&request.client) => {
                 terminal.announce(&format!(
                     "Stacks of other accounts are left out, because {}. Deploy them with credentials for their own account.",
@@ -485,6 +493,7 @@ impl Request {
         }
     }
 
+    /// Returns the accounts of the selected stacks, or `None` if there is no app or only the caller's account.
     fn accounts(&self) -> Result<Option<Accounts>> {
         let Some(app) = &self.app else { return Ok(None) };
         let request = selection(&self.input, &self.client)?;
@@ -499,7 +508,7 @@ impl Request {
         }
     }
 
-    /// Returns the types of the resources in a stack of the app and in its nested stacks, by their ids.
+    /// Returns the types of the resources in a stack of the app and in its nested stacks, by address, such as `Network~Vpc`.
     pub fn resource_types(&self, stack: &str) -> Result<BTreeMap<String, String>> {
         let mut types = BTreeMap::new();
         let Some(app) = &self.app else { return Ok(types) };
@@ -561,7 +570,7 @@ impl Request {
         DeployRequest { no_early_creates: self.no_early_creates, ..self.planned_input() }
     }
 
-    /// Returns the input without the fields that only a deploy reads.
+    /// Returns the input of a dry run: the whole input without `no_early_creates`, which only a real deploy reads.
     fn planned_input(&self) -> DeployRequest {
         // A saved plan already includes this option.
         let import_existing_resources = self.imports_existing && self.input.plan_id.is_none();
@@ -612,7 +621,7 @@ impl Request {
             follow(&self.client, &execution, terminal).await?
         };
 
-        // An earlier installation warns of these fields, which the user has not written.
+        // An older installed version warns that it does not know these two guards. The user has not written them, so that is hidden.
         let is_about_field = |warning: &str| {
             ["unknown field `keepOwners`", "unknown field `stopToAsk`"]
                 .iter()

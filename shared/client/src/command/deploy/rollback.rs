@@ -2,6 +2,8 @@
 //!
 //! cdkd keeps the templates of earlier deploys, so a rollback is a deploy with `rollbackTo` in its input, and needs no source code. This
 //! file decides which deploy the user means, gets the rollback approved, and improves the hint if other stacks are in the way.
+//!
+//! `rollbackTo` is `previous`, which undoes the last deploy, or a run id or a commit. The suffix `~1` means the state just before that run.
 
 use std::path::Path;
 
@@ -157,6 +159,7 @@ impl Rollback {
             .hint("use the credentials and the region with which the app was deployed"));
         }
         let named = region_runs::NamedStacks::from_keys(keys.keys());
+        // The searches in the history take the core's `NamedStacks`, which is another type than that of `region_runs`.
         let stacks = NamedStacks {
             patterns: named.stacks,
             region: named.region.as_deref().map(str::parse).transpose()?,
@@ -180,8 +183,11 @@ impl Rollback {
         let deployed = Deployed { client: &client, config, terminal };
 
         let mut input = self.input(deployed.names().await?)?;
+        // Without stack arguments, the deploy is found by the app's name, or else through the stacks of the app. `has_app` says that there
+        // is an app to ask for them. `config.names_app()` means that the user has chosen an app or its context, as with `--app`.
         let has_app = self.app_name.is_none() && is_app(Path::new(".")) || config.names_app();
-        // One app name may cover deploys to several regions, or with several contexts.
+        // One app name may cover deploys to several regions, or with several contexts. So it is not enough if the user has chosen the app
+        // or its context, or if a variable or a setting has chosen the region, rather than `--region`.
         let has_other_region = config.region.is_some() && config.only_region().is_none();
         let needs_stacks = input.app_name.is_none() || has_other_region || config.names_app();
         if needs_stacks && self.stacks.is_empty() && has_app {
@@ -269,6 +275,7 @@ impl Rollback {
         input: &StartDeploy,
         terminal: &Terminal,
     ) -> Error {
+        // The most stacks that a message lists.
         const NAMED: usize = 5;
 
         let codes =
@@ -278,6 +285,7 @@ impl Rollback {
             return error;
         }
 
+        // Suggest the rollback of more stacks only if it includes every stack that the error blames.
         if let Some(wider) = wider_rollback(client, input).await
             && stacks_in_the_way(&error).all(|name| wider.added.iter().any(|key| key.stack.as_str() == name))
         {
@@ -345,6 +353,7 @@ impl Rollback {
     }
 }
 
+/// Returns a rollback to the same deploy that also has the stacks that the user has left out, and that have changed since (`added`).
 async fn wider_rollback(client: &Client, input: &StartDeploy) -> Option<WiderRollback> {
     if input.stacks.is_empty() {
         return None;

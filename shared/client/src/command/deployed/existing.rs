@@ -27,7 +27,8 @@ pub enum Stacks {
     OnRecord,
     /// Also the stacks that queued deploys (`--wait-in-line`) are going to create.
     AlsoAwaited,
-    /// Also the stacks whose record an earlier `release` has removed. They are returned in the list `missing`.
+    /// Also the stacks whose record an earlier `release` has removed. They cause no error, and are returned in `missing` of
+    /// `Existing::Found`.
     AlsoReleased,
 }
 
@@ -66,7 +67,8 @@ impl Existing {
 }
 
 impl Deployed<'_> {
-    /// Returns the names of the selected stacks, and their region if they share one. Without arguments, the list is empty.
+    /// Like `existing`, but returns only the names of the selected stacks, and their region if they share one. Without arguments, the list
+    /// is empty.
     pub async fn find(&self) -> Result<NamedStacks> {
         if self.config.stacks.is_empty() && self.config.app_path.is_none() {
             return Ok(self.as_names_in_aws(&[]));
@@ -132,6 +134,7 @@ impl Deployed<'_> {
         self.warn_of_namesakes(&stacks, &on_record);
 
         let unlisted = stacks.keys().filter(|key| !on_record.contains(key) && !awaited.contains(key));
+        // A stack whose record is lost, or is stored under the key of an old version, is not listed but exists. Only the rest is missing.
         let mut missing = self.client.without_any_record(unlisted.cloned().collect()).await?;
         stacks.retain(|key, _| !missing.contains(key));
 

@@ -3,6 +3,13 @@
 //! In the folder of an app, an argument (a *word*) is first looked up in the app: `Dev/Api` becomes the stack `Dev-Api`, in the account and
 //! region that the app gives it. If the app does not know the word, or cannot be synthesized, the word is taken as a stack name in AWS. A
 //! *namesake* is a stack with the same name in another region, which a command must not touch by accident.
+//!
+//! A command calls the method of `Deployed` that fits it:
+//!
+//! - `find`, or `existing` for more detail: the stacks that exist. A pattern is matched only against the app.
+//! - `names`, or `name` for one stack: the names in AWS, even of stacks without a state record. Words that the app lacks are passed on.
+//! - `find_to_read`, `names_to_read` and `filter`: for read-only commands, whose patterns match all deployed stacks if there is no app.
+//! - `to_release` and `in_cloudformation`: for `release` and `adopt`.
 
 mod existing;
 mod released;
@@ -56,7 +63,8 @@ impl Deployed<'_> {
         });
         let Err(error) = &listed else { return Ok(listed) };
 
-        // A user who has chosen an app or its context means the stacks of that app, so there is no fallback to names in AWS.
+        // A user who has chosen an app or its context means the stacks of that app, so there is no fallback to names in AWS. The same holds
+        // for an exclusion such as `!Api`.
         let has_chosen_app = config.names_app();
         if has_chosen_app || config.stacks.iter().any(|word| patterns::is_exclusion(word)) {
             return Err(with_hint_to_use_names(error.clone()));
@@ -121,6 +129,8 @@ impl Deployed<'_> {
 
     /// Treats words as stack names in AWS. A construct path such as `Dev/Api` becomes CDK's default name for it, `Dev-Api`.
     fn as_names_in_aws(&self, words: &[String]) -> NamedStacks {
+        // `only_region` is that of `--region` on the command line. A region from a variable or a setting locates the named stacks too, but
+        // does not limit a command for all stacks to that region.
         let region = if words.is_empty() { self.config.only_region() } else { self.config.region.as_deref() };
         NamedStacks {
             stacks: words.iter().map(|word| word.replace('/', "-")).collect(),
@@ -128,7 +138,8 @@ impl Deployed<'_> {
         }
     }
 
-    /// Looks words up in the app. Fails if a word matches only stacks that this command cannot reach.
+    /// Looks words up in the app. Stacks in another account, or outside of `--region`, are left out with a warning. Fails if nothing is
+    /// left of the selection, or of a word that has matched a stack of another account.
     fn look_up(&self, assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Result<Lookup> {
         for word in words.iter().filter(|word| !patterns::is_exclusion(word)) {
             let found = patterns::matches(assembly, std::slice::from_ref(word), wildcards)?.stacks;
@@ -199,8 +210,8 @@ impl Deployed<'_> {
         dependencies
     }
 
-    /// Lists the stacks that have a state record. If the caller may not list them, the selected stacks are assumed to exist, and the run
-    /// checks.
+    /// Lists all stacks that have a state record, selected or not. If the caller may not list them, the selected stacks are assumed to
+    /// exist, and the run checks that. This needs a common region, because namesakes cannot be detected then.
     async fn on_record(&self, selected: &Dependencies) -> Result<BTreeSet<RecordKey>> {
         match self.client.stacks().await {
             Err(error)

@@ -56,7 +56,8 @@ impl Deployed<'_> {
         (!keys.is_empty()).then(|| NamedStacks::from_keys(&keys))
     }
 
-    /// Returns the first argument that may also be a construct path, which the app could map to a different stack, such as a preview.
+    /// Returns the first argument that may also be a construct path. The app could map it to a stack of another name, such as `Api` to the
+    /// preview `Api-pr7`.
     ///
     /// An argument is ruled out only if no such stack is deployed, or if the stack's resources have construct paths that begin otherwise.
     pub async fn possible_construct_path(&self) -> Option<&str> {
@@ -80,7 +81,8 @@ impl Deployed<'_> {
     }
 
     /// Refuses a name that is also the construct path of a differently named stack. For example, `Api` may be the production stack, and
-    /// also the path of the preview `Api-pr7`. Only the app could tell which one is meant, and with `--yes` nobody would read a warning.
+    /// also the path of the preview `Api-pr7`. Only the app could tell which one is meant. The check applies only if the app is broken and
+    /// the command is confirmed in advance, as with `--yes`, because then nobody would read a warning.
     pub(super) async fn refuse_paths_of_other_stacks(&self, app_error: &Error) -> Result<()> {
         let names: Vec<&String> = self.config.stacks.iter().filter(|word| is_exact_name(word)).collect();
         if names.is_empty() || app_error.is(Code::AppNotFound) || !self.config.is_confirmed_in_advance() {

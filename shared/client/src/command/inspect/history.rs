@@ -107,6 +107,7 @@ fn print_former(deploys: &[FormerDeploy], config: &Config, terminal: &Terminal) 
     terminal.print_table(&[COLUMNS.map(str::to_owned).to_vec()].into_iter().chain(rows).collect::<Vec<_>>());
 }
 
+/// The entry's `key` has the time in milliseconds, the run, and the kind of run (`occasion`).
 fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Value {
     json!({
         "stack": stack.stack, "region": stack.region, "time": key.at / 1000, "run": key.run, "execution": entry.execution,

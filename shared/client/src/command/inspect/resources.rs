@@ -59,7 +59,8 @@ impl Resources {
             Err(error) if error.is(Code::StackNotFound) => (client.find_resources(&name).await?, true),
             resources => (resources?, is_pattern(&name)),
         };
-        // A word with a slash may be a physical id or a construct path. The id was tried first, because that needs no synthesis.
+        // A word with a slash may be a physical id, or the construct path of a stack such as `Dev/Api`. The id was tried first, because
+        // that needs no synthesis. If no resource has it, the app is asked for the path.
         if spans_stacks
             && resources.is_empty()
             && name.contains('/')

@@ -220,6 +220,7 @@ async fn has_stack(client: &Client, run: &Execution, filter: &StackFilter) -> Re
     Ok(selected.is_some() || show::items(&input["stacks"]).any(is_wanted))
 }
 
+/// Whether the run belongs to the state machine `cdkd-plan`. A dry run of `cdkd-deploy` or `cdkd-destroy` shows only in its input.
 fn is_plan(execution: &Execution) -> bool {
     execution.arn.contains(":cdkd-plan:")
 }

@@ -344,6 +344,7 @@ fn json_row_of_lost(LossReport { key, problem, .. }: &LossReport) -> Value {
     json!({ "stack": key.stack, "region": key.region, "state": RECORD_LOST, "changed": null, "recordProblem": problem })
 }
 
+/// Names the stacks that a deploy has not finished, and the command that undoes the deploy (`way_back`) if there is one.
 fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
     let unfinished: Vec<String> = deploy.unfinished.iter().map(|key| key.stack.to_string()).collect();
     let way_back = deploy.way_back.clone().map(|way| show::with_short_run(way).advice());

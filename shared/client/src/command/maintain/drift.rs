@@ -21,7 +21,8 @@ use crate::migrate::adopt::{Confirmation, plan_and_run, run_confirmed};
 use crate::screen::terminal::Terminal;
 use crate::screen::{print, show};
 
-/// Runs a state machine to its end, and returns its output. If it fails because of its findings, as with `--fail`, the report is printed.
+/// Runs a state machine to its end, and returns its output. If it fails because of its findings, as with `--fail`, the error has that
+/// output in its detail `answer`, and the report is printed from there.
 async fn run_check(
     client: &Client,
     machine: Machine,
@@ -176,7 +177,8 @@ impl Drift {
         let names: Vec<&str> = stacks.values().flatten().copied().collect();
         let question =
             format!("Update these resources to match the deployed templates of {}?", names.join(", "));
-        // Drift that an earlier check has saved is not in the report, so the user is asked about the plan instead.
+        // Drift that an earlier check has saved is not in the report. If there is no other drift, the report shows nothing to confirm, so
+        // the user is asked about the plan of the deploy instead, and nothing has to be saved first.
         let asks_about_plan =
             !self.yes && terminal.can_ask() && !checked.iter().any(CheckedStack::has_drifted);
         if names.is_empty() {

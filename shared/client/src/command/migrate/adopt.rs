@@ -1,7 +1,10 @@
 //! `adopt` takes over stacks from CloudFormation or from the separate npm tool `cdkd`, without changing their resources.
 //!
 //! An adoption is a deploy that uploads no app. The second half of this file plans, confirms and starts such deploys, and is also used by
-//! `drift --revert` and `release --resource`.
+//! `drift --revert` and `release --resource`. They call `plan_and_run` if the user still has to confirm, and otherwise `run_confirmed`.
+//!
+//! The installation's rule `SavedPlanStacks` lets some stacks change only through a saved plan that a person has confirmed. For those, a
+//! plan is always made first, and `--yes` does not confirm it.
 
 use std::collections::BTreeSet;
 
@@ -149,6 +152,7 @@ fn non_ascii_texts(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<Stri
 
 /// Adds to an error how to undo the adoption, if it has already begun to change any of the stacks.
 async fn add_rollback_hint(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
+    // An error with this detail already says how to roll the adoption back.
     if error.details.contains_key(UNFINISHED_STACKS) {
         return error;
     }
@@ -205,7 +209,8 @@ pub async fn run_confirmed(
     config: &Config,
     terminal: &Terminal,
 ) -> Result<()> {
-    // Without a terminal, the run id is printed at once, because a CI job may be killed at any time.
+    // The run may be refused for lack of a saved plan, so a person sees its id only once it makes changes or fails. Without a terminal, the
+    // id is printed at once, because a CI job may be killed at any time.
     let first_try = &if terminal.can_ask() { terminal.for_tentative_run() } else { terminal.clone() };
     match run(client, input, config, first_try).await {
         Err(error) if saved_plans::is_demanded_by(&error) => {
@@ -234,6 +239,7 @@ async fn run_after_plan(
         if is_dry_run {
             return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
         }
+        // If the rule applies and nobody can be asked, the command fails. Any other refusal of the plan is reported in preference.
         if let Some(rule) = saved_plans::reason(&planned)
             && !saved_plans::can_be_confirmed(confirmation.has_yes_flag, terminal)
         {
@@ -249,7 +255,7 @@ async fn run_after_plan(
             return Ok(());
         }
 
-        // Such a plan has an id only if a rule of the installation requires saved plans.
+        // The plan of a deploy without an app has an id only if a rule of the installation requires saved plans.
         if let Some(id) = planned.plan_id() {
             let saved_plan_input = StartDeploy {
                 plan_id: Some(id.to_owned()),

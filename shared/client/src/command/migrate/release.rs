@@ -92,12 +92,13 @@ impl Release {
         // based are kept, so that a deploy in the meantime is noticed.
         let mut planned_records = BTreeMap::new();
         let mut plans = Vec::new();
+        // The stacks that cdkd still has to forget.
         let mut on_record = Dependencies::new();
         let mut obstacles = Vec::new();
         for (key, needs) in stacks {
             let records = client.records(&key).await?;
             let stack_plans = Box::pin(client.draft_release(&key, &mut obstacles)).await?;
-            // An earlier attempt may already have deleted the stack's state record.
+            // A stack has no plans if an earlier attempt has emptied or deleted its state record, or if its adoption is unfinished.
             if !stack_plans.is_empty() || !records.is_empty() {
                 on_record.insert(key.clone(), needs);
             }
@@ -134,6 +135,7 @@ impl Release {
         summary::refuse(obstacles)?;
 
         // The destroys are prepared now, because the installation's rules must not refuse them after CloudFormation has imported.
+        // `hand_over` lets them proceed although stacks that stay with cdkd still import from the released ones.
         let forget = StartDestroy {
             retain_all: true,
             hand_over: !consumers.is_empty(),
@@ -324,12 +326,13 @@ async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
         );
     }
 
+    // A twin is a CloudFormation stack of the same name. It is a separate copy if it has no physical resource in common with cdkd's stack.
     let twin = client.twins(keys).await?.into_iter().find(|twin| twin.shared.is_empty());
     twin.map_or(Ok(()), |twin| Err(Error::with_code(Code::CannotRelease, twin.message()).hint(twin.hint())))
 }
 
 /// Fails if the installation's rules forbid the release, before CloudFormation imports anything. Returns the id of a saved plan if the
-/// rules require one.
+/// rules require one. The check is a dry run of the destroy `forget`, which is skipped if the installation has no such rules.
 async fn check_rules(client: &Client, forget: &StartDestroy, terminal: &Terminal) -> Result<Option<String>> {
     let parameters =
         client.installation().await?.map(|installation| installation.parameters).unwrap_or_default();
@@ -348,7 +351,8 @@ async fn check_rules(client: &Client, forget: &StartDestroy, terminal: &Terminal
     }
 }
 
-/// Returns the stacks that import from the released stacks, and that stay with cdkd.
+/// Returns the stacks that import from the released stacks, and that stay with cdkd. `all` are the stacks of the release, and `released`
+/// those among them that cdkd has not forgotten yet.
 async fn consumers(
     client: &Client,
     released: impl Iterator<Item = &RecordKey>,
@@ -406,6 +410,7 @@ async fn refuse_producers(
     plans: impl Iterator<Item = &HandBack>,
     all: &[RecordKey],
 ) -> Result<()> {
+    // This `Deployed` is the metadata of an import template: what cdkd has deployed. Its `needs` are the stacks from which it imports.
     let deployed = plans.filter_map(|plan| Deployed::from_template(&plan.template));
     let needs: BTreeSet<RecordKey> = deployed.flat_map(|deployed| deployed.needs).collect();
     for need in needs.iter().filter(|need| !all.contains(need)) {

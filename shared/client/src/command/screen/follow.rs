@@ -3,6 +3,9 @@
 //! [`follow`] polls Step Functions for the end. In parallel it reads the documents that the run writes to its folder in the runs bucket:
 //! `run.json` lists the stacks, and each stack has a `progress.json` with its *steps*, the operations on single resources. [`RunView`]
 //! remembers what was already printed. At the end, `result.json` becomes an [`Ended`].
+//!
+//! The end of a step can appear in `progress.json`, in the stack's `done/0.json` or `ended.json`, and in `result.json`. All of them go
+//! through `new_step_lines`, which returns each step only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -58,6 +61,7 @@ const SLOW_STEP: Duration = Duration::from_secs(20);
 pub struct Ended {
     /// The document `result.json`, or the response of the execution if it cannot be read.
     pub result: Value,
+    /// `result` as typed fields. It is empty if `result` has an unexpected form.
     pub view: ResultView,
     /// The plan of a dry run as text.
     pub plan: Option<String>,
@@ -90,7 +94,7 @@ impl Ended {
         }
     }
 
-    /// Returns the views of the plans of a dry run.
+    /// Returns the plan of each stack of a dry run, as structured data for display.
     pub fn shown(&self) -> &[StackView] {
         &self.view.shown
     }
@@ -104,6 +108,7 @@ impl Ended {
         self.view.output.refusals.clone()
     }
 
+    /// Returns what is printed beside the plans: notices, warnings, the number of refusals, and the plan id.
     pub fn remarks(&self, terminal: &Terminal) -> Remarks<'_> {
         let ResultView { notices, warnings, output, .. } = &self.view;
         let refusals = output.refusals.len();
@@ -140,7 +145,8 @@ impl Ended {
         })
     }
 
-    /// Whether the run was only a plan, or was refused for what its plan would do.
+    /// Whether the run was only a plan, or was refused for what its plan would do, as for lack of an approval. The command may then ask the
+    /// user and start another run.
     fn leads_to_question(&self) -> bool {
         self.error.as_ref().map_or(self.plan.is_some(), is_explained_by_plan)
     }
@@ -205,6 +211,8 @@ async fn follow_as(
     let heading = Some(format!("run {}{kind}", show::short(name)));
     let mut run_view =
         RunView { run: show::short(name).to_owned(), heading, constructs: names, ..RunView::default() };
+    // A tentative run, such as the plan before a deploy, may be followed by another. Its id is held back until it shows progress, waits in
+    // line, or ends without leading to a question.
     if !terminal.is_for_tentative_run() {
         run_view.print_heading(terminal);
     }
@@ -433,8 +441,10 @@ struct RunView {
     notes: Vec<String>,
     /// Whether the run monitors alarms, and its warnings about them have not been read yet.
     awaits_warnings: bool,
+    /// The latest `progress.json` of each stack.
     progress: BTreeMap<String, Progress>,
     estimates: Estimates,
+    /// The construct paths of the resources. Its method `name` returns the logical id if it knows no path.
     constructs: Constructs,
     /// What was printed last about the run that this one waits for.
     waits_for: Option<WaitNotice>,
@@ -500,6 +510,7 @@ impl RunView {
                 }
                 self.ended_stacks.insert(stack);
             } else if let Some(done) = read(&Done::name(0)).await.and_then(|text| Done::decode(&text).ok()) {
+                // The stack has not ended, but the first invocation of `provision` has, and has written its steps.
                 self.print_steps(client, folder, &stack, [&done.steps, &done.failed], terminal).await;
             }
         }
@@ -689,6 +700,7 @@ fn reason_for_waiting(step: &RunningStep, run: &str) -> Option<String> {
     if step.awaits_service {
         return Some("waits for AWS to finish a change that cannot be cancelled".to_owned());
     }
+    // This is the time limit for the handler of a custom resource.
     if let Some(deadline) = step.deadline {
         return Some(format!(
             "waits for its handler to respond, at most until {}; to cancel instead of waiting, run {}",

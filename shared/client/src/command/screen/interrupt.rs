@@ -28,7 +28,9 @@ pub fn end_command_at_second(was_pressed: Arc<AtomicBool>) {
 /// The state that is shared with the handlers of one signal.
 struct Flags {
     signal: c_int,
+    /// Whether the signal has its default effect. It is false while the signal is being caught.
     ends_command: Arc<AtomicBool>,
+    /// Whether the signal has come, and was not taken yet.
     was_pressed: Arc<AtomicBool>,
 }
 

@@ -151,13 +151,13 @@ pub fn colored_lines(plan: &str, paint: impl Fn(Color, &str) -> String) -> Strin
     colored.collect::<Vec<_>>().join("\n")
 }
 
-/// Returns the name of a user or a role with its session, from the ARN.
+/// Returns the name of a user, or of a role with its session, from the ARN: `admin/ada` for `…:assumed-role/admin/ada`.
 pub fn person(caller: &str) -> &str {
     let name = Arn::parse(caller).map_or(caller, |arn| arn.resource);
     name.split_once('/').map_or(name, |(_, name)| name)
 }
 
-/// Returns the beginning of the name that Step Functions has given to a run, and any other name in full.
+/// Returns the first eight characters of a run's name if it is a UUID, and any other name in full.
 pub fn short(run: &str) -> &str {
     let is_uuid = run.len() == 36 && run.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     if is_uuid { run.split('-').next().unwrap_or(run) } else { run }

@@ -2,6 +2,12 @@
 //!
 //! Results go to the standard output. Progress and questions go to the standard error, except that `--ci` sends progress to the standard
 //! output. Text may come from an app or from AWS, so control characters and the commands of CI runners are escaped before it is printed.
+//!
+//! The methods whose names begin with `print` write results. These write progress:
+//!
+//! - `announce` and `warn` always do.
+//! - `note` and `row` do unless `--quiet` or `--json` is given, and `detail` does only with `--verbose`.
+//! - `status` sets the live display at the bottom of an interactive terminal.
 
 use std::env;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -276,7 +282,7 @@ impl Terminal {
         }
     }
 
-    /// Prints a sentence to the standard error, even if no progress is shown.
+    /// Prints a sentence to where the progress goes, even with `--quiet` or `--json`.
     pub fn announce(&self, sentence: &str) {
         let sentence = self.with_account_flags(sentence);
         self.log(&self.progress.render(&self.progress.fit(&format!("{}{sentence}", self.prefix))));

@@ -76,7 +76,7 @@ impl Install {
         package.check_parameters(parameters.keys())?;
         let client = connect(config, terminal).await?;
         let found = client.installation().await;
-        // An installation that was interrupted early may have left a stack, but this is still the first one.
+        // An interrupted `install` may have left a stack that was never complete (`is_fragment`). This is then still a first installation.
         let is_first = found.as_ref().is_ok_and(|found| found.as_ref().is_none_or(Installation::is_fragment));
         // With `--print`, the caller may lack the permission to describe the stack.
         let before = if config.print { found.unwrap_or_default() } else { found? };
@@ -384,7 +384,7 @@ async fn storage_to_delete(client: &Client, has_state_bucket: bool) -> Result<Ve
             let response = client.invoke("cdkd-bootstrap", &dry_run).await?;
             to_delete.extend(show::items(&response["would"]).map(show::plain));
         }
-        // A marker is only an object in the state bucket, which is already listed.
+        // The marker of a region's asset storage is only an object in the state bucket, which is already listed.
         to_delete.retain(|what| !what.starts_with("the marker"));
     }
 

@@ -92,7 +92,8 @@ fn options(definition: &local::Container, volumes: &Path) -> Result<Vec<String>>
     Ok(options)
 }
 
-/// Starts the containers whose dependencies are met. Returns the exit status of an essential container, if one has exited.
+/// Starts the containers whose dependencies are met. Returns the exit status of an essential container, if one has exited. It is called
+/// repeatedly until then. `containers` are in start order, so each comes after those that it depends on.
 fn start_ready_containers(
     target: &Target<'_>,
     containers: &mut [TaskContainer<'_>],

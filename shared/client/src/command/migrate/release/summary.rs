@@ -40,7 +40,8 @@ impl<'p> Summary<'p> {
 
     pub fn text(&self) -> String {
         let Self { plan, effects, .. } = self;
-        // The metadata of the import template says what cdkd has deployed.
+        // The metadata of the import template says what cdkd has deployed. Its `moved` resources are in other CloudFormation stacks now,
+        // and join this stack after the first import.
         let deployed = Deployed::from_template(&plan.template).unwrap_or_default();
         let count = plan.imported.len() + deployed.moved.len();
 
@@ -108,7 +109,8 @@ impl<'p> Summary<'p> {
             let effect = if risky.is_some() {
                 "gets a second `Create` request, and may return different values  ! may lose data"
             } else if is_expanded(type_name) {
-                // The new policy has the same name, and takes the place of the old one.
+                // These are types such as `AWS::IAM::Policy`, which cdkd deploys in parts. The new policy has the same name, and takes the
+                // place of the old one.
                 "replaces the existing policy of the same name, without an interruption"
             } else if is_custom(type_name) {
                 "gets a second `Create` request, which is known to do no harm"
@@ -159,8 +161,8 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     sentences.join(" ")
 }
 
-/// Fails if there are obstacles. The error lists them all, and its hint has the command with the flags that override those that can be
-/// overridden.
+/// Fails if there are obstacles, and lists them all. The user can accept some with a flag such as `--alone`, which their detail
+/// `ACCEPTED_BY` names. The hint repeats the command with these flags.
 pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
     let mut flags: Vec<String> = Vec::new();
     let mut has_others = false;

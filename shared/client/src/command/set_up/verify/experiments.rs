@@ -1,7 +1,8 @@
 //! The *experiments* of `verify`: short scenarios that each test one assumption that cdkd makes about real AWS.
 //!
 //! Unlike the sample apps, an experiment has a small template in `experiments.json` and its own steps. [`Experiment::about`] says what each
-//! one checks, and [`Workbench`] deploys and removes its stacks.
+//! one checks, and [`Workbench`] deploys and removes its stacks. Strings such as `Setting` (an SSM parameter) and `Closed` (a security
+//! group) are logical ids in these templates.
 
 use std::time::Instant;
 
@@ -108,7 +109,8 @@ impl Experiment {
 }
 
 /// Adopts a stack whose export another CloudFormation stack imports. The adoption leaves a *proxy stack* in CloudFormation, which keeps the
-/// export as a literal value. No AWS documentation promises that this is allowed.
+/// export as a literal value. No AWS documentation promises that this is allowed. `placeholder` is the section `Resources` of the consumer,
+/// with one wait condition handle.
 async fn adopt_producer(bench: &mut Workbench<'_>, placeholder: &Value) -> Result<()> {
     // The consumer holds its import in an output, as a proxy stack does.
     let consumer = json!({ "Resources": placeholder, "Outputs": { "Imported": { "Value": { "Fn::ImportValue": bench.name() } } } });
@@ -118,7 +120,8 @@ async fn adopt_producer(bench: &mut Workbench<'_>, placeholder: &Value) -> Resul
     expect_error(bench.run(Machine::Destroy, json!({})).await, Code::StackHasActiveImportsError)
 }
 
-/// Adopts, updates and releases a custom resource. Each call of its handler returns another value, which reveals any extra call.
+/// Adopts, updates and releases a custom resource. Each call of its handler returns another value, which the parameter `Setting` gets. That
+/// reveals any extra call.
 async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result<()> {
     let Workbench { client, key, .. } = bench;
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
@@ -146,6 +149,8 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
 }
 
 /// Cancels a deploy during an update that cannot be aborted: DynamoDB refuses other changes while it switches a table's billing mode.
+///
+/// The template `hanging` changes the parameter and the table, and adds a wait condition that nobody signals.
 async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
     let client = bench.client;
     let before = cancelled_settings(bench).await?;
@@ -209,7 +214,8 @@ async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
     )
 }
 
-/// Checks that the rollback of a failed deploy restores the outbound rules of a security group.
+/// Checks that the rollback of a failed deploy restores the outbound rules of a security group. The template `failing` adds a rule, and
+/// then a queue with an invalid property.
 async fn undo_outbound_rule(bench: &Workbench<'_>, failing: &Value) -> Result<()> {
     let before = bench.live_properties("Closed").await?["SecurityGroupEgress"].take();
     expect(

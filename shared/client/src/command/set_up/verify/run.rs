@@ -209,7 +209,7 @@ impl ScenarioRun<'_> {
         Ok(outcome.output()?["outcome"].take())
     }
 
-    /// Deploys an assembly as the timed step `step`, and fails unless its outcome is `expected`.
+    /// Deploys an assembly, and fails unless the outcome of the run is `expected`. `step` is the label of its time in the report.
     async fn expect_deploy(&self, step: &'static str, expected: &str, assembly: &str) -> Result<()> {
         let outcome = self.timed_deploy(step, assembly).await?;
         if outcome == expected {
