@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 /// reserved, so that every invocation makes progress.
 const MARGIN: Duration = Duration::from_secs(20);
 /// How many assets are deleted between two changes of the marks.
-const BATCH: usize = 10_000;
+const ASSETS_PER_BATCH: usize = 10_000;
 /// How long the deletion of a batch may take. A run that needs one of its assets waits that long.
 const DELETE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long after its last request a deletion counts as over. S3 may still carry out a request that was given up.
@@ -86,7 +86,7 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let storage = &marker.storage;
     let checks_repository = true;
     invocation.assets.check_storage(&region, storage, checks_repository).await?;
-    let Some(mut used) = invocation.garbage.used_hashes(margin).await? else {
+    let Some(mut used_hashes) = invocation.garbage.used_hashes(margin).await? else {
         return Ok(json!({
             "message": "Not done yet: invoke the function again with the same payload. It continues from here.",
             "done": false,
@@ -96,11 +96,15 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
     let assets = list_assets(&invocation, &region, storage).await?;
     // A release (handing a stack back to CloudFormation) imports the stack there before cdkd deletes its record. The
     // records were read first, so at least one of the two sources shows the stack's assets.
-    used.extend(invocation.cloudformation.users_of(&region, storage).await?.into_values().flatten());
-    let protection = Protection { used: &used, keep: &payload.keep, older_than, now };
-    let reasons: Vec<Option<Reason>> = assets.iter().map(|asset| protection.reason(asset)).collect();
-    let unused: Vec<&StoredAsset> =
-        assets.iter().zip(&reasons).filter(|(_, reason)| reason.is_none()).map(|(asset, _)| asset).collect();
+    used_hashes.extend(invocation.cloudformation.users_of(&region, storage).await?.into_values().flatten());
+    let protection = Protection { used: &used_hashes, keep: &payload.keep, older_than, now };
+    let reasons_to_keep: Vec<Option<Reason>> = assets.iter().map(|asset| protection.reason(asset)).collect();
+    let unused: Vec<&StoredAsset> = assets
+        .iter()
+        .zip(&reasons_to_keep)
+        .filter(|(_, reason)| reason.is_none())
+        .map(|(asset, _)| asset)
+        .collect();
 
     // An asset with a reason is protected. Each other asset gets a verdict here, which is a `Reason` too: marked, due (marked a
     // day ago or earlier) or deleted.
@@ -110,10 +114,10 @@ async fn clean_region(payload: Payload, invocation: Invocation) -> Result<Value>
         mark_and_delete(&invocation, &region, storage, &unused, now, margin).await?
     };
 
-    // The verdicts are in the order of `unused`, so they fill the gaps in `reasons` one by one.
+    // The verdicts are in the order of `unused`, so they fill the gaps in `reasons_to_keep` one by one.
     let mut verdicts = verdicts.into_iter();
     let reasons: Vec<Reason> =
-        reasons.into_iter().filter_map(|reason| reason.or_else(|| verdicts.next())).collect();
+        reasons_to_keep.into_iter().filter_map(|reason| reason.or_else(|| verdicts.next())).collect();
     write_report(&payload, &invocation, &region, &assets, &reasons).await
 }
 
@@ -124,9 +128,9 @@ async fn list_assets(
     region: &Region,
     storage: &Storage,
 ) -> Result<Vec<StoredAsset>> {
-    let made = invocation.assets.made_storage(region, storage).await?;
+    let created_by_cdkd = invocation.assets.made_storage(region, storage).await?;
     let mut assets = Vec::new();
-    if made.bucket {
+    if created_by_cdkd.bucket {
         let objects = invocation.aws.store.list(&storage.bucket, "").await?;
         assets.extend(objects.into_iter().map(|object| StoredAsset {
             name: object.key,
@@ -136,7 +140,7 @@ async fn list_assets(
         }));
     }
 
-    if made.repository {
+    if created_by_cdkd.repository {
         let images = Repository::new(&invocation.assets, &storage.repository, region).images().await?;
         assets.extend(images::assets(&storage.repository, &images));
     }
@@ -156,28 +160,28 @@ async fn mark_and_delete(
     now: Timestamp,
     margin: Duration,
 ) -> Result<Vec<Reason>> {
-    let names = names(unused);
+    let unused_names = names(unused);
     let mut undeleted_images = BTreeSet::new();
     loop {
         // Each round updates the marks, and deletes one batch of the assets that are due. When time is short, the
         // batch is empty, which ends the loop.
-        let batch_limit = if invocation.time_left(margin).is_zero() { 0 } else { BATCH };
-        let until = settings::now() + DELETE_TIMEOUT + GRACE_PERIOD;
+        let batch_limit = if invocation.time_left(margin).is_zero() { 0 } else { ASSETS_PER_BATCH };
+        let deletion_ends_by = settings::now() + DELETE_TIMEOUT + GRACE_PERIOD;
         let mut verdicts = Vec::new();
         let mut batch = Vec::new();
         invocation
             .garbage
             .change_marks(region, |marks| {
-                verdicts = marks.update(&names, now);
+                verdicts = marks.update(&unused_names, now);
                 let due = unused.iter().zip(&verdicts).filter(|(_, verdict)| **verdict == Reason::Due);
                 batch = due.map(|(asset, _)| *asset).take(batch_limit).collect();
 
                 // This marks the batch as being deleted, so that a run which needs one of the assets waits.
-                marks.delete(batch.iter().map(|asset| asset.name.as_str()), until);
+                marks.delete(batch.iter().map(|asset| asset.name.as_str()), deletion_ends_by);
             })
             .await?;
         if batch.is_empty() {
-            let verdicts = names.iter().zip(verdicts);
+            let verdicts = unused_names.iter().zip(verdicts);
 
             // An image that is still there is marked again by the next invocation.
             return Ok(verdicts
@@ -187,7 +191,7 @@ async fn mark_and_delete(
                 .collect());
         }
 
-        let deletion = delete(invocation, region, storage, &batch);
+        let deletion = delete_assets(invocation, region, storage, &batch);
         undeleted_images.extend(system::timeout(DELETE_TIMEOUT, deletion).await.map_err(|_| {
             Error::new(
                 Code::ServiceUnavailable,
@@ -206,7 +210,7 @@ async fn mark_and_delete(
 }
 
 /// Deletes assets. Returns the names of the images that have to stay for now.
-async fn delete(
+async fn delete_assets(
     invocation: &Invocation,
     region: &Region,
     storage: &Storage,
@@ -217,14 +221,14 @@ async fn delete(
     invocation.aws.store.remove_objects(&storage.bucket, &objects).await?;
     // Remove the objects from the index of published assets, which would otherwise grow forever. Images are too few
     // to matter.
-    let index = PublishedAssets::object_key(&storage.bucket);
-    let forget = async |index: Option<&[u8]>| {
+    let index_key = PublishedAssets::object_key(&storage.bucket);
+    let remove_from_index = async |index: Option<&[u8]>| {
         let Some(before) = index.map(PublishedAssets::parse) else { return Ok(None) };
         let mut after = before.clone();
         after.remove(objects.iter().copied());
         Ok((after != before).then(|| after.to_bytes()))
     };
-    invocation.aws.store.change(&invocation.settings.runs_bucket, &index, forget).await?;
+    invocation.aws.store.change(&invocation.settings.runs_bucket, &index_key, remove_from_index).await?;
     Repository::new(&invocation.assets, &storage.repository, region).delete_images(&names(&images)).await
 }
 
@@ -237,10 +241,10 @@ async fn write_report(
     reasons: &[Reason],
 ) -> Result<Value> {
     let counts = count(assets.iter().zip(reasons.iter().copied()));
-    let assets_with = |reason: Reason| counts.get(&reason).map_or(0, |count| count.assets);
-    let deleted = assets_with(Reason::Deleted);
-    let due = assets_with(Reason::Due);
-    let marked = assets_with(Reason::Marked);
+    let count_with_reason = |reason: Reason| counts.get(&reason).map_or(0, |count| count.assets);
+    let deleted = count_with_reason(Reason::Deleted);
+    let due = count_with_reason(Reason::Due);
+    let marked = count_with_reason(Reason::Marked);
     let deleted = several(deleted, "asset");
     let done = payload.dry_run || due == 0;
     let message = if payload.dry_run {
@@ -265,15 +269,15 @@ async fn write_report(
         reason: *reason,
     });
 
-    let report = format!("garbage/{region}/{}.json", invocation.request_id);
+    let report_key = format!("garbage/{region}/{}.json", invocation.request_id);
     invocation
         .runs
         .write_json(
-            &report,
+            &report_key,
             &Report { region, dry_run: payload.dry_run, counts: &counts, assets: entries.collect() },
         )
         .await?;
     Ok(
-        json!({ "message": message, "done": done, "dryRun": payload.dry_run, "counts": counts, "report": report }),
+        json!({ "message": message, "done": done, "dryRun": payload.dry_run, "counts": counts, "report": report_key }),
     )
 }

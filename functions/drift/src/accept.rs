@@ -35,13 +35,13 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     let mut records = session.record().await?;
     let (resources, _) = resources(&records.record, checker.account(), &checker.key.region);
     let (mut observations, _) = checker.read_observations().await?;
-    let others = OtherStacks::new(checker.invocation);
+    let other_stacks = OtherStacks::new(checker.invocation);
     let reading = StackReading::begin(checker, &records.record, &observations).await;
-    let seen = reading.see_all(&resources, &others).await;
+    let seen = reading.see_all(&resources, &other_stacks).await;
     drop(reading);
 
     // Lambda versions and API deployments that keep an old secret value or hand-patched code until they are replaced.
-    let mut to_renew: Vec<ResourceAddress> = Vec::new();
+    let mut snapshots_to_renew: Vec<ResourceAddress> = Vec::new();
     let mut live_models = Vec::new();
     // The resource states that change, or `None` for a resource that does not exist any more.
     let mut new_states: BTreeMap<&ResourceAddress, Option<ResourceState>> = BTreeMap::new();
@@ -50,10 +50,10 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     // the state that earlier parts have left in `new_states`.
     for (resource, seen) in resources.iter().zip(seen) {
         let id = &resource.address;
-        let resource_state = || new_states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
+        let state_so_far = || new_states.get(id).cloned().unwrap_or_else(|| records.record.resource(id));
         match seen {
             Seen::Deleted => {
-                let mut state = resource_state();
+                let mut state = state_so_far();
 
                 // A resource in a CloudFormation stack of its own stays on record, because that stack still exists. Its state
                 // loses the updatable properties, so that the next deploy sees a change and creates the resource again.
@@ -72,35 +72,35 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
                     state.add_changed_by_hand(["PolicyDocument"]);
                 }
                 // A resource that cdkd deploys in parts stays on record with those that exist.
-                let has_parts = |state: &ResourceState| {
+                let has_remaining_parts = |state: &ResourceState| {
                     !resource.part.is_empty() && !state.cloud_control_parts().is_empty()
                 };
-                new_states.insert(id, state.filter(has_parts));
+                new_states.insert(id, state.filter(has_remaining_parts));
             }
             Seen::Exists(findings) => {
-                // `drifted` are the differences from the deployed properties. `outdated` names the properties that still have
+                // `drifted` are the differences from the deployed properties. `outdated_properties` names the properties that still have
                 // the old value of a rotated secret.
                 let drifted = &findings.differences.deployed;
-                let mut outdated: Vec<String> =
+                let mut outdated_properties: Vec<String> =
                     findings.outdated.iter().map(|text| text.source.property()).collect();
-                if !outdated.is_empty() && published_function(&records.record, id).is_some() {
+                if !outdated_properties.is_empty() && published_function(&records.record, id).is_some() {
                     // The resource is a Lambda version. The properties belong to its function, which already has the
                     // current values.
-                    to_renew.push(id.clone());
-                    outdated.clear();
+                    snapshots_to_renew.push(id.clone());
+                    outdated_properties.clear();
                 }
                 if findings.has_frozen_patch || !findings.frozen_settings.is_empty() {
-                    to_renew.push(id.clone());
+                    snapshots_to_renew.push(id.clone());
                 }
 
                 // `showing` returns the snapshots, such as Lambda versions, that have captured an outdated property.
-                to_renew.extend(showing(&records.record, id, &outdated));
+                snapshots_to_renew.extend(showing(&records.record, id, &outdated_properties));
 
-                if (!drifted.is_empty() || !outdated.is_empty())
-                    && let Some(mut state) = resource_state()
+                if (!drifted.is_empty() || !outdated_properties.is_empty())
+                    && let Some(mut state) = state_so_far()
                 {
                     state.add_changed_by_hand(changed_properties(drifted));
-                    state.add_changed_by_hand(outdated.iter().map(String::as_str));
+                    state.add_changed_by_hand(outdated_properties.iter().map(String::as_str));
                     accept_items(&mut state, &observed_of(resource, &findings.model), drifted);
                     new_states.insert(id, Some(state));
                 }
@@ -111,7 +111,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     }
 
     // The mark makes the next deploy replace the version or the API deployment.
-    for address in &to_renew {
+    for address in &snapshots_to_renew {
         let state = new_states.get(address).cloned().unwrap_or_else(|| records.record.resource(address));
         new_states.insert(address, state.map(|state| marked_for_renewal(&state, &records.record)));
     }
@@ -120,17 +120,18 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
     for (resource, model) in live_models {
         let mut resource = resource.clone();
         if let Some(Some(state)) = new_states.get(&resource.address) {
+            // `accepted` names the properties whose drift the next deploy reverts.
             resource.accepted = state.changed_by_hand().map(str::to_owned).collect();
         }
         observations.set(&resource, observed_of(&resource, &model));
     }
 
     // The record remembers the physical names of the deleted resources, so that the next deploy can reuse them.
-    let deleted = new_states
+    let names_of_deleted = new_states
         .iter()
         .filter(|(_, state)| state.is_none())
         .filter_map(|(id, _)| Some(((*id).to_owned(), records.record.resource(id)?.former_names()?)));
-    let former_names: Vec<_> = deleted.collect();
+    let former_names: Vec<_> = names_of_deleted.collect();
 
     // Write the changes to the journal and the record, and then the observations.
     let mut changes = Vec::new();
@@ -140,7 +141,7 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
             None => Change::Remove { address: address.to_owned() },
         });
     }
-    changes.extend(lost_settings(&records.record, &changes));
+    changes.extend(mark_properties_naming_deleted(&records.record, &changes));
     if !changes.is_empty() {
         session.change(&mut records, changes).await?;
         if let Some(mut deploy) = records.record.deploy() {
@@ -159,21 +160,25 @@ async fn accept_locked(checker: &Checker<'_>, session: &Session) -> Result<()> {
 
 /// Returns changes that mark the custom resource properties which name a deleted resource. The next deploy then invokes
 /// their handlers again, to configure the new resource.
-fn lost_settings(record: &Record, changes: &[Change]) -> Vec<Change> {
+fn mark_properties_naming_deleted(record: &Record, changes: &[Change]) -> Vec<Change> {
     let deleted = changes.iter().filter_map(|change| match change {
         Change::Remove { address } => Some((address, record.view(address)?)),
         _ => None,
     });
 
-    let mut lost = Vec::new();
+    let mut marking_changes = Vec::new();
     for (address, recorded) in record.resource_states() {
-        let names: Vec<&str> =
-            deleted.clone().flat_map(|(id, gone)| properties_that_name(recorded, id, gone)).collect();
-        if !names.is_empty() {
+        let property_names: Vec<&str> = deleted
+            .clone()
+            .flat_map(|(deleted_address, deleted_state)| {
+                properties_that_name(recorded, deleted_address, deleted_state)
+            })
+            .collect();
+        if !property_names.is_empty() {
             let mut state = recorded.clone();
-            state.add_changed_by_hand(names);
-            lost.push(Change::Put { address: address.to_owned(), state });
+            state.add_changed_by_hand(property_names);
+            marking_changes.push(Change::Put { address: address.to_owned(), state });
         }
     }
-    lost
+    marking_changes
 }

@@ -32,7 +32,7 @@ use crate::reading::StackReading;
 const MARGIN: Duration = Duration::from_secs(15);
 
 /// Returns the error for a stack whose resources cannot all be read within one invocation.
-fn too_large(key: &RecordKey) -> Error {
+fn too_large_error(key: &RecordKey) -> Error {
     let message = format!(
         "the drift check of {key} could not read all resources within the time limit of the Lambda function `cdkd-drift`"
     );
@@ -46,38 +46,38 @@ fn too_large(key: &RecordKey) -> Error {
 /// Checks as many of the batch's remaining stacks as the time allows.
 pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
     let documents = invocation.runs.documents(&batch.run);
-    let part = batch.batch.to_string();
+    let part_name = batch.batch.to_string();
     let Batch { execution, accept: accepts_drift, reads_per_second, stacks } =
-        documents.read_part(&part, &batch.digest).await?;
+        documents.read_part(&part_name, &batch.digest).await?;
     // An invocation that ran out of time has checked the first stacks.
-    let earlier_result = documents.read_own_part::<BatchResult>(&part).await?;
-    let mut checked = earlier_result.map(|result| result.checked).unwrap_or_default();
+    let earlier_result = documents.read_own_part::<BatchResult>(&part_name).await?;
+    let mut checked_stacks = earlier_result.map(|result| result.checked).unwrap_or_default();
     let rates = CallRates::with_limit(reads_per_second);
     let secret_values = SecretValues::new(invocation);
-    let first_unchecked = checked.len();
+    let first_unchecked = checked_stacks.len();
     let other_stacks = OtherStacks::new(invocation);
 
     // The time that is kept to write what was found.
-    let reserve = (invocation.time_left(Duration::ZERO) / 5).min(Duration::from_secs(5));
-    for (number, key) in stacks.iter().enumerate().skip(first_unchecked) {
+    let time_for_result = (invocation.time_left(Duration::ZERO) / 5).min(Duration::from_secs(5));
+    for (position, key) in stacks.iter().enumerate().skip(first_unchecked) {
         // Each invocation checks at least one stack, so that the batch finishes even with a short time limit.
-        if number > first_unchecked && invocation.time_left(MARGIN).is_zero() {
+        if position > first_unchecked && invocation.time_left(MARGIN).is_zero() {
             break;
         }
 
-        let stack_check = Checker { invocation, run: &batch.run, key, rates: &rates, values: &secret_values };
-        let begun = system::now();
+        let checker = Checker { invocation, run: &batch.run, key, rates: &rates, values: &secret_values };
+        let started_at = system::now();
         let lock_deadline = settings::now() + if accepts_drift { LOCK_TIMEOUT } else { Duration::ZERO };
 
         // To accept drift, wait for a stack that another run is changing. A mere check reports it as busy.
         let mut stack = loop {
             let result =
-                system::timeout(invocation.time_left(reserve), stack_check.compare_stack(&other_stacks))
+                system::timeout(invocation.time_left(time_for_result), checker.compare_stack(&other_stacks))
                     .await;
             let stack = match result {
                 Ok(Ok(stack)) => stack,
                 Ok(Err(error)) => CheckedStack::failed(key.clone(), &error),
-                Err(_) => CheckedStack::failed(key.clone(), &too_large(key)),
+                Err(_) => CheckedStack::failed(key.clone(), &too_large_error(key)),
             };
 
             if !stack.busy || settings::now() >= lock_deadline {
@@ -90,9 +90,11 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         };
 
         // Accepting reads all resources again, so it needs about as long as the check did.
-        let is_too_late =
-            invocation.time_left(reserve) < if accepts_drift { system::since(begun) } else { Duration::ZERO };
-        if number > first_unchecked && (is_too_late || invocation.time_left(reserve).is_zero()) {
+        let lacks_time_to_accept = invocation.time_left(time_for_result)
+            < if accepts_drift { system::since(started_at) } else { Duration::ZERO };
+        if position > first_unchecked
+            && (lacks_time_to_accept || invocation.time_left(time_for_result).is_zero())
+        {
             // The next invocation has more time.
             break;
         }
@@ -108,16 +110,16 @@ pub(crate) async fn check(batch: BatchRef, invocation: &Invocation) -> Result<Ba
         }
 
         if accepts_drift && !stack.changed.is_empty() {
-            match accept(&stack_check).await {
+            match accept(&checker).await {
                 Ok(()) => stack.accepted = true,
                 Err(error) => stack.error = Some((&error).into()),
             }
         }
-        checked.push(stack);
+        checked_stacks.push(stack);
     }
 
-    let status = if checked.len() == stacks.len() { "done" } else { "more" };
-    documents.write_part(&part, &BatchResult { execution, checked }).await?;
+    let status = if checked_stacks.len() == stacks.len() { "done" } else { "more" };
+    documents.write_part(&part_name, &BatchResult { execution, checked: checked_stacks }).await?;
     Ok(BatchResponse { status, batch })
 }
 

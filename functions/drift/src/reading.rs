@@ -29,7 +29,7 @@ use crate::check::Checker;
 use crate::findings::{Findings, Seen, unreadable};
 
 /// How many resources of a stack are read at the same time.
-const AT_ONCE: usize = 32;
+const MAX_CONCURRENT_READS: usize = 32;
 /// How long to wait before a resource counts as deleted.
 const RECHECK_DELAY: Duration = Duration::from_secs(2);
 
@@ -87,8 +87,8 @@ impl<'r> StackReading<'r> {
     pub async fn begin(checker: &'r Checker<'r>, record: &'r Record, observations: &'r Observations) -> Self {
         let invocation = checker.invocation;
         let region = &checker.key.region;
-        let read = checker.values.read_all(&secrets_of(record), region, &[]).await;
-        let redactor = read.ok().filter(|read| read.lost.is_empty()).map(|read| read.redactor);
+        let secret_read = checker.values.read_all(&secrets_of(record), region, &[]).await;
+        let redactor = secret_read.ok().filter(|values| values.lost.is_empty()).map(|values| values.redactor);
 
         Self {
             checker,
@@ -102,43 +102,45 @@ impl<'r> StackReading<'r> {
     }
 
     /// Returns what AWS has for each of the resources, in their order.
-    pub async fn see_all(&self, resources: &[Resource], others: &OtherStacks<'_>) -> Vec<Seen> {
+    pub async fn see_all(&self, resources: &[Resource], other_stacks: &OtherStacks<'_>) -> Vec<Seen> {
         let reads = resources.iter().map(|resource| async move {
-            let seen = self.read_and_compare(resource, others).await;
+            let seen = self.read_and_compare(resource, other_stacks).await;
             seen.unwrap_or_else(|error| Seen::NotCompared(unreadable(resource, &error)))
         });
-        let mut seen_resources = concurrently(AT_ONCE, reads).await;
+        let mut seen_resources = concurrently(MAX_CONCURRENT_READS, reads).await;
 
         // A Lambda version is compared after its function, because the comparison needs the function's findings.
         let versions = self.published_versions(resources, &seen_resources);
         let reads = versions
             .iter()
             .map(|version| async move { self.compare_secrets_of_version(version.as_ref()?).await });
-        let secret_findings = concurrently(AT_ONCE, reads).await;
+        let secret_findings = concurrently(MAX_CONCURRENT_READS, reads).await;
         let reads = versions
             .iter()
             .map(|version| async move { self.compare_code_of_version(version.as_ref()?).await });
-        let code_findings = concurrently(AT_ONCE, reads).await;
+        let code_findings = concurrently(MAX_CONCURRENT_READS, reads).await;
         let reads = versions
             .iter()
             .map(|version| async move { self.compare_settings_of_version(version.as_ref()?).await });
-        let setting_findings = concurrently(AT_ONCE, reads).await;
+        let setting_findings = concurrently(MAX_CONCURRENT_READS, reads).await;
 
-        for ((seen, secrets), code) in seen_resources.iter_mut().zip(secret_findings).zip(code_findings) {
+        for ((seen, secrets_of_version), code_of_version) in
+            seen_resources.iter_mut().zip(secret_findings).zip(code_findings)
+        {
             let Seen::Exists(findings) = seen else { continue };
-            if let Some(secrets) = secrets {
-                findings.outdated.extend(secrets.outdated);
-                findings.not_compared.extend(secrets.not_compared);
+            if let Some(secrets_of_version) = secrets_of_version {
+                findings.outdated.extend(secrets_of_version.outdated);
+                findings.not_compared.extend(secrets_of_version.not_compared);
             }
-            if let Some(code) = code {
-                findings.has_frozen_patch = code.has_frozen_patch;
-                findings.not_compared.extend(code.not_compared);
+            if let Some(code_of_version) = code_of_version {
+                findings.has_frozen_patch = code_of_version.has_frozen_patch;
+                findings.not_compared.extend(code_of_version.not_compared);
             }
         }
-        for (seen, settings) in seen_resources.iter_mut().zip(setting_findings) {
-            if let (Seen::Exists(findings), Some(settings)) = (seen, settings) {
-                findings.frozen_settings = settings.frozen_settings;
-                findings.not_compared.extend(settings.not_compared);
+        for (seen, settings_of_version) in seen_resources.iter_mut().zip(setting_findings) {
+            if let (Seen::Exists(findings), Some(settings_of_version)) = (seen, settings_of_version) {
+                findings.frozen_settings = settings_of_version.frozen_settings;
+                findings.not_compared.extend(settings_of_version.not_compared);
             }
         }
         seen_resources
@@ -157,7 +159,7 @@ impl<'r> StackReading<'r> {
     }
 
     /// Reads one resource, and compares it with the record.
-    async fn read_and_compare(&self, resource: &Resource, others: &OtherStacks<'_>) -> Result<Seen> {
+    async fn read_and_compare(&self, resource: &Resource, other_stacks: &OtherStacks<'_>) -> Result<Seen> {
         let state = self.record.view(&resource.address);
         let schedule = state.and_then(Schedule::from_state);
         let mut live_model = self.read_live_model(resource, schedule.as_ref()).await?;
@@ -178,18 +180,23 @@ impl<'r> StackReading<'r> {
         }
 
         let schema = schema::lookup(&resource.type_name).unwrap_or_default();
-        let earlier = self.observations.observed(resource);
+        let earlier_observation = self.observations.observed(resource);
 
         // Compares the model after removing the list items that belong to the `listed` resources.
         let mut compare_without = |listed: &[Resource]| {
             without_other_resources(resource, &mut model, listed);
-            compare(&schema, &with_lists_of_others(resource, listed).expected(earlier), earlier, &model)
+            compare(
+                &schema,
+                &with_lists_of_others(resource, listed).expected(earlier_observation),
+                earlier_observation,
+                &model,
+            )
         };
 
         // List items that are resources of their own are not drift. Other stacks are read only if a list still differs.
         let mut differences = compare_without(&self.listed);
         if concern_lists(&resource.type_name, &differences.deployed) {
-            differences = compare_without(others.listed().await?);
+            differences = compare_without(other_stacks.listed().await?);
         }
 
         // Changes to the traffic of a Lambda alias are drift, unless CodeDeploy may have made them.

@@ -1,7 +1,7 @@
 //! The state that all providers share during one invocation of `provision`: the AWS clients with the stack's role, the
 //! stack's state record, its secrets, and the rate limiters. A *provider* changes resources through one kind of API.
 //!
-//! The helpers here throttle requests, and mask secrets in the responses. A `rate` is the name of a rate limiter, and a
+//! The helpers here throttle requests, and mask secrets in the responses. A rate limiter is identified by its name, and a
 //! *model* is a resource's properties as AWS returns them.
 
 use std::cell::RefCell;
@@ -99,13 +99,13 @@ impl<'s> Context<'s> {
     }
 
     /// Waits until the rate limiter allows another request.
-    pub async fn wait_for_turn(&self, rate: &str) {
-        self.call_rates.wait_for_turn(rate, self.session.invocation.time_left(self.margin)).await;
+    pub async fn wait_for_turn(&self, limiter_name: &str) {
+        self.call_rates.wait_for_turn(limiter_name, self.session.invocation.time_left(self.margin)).await;
     }
 
-    /// Tells the rate limiter whether the request sent at `sent` was throttled. Cloud Control reports throttling by the
+    /// Tells the rate limiter whether the request sent at `sent_at` was throttled. Cloud Control reports throttling by the
     /// underlying service as a failed status.
-    pub fn note_rate(&self, rate: &str, sent: Timestamp, response: &ProviderResult<Progress>) {
+    pub fn note_rate(&self, limiter_name: &str, sent_at: Timestamp, response: &ProviderResult<Progress>) {
         let is_throttled = match response {
             Err(refused) => refused.throttled,
             Ok(Progress { status: Status::Failed { code, message }, .. }) => {
@@ -113,19 +113,19 @@ impl<'s> Context<'s> {
             }
             Ok(_) => false,
         };
-        self.call_rates.note(rate, sent, is_throttled);
+        self.call_rates.note(limiter_name, sent_at, is_throttled);
     }
 
     /// Sends a request, reports its outcome to the rate limiter, and masks the secrets in its response.
     pub async fn request(
         &self,
-        rate: &str,
+        limiter_name: &str,
         call: Option<Sent<'_>>,
         request: impl Future<Output = ProviderResult<Progress>>,
     ) -> ProviderResult<Progress> {
-        let sent = settings::now();
+        let sent_at = settings::now();
         let response = request.await;
-        self.note_rate(rate, sent, &response);
+        self.note_rate(limiter_name, sent_at, &response);
         self.secrets.mask_response(response, |progress| self.masked(progress, call))
     }
 
@@ -163,12 +163,13 @@ impl<'s> Context<'s> {
         }
 
         // The name is unique to the call. Without a call, it is unique to this session.
-        let call = address.call.map(|call| call.client_token.as_str()).or_else(|| address.state?.response());
+        let call_id =
+            address.call.map(|call| call.client_token.as_str()).or_else(|| address.state?.response());
         attribute_store::name(&format!(
             "{} {} {}",
             self.session.key,
             address.identifier,
-            call.unwrap_or(&self.session.nonce)
+            call_id.unwrap_or(&self.session.nonce)
         ))
     }
 
@@ -178,19 +179,19 @@ impl<'s> Context<'s> {
         self.secrets.mask_response(response, |model| model.map(|model| self.masked_model(model, address)))
     }
 
-    /// Compares `values` in their live form, with the secrets in place of the dynamic references, to decide whether they have
+    /// Compares `undecided_values` in their live form, with the secrets in place of the dynamic references, to decide whether they have
     /// changed. The resource is read from AWS if there is an `address`. See
     /// [`Host::compare_live_forms`](cdkd_core::lifecycle::Host::compare_live_forms).
     pub async fn compare_live_forms(
         &self,
         address: Option<Address<'_>>,
         desired: &Value,
-        values: &[UndecidedValue],
+        undecided_values: &[UndecidedValue],
     ) -> Result<Vec<Comparison>> {
         let mut model = Value::Null;
         if let Some(address) = address {
             match self.secrets.mask_response(self.read_unmasked(address).await, |model| model) {
-                Ok(found) => model = found.unwrap_or_default(),
+                Ok(live_model) => model = live_model.unwrap_or_default(),
                 Err(refused) if refused.is_retryable() => return Err(refused.error),
                 // A role may be allowed to update a resource that it cannot read. The comparison then uses only the
                 // secrets.
@@ -200,14 +201,14 @@ impl<'s> Context<'s> {
 
         // A bare mask does not name its secret, and may stand for any secret of the stack, so all of them are read. `lifted`
         // returns the properties with their dynamic references parsed.
-        if values.iter().any(|value| has_bare_mask(&value.recorded)) {
-            let properties =
+        if undecided_values.iter().any(|value| has_bare_mask(&value.recorded)) {
+            let properties_of_all_resources =
                 Node::List(self.record.borrow().resource_states().map(|(_, state)| state.lifted()).collect());
-            for secret in properties.secrets() {
+            for secret in properties_of_all_resources.secrets() {
                 self.secrets.reader.try_read([secret]).await?;
             }
         }
-        self.secrets.reader.compare(values, model, desired).await
+        self.secrets.reader.compare(undecided_values, model, desired).await
     }
 
     async fn read_unmasked(&self, address: Address<'_>) -> ProviderResult<Option<Value>> {

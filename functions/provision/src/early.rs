@@ -44,7 +44,7 @@ pub(crate) struct Round<'r> {
     /// The progress of the producers, as it was last read.
     producers: RefCell<Producers>,
     /// What follows this round. This is `None` until the round is over.
-    next: Cell<Option<NextStep>>,
+    next_step: Cell<Option<NextStep>>,
 }
 
 /// Creates the resources that are ready. Returns when further resources are ready, the stack's turn has come, or time
@@ -53,30 +53,30 @@ pub(crate) async fn create(invocation: &Invocation, run: &Run, mut stack: StackR
     let documents = invocation.runs.documents(run);
     let margin = time_margin(invocation);
     let (config, plan) = futures::try_join!(documents.read::<RunConfig>(), documents.early_plan(&stack))?;
-    let round = Round { invocation, run, plan, producers: RefCell::default(), next: Cell::new(None) };
-    let mut is_done = true;
+    let round = Round { invocation, run, plan, producers: RefCell::default(), next_step: Cell::new(None) };
+    let mut are_creates_done = true;
     if !round.plan.ready.is_empty() {
         // Check all earlier stacks first. One that has already failed rolls back without waiting for this stack, which must
         // therefore create nothing. `NextStep::Turn` ends the early creates, whether or not the turn ever comes.
         round.poll_producers(&config.before(&stack.key()).into_iter().collect()).await?;
-        if round.next.get() != Some(NextStep::Turn) {
+        if round.next_step.get() != Some(NextStep::Turn) {
             let worked;
             (worked, stack) =
                 Box::pin(in_session(invocation, run, &stack, &Job::CreateEarly(&round))).await?;
-            is_done = matches!(worked, Worked::Done { .. });
+            are_creates_done = matches!(worked, Worked::Done { .. });
         }
     }
 
     // After the last round, only the stack's turn can follow. After any other, wait for the producers.
-    if is_done && round.plan.is_last() {
-        round.next.set(Some(NextStep::Turn));
+    if are_creates_done && round.plan.is_last() {
+        round.next_step.set(Some(NextStep::Turn));
     }
-    if is_done && round.next.get().is_none() {
+    if are_creates_done && round.next_step.get().is_none() {
         let _in_time = system::timeout(invocation.time_left(margin), round.poll_until_over()).await;
     }
 
     // `Outdated` makes the state machine plan another round, and `More` makes it invoke this function again.
-    let status = match round.next.get() {
+    let status = match round.next_step.get() {
         Some(NextStep::Turn) => Status::Done,
         Some(NextStep::Round) => Status::Outdated,
         None => Status::More,
@@ -93,7 +93,7 @@ impl Round<'_> {
             .documents(self.run)
             .update_producers(&mut producers, keys, &self.plan.start)
             .await?;
-        self.next.set(self.plan.next_step(&producers));
+        self.next_step.set(self.plan.next_step(&producers));
         self.producers.replace(producers);
         Ok(())
     }
@@ -101,21 +101,21 @@ impl Round<'_> {
     /// Reads the producers until the round is over.
     async fn poll_until_over(&self) {
         // `start` says what the stack may create early, and whose progress that depends on.
-        let keys = self.plan.start.watched();
-        let since = settings::now();
+        let watched_stacks = self.plan.start.watched();
+        let polling_since = settings::now();
         loop {
-            let waited = system::since(since);
+            let waited = system::since(polling_since);
             system::sleep((waited / 50).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
-            if let Err(error) = self.poll_producers(&keys).await {
+            if let Err(error) = self.poll_producers(&watched_stacks).await {
                 tracing::warn!(
                     error = error.message(),
                     "the progress of the stack's dependencies could not be read, so the stack \
                     waits until they have finished; nothing has to be done"
                 );
-                self.next.set(Some(NextStep::Turn));
+                self.next_step.set(Some(NextStep::Turn));
             }
 
-            if self.next.get().is_some() {
+            if self.next_step.get().is_some() {
                 return;
             }
         }
@@ -143,8 +143,8 @@ impl Round<'_> {
     }
 }
 
-fn plan_of_round(round: &EarlyPlan) -> Result<PlanDocument> {
-    round.plan.clone().ok_or_else(|| {
+fn plan_of_round(early_plan: &EarlyPlan) -> Result<PlanDocument> {
+    early_plan.plan.clone().ok_or_else(|| {
         Error::new(
             Code::InternalError,
             "cdkd has no plan for the resources that it creates while the \
@@ -159,16 +159,16 @@ pub(crate) struct Rollback {
     /// The error with which the stack ends.
     error: Error,
     /// The state in which the stack ends if the rollback succeeds.
-    outcome: UnfinishedState,
+    state_on_success: UnfinishedState,
     /// Whether a later stack could not be rolled back, and so may still need this stack's resources.
-    is_needed: bool,
+    is_needed_by_later_stack: bool,
 }
 
 impl Rollback {
     /// `error` is the stack's own failure. It is `None` if the stack's turn has not come. The stack has a `PlanDocument` only
     /// if its regular apply was planned.
-    pub fn new(stack: &StackRef, error: Option<Error>, is_needed: bool) -> Self {
-        let outcome = match error {
+    pub fn new(stack: &StackRef, error: Option<Error>, is_needed_by_later_stack: bool) -> Self {
+        let state_on_success = match error {
             None => UnfinishedState::NotStarted,
             Some(_) if stack.documents.contains_key(PlanDocument::NAME) => UnfinishedState::RolledBack,
             Some(_) => UnfinishedState::Failed,
@@ -182,21 +182,21 @@ impl Rollback {
             Error::new(Code::ProvisioningFailed, message)
                 .hint("correct the error of the stack that failed, and deploy again")
         });
-        Self { error, outcome, is_needed }
+        Self { error, state_on_success, is_needed_by_later_stack }
     }
 
     /// Returns the result at once if the stack has nothing to roll back. This avoids assuming the stack's role, which a
     /// failed producer may not have created.
     ///
-    /// `is_empty` says whether the stack's record is empty.
-    pub fn without_calls(&self, session: &Session, is_empty: bool) -> Option<Worked> {
-        let is_untouched = is_empty && session.found.open.is_empty() && !self.has_had_turn();
-        is_untouched.then(|| Worked::Failed(self.error.clone(), self.outcome))
+    /// `is_record_empty` says whether the stack's record is empty.
+    pub fn without_calls(&self, session: &Session, is_record_empty: bool) -> Option<Worked> {
+        let is_untouched = is_record_empty && session.found.open.is_empty() && !self.has_had_turn();
+        is_untouched.then(|| Worked::Failed(self.error.clone(), self.state_on_success))
     }
 
     /// Whether the stack's regular apply had been planned, and not only early creates.
     pub fn has_had_turn(&self) -> bool {
-        self.outcome == UnfinishedState::RolledBack
+        self.state_on_success == UnfinishedState::RolledBack
     }
 
     /// Rolls the stack back, unless the deploy has switched rollbacks off or a later stack still needs it. The
@@ -216,7 +216,7 @@ impl Rollback {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         }
 
-        if self.is_needed {
+        if self.is_needed_by_later_stack {
             let message = format!(
                 "{} was not rolled back after the deploy failed, because its resources may still be in \
                  use: a stack that depends on them could not delete its own new resources",
@@ -230,16 +230,18 @@ impl Rollback {
         if self.has_had_turn() {
             return Box::pin(roll_back(engine, host, config, stack, error, RollbackExtent::Whole)).await;
         }
-        let round = session.invocation.runs.documents(&session.run).early_plan(stack).await?;
+        let early_plan = session.invocation.runs.documents(&session.run).early_plan(stack).await?;
         // Without a plan, nothing was created. The record has only the nested stacks that the failed step has noted.
-        let Some(plan) = round.plan.clone().map(PlanDocument::into_plan) else {
+        let Some(plan) = early_plan.plan.clone().map(PlanDocument::into_plan) else {
             return Ok(Worked::Failed(error, UnfinishedState::Failed));
         };
 
         let options = deploy_options(session, config)?;
         let worked = Box::pin(engine.roll_back(&plan, &options, error, RollbackExtent::Whole)).await?;
         match worked {
-            Worked::Failed(error, UnfinishedState::RolledBack) => Ok(Worked::Failed(error, self.outcome)),
+            Worked::Failed(error, UnfinishedState::RolledBack) => {
+                Ok(Worked::Failed(error, self.state_on_success))
+            }
             worked => Ok(worked),
         }
     }

@@ -53,7 +53,7 @@ use crate::providers::single_resource_stack::StackProvider;
 use crate::providers::temporary_stack::TemporaryStackProvider;
 
 /// How many records of other stacks are held at once.
-const IN_MEMORY: usize = 128;
+const MAX_RECORDS_IN_MEMORY: usize = 128;
 
 /// The engine's access to AWS for one stack and one invocation.
 pub(crate) struct AwsHost<'s> {
@@ -62,16 +62,16 @@ pub(crate) struct AwsHost<'s> {
     /// store from here.
     pub exports: Exports<'s>,
     /// The other stacks of the run.
-    neighbours: Vec<RecordKey>,
+    other_stacks_of_run: Vec<RecordKey>,
     /// Checks the rollback alarms of the deploy.
-    watch: Watch<'s>,
+    alarm_watch: Watch<'s>,
     /// Checks that macros give the same result with real values as with placeholders.
     macros: ConfirmedMacros,
     /// The values that this stack has passed to later stacks for their early creates.
-    offered: OfferedValues,
+    offered_values: OfferedValues,
     service: ServiceProvider<'s>,
     cloud_control: CloudControlProvider<'s>,
-    stack: StackProvider<'s>,
+    single_resource_stack: StackProvider<'s>,
     temporary_stack: TemporaryStackProvider<'s>,
     custom: CustomProvider<'s>,
 }
@@ -91,13 +91,17 @@ impl<'s> AwsHost<'s> {
                 records: records.into(),
                 margin: context.margin,
             },
-            neighbours: config.stacks().into_iter().filter(|key| *key != context.session.key).collect(),
-            watch: Watch::new(context.session, triggers),
+            other_stacks_of_run: config
+                .stacks()
+                .into_iter()
+                .filter(|key| *key != context.session.key)
+                .collect(),
+            alarm_watch: Watch::new(context.session, triggers),
             macros: ConfirmedMacros::default(),
-            offered: OfferedValues::default(),
+            offered_values: OfferedValues::default(),
             service: ServiceProvider(context),
             cloud_control: CloudControlProvider(context),
-            stack: StackProvider::new(context),
+            single_resource_stack: StackProvider::new(context),
             temporary_stack: TemporaryStackProvider(context),
             custom: CustomProvider::new(context),
         }
@@ -138,14 +142,14 @@ impl Host for AwsHost<'_> {
             ProviderKind::CloudControl | ProviderKind::Expansion | ProviderKind::Nested => {
                 &self.cloud_control
             }
-            ProviderKind::SingleResourceStack => &self.stack,
+            ProviderKind::SingleResourceStack => &self.single_resource_stack,
             ProviderKind::TemporaryStack => &self.temporary_stack,
             ProviderKind::Custom => &self.custom,
         }
     }
 
     fn check_alarms(&self) -> Pending<'_, Result<()>> {
-        Box::pin(self.watch.check())
+        Box::pin(self.alarm_watch.check())
     }
 
     fn wait_for_turn<'a>(&'a self, kind: ProviderKind, type_name: &'a ResourceType) -> Pending<'a, ()> {
@@ -158,19 +162,19 @@ impl Host for AwsHost<'_> {
             let body = request.placeholders.node(&request.body);
             // Only the secrets that are sent have to be readable. An unchanged property may have a secret that cdkd did
             // not keep (requirement S18).
-            let versions = secrets.reader.read_secrets(body.secrets()).await?;
+            let secret_versions = secrets.reader.read_secrets(body.secrets()).await?;
 
             // The response may also repeat secrets that the resource has, but that a patch does not send. They are read only
             // so that they can be masked.
-            let state = self.context.record.borrow().resource(&request.address);
-            if let Some(state) = state
+            let recorded_state = self.context.record.borrow().resource(&request.address);
+            if let Some(recorded_state) = recorded_state
                 && request.operation != Operation::Delete
                 && !request.provider.takes_all_properties()
             {
-                self.recognize_secrets(&state).await;
+                self.recognize_secrets(&recorded_state).await;
             }
             secrets.read_secrets_of_handler(&request.type_name, &body).await?;
-            Ok(versions)
+            Ok(secret_versions)
         })
     }
 
@@ -204,12 +208,12 @@ impl Host for AwsHost<'_> {
                 call: None,
             };
 
-            let store = self.context.attribute_store(address);
+            let store_name = self.context.attribute_store(address);
             let used = uses_of_exposed(&self.context.record.borrow(), state);
             let response = Response {
                 state,
                 used: &used,
-                kept_response: KeptResponse { call: "", store: &store },
+                kept_response: KeptResponse { call: "", store: &store_name },
                 execution: &self.context.session.run.execution,
             };
             self.context
@@ -233,8 +237,8 @@ impl Host for AwsHost<'_> {
                 }
             }
 
-            let store = attribute_store::name(&format!("{key} {address} {nonce}"));
-            self.context.secrets.reader.conceal_probes(&probed, &store).await
+            let store_name = attribute_store::name(&format!("{key} {address} {nonce}"));
+            self.context.secrets.reader.conceal_probes(&probed, &store_name).await
         })
     }
 
@@ -260,18 +264,22 @@ impl Host for AwsHost<'_> {
     }
 
     fn withdraw_exports<'a>(&'a self, step: &'a Step) -> Pending<'a, Result<()>> {
-        Box::pin(self.exports.withdraw_replaced(step, &self.neighbours))
+        Box::pin(self.exports.withdraw_replaced(step, &self.other_stacks_of_run))
     }
 
     fn offer(&self, values: Published) -> Pending<'_, Result<()>> {
-        Box::pin(self.offered.add(&self.exports, values))
+        Box::pin(self.offered_values.add(&self.exports, values))
     }
 
-    fn claim<'a>(&'a self, identity: &'a ResourceIdentity, overwrites: bool) -> Pending<'a, Result<bool>> {
+    fn claim<'a>(
+        &'a self,
+        identity: &'a ResourceIdentity,
+        create_overwrites: bool,
+    ) -> Pending<'a, Result<bool>> {
         Box::pin(async move {
             // A claim keeps two stacks from creating the same resource. Between separate runs none is needed, because
             // AWS refuses the second create, unless creates of this type overwrite.
-            let is_needless = self.neighbours.is_empty() && !overwrites;
+            let is_needless = self.other_stacks_of_run.is_empty() && !create_overwrites;
             Ok(is_needless || owners::claim(self.context.session, identity).await?)
         })
     }
@@ -289,8 +297,11 @@ impl Host for AwsHost<'_> {
                 if is_destroy {
                     return Ok(());
                 }
-                let reads = self.neighbours.iter().map(|key| invocation.state.records().tree(key, &[]));
-                for (key, tree) in self.neighbours.iter().zip(try_concurrently(UNLIMITED, reads).await?) {
+                let reads =
+                    self.other_stacks_of_run.iter().map(|key| invocation.state.records().tree(key, &[]));
+                for (key, tree) in
+                    self.other_stacks_of_run.iter().zip(try_concurrently(UNLIMITED, reads).await?)
+                {
                     if let Some(record) = tree.merged() {
                         visit(key, &record);
                     }
@@ -300,13 +311,14 @@ impl Host for AwsHost<'_> {
 
             // The search covers the whole account. `StackCatalog` skips the other stacks of a destroy, because they go too.
             // `EveryRecord` includes them, because they may retain their resources.
-            let skips_neighbours = is_destroy && reach == Reach::StackCatalog;
-            let is_other =
-                |root: RecordKey| root != *own_key && !(skips_neighbours && self.neighbours.contains(&root));
+            let skips_stacks_of_run = is_destroy && reach == Reach::StackCatalog;
+            let is_to_visit = |root: RecordKey| {
+                root != *own_key && !(skips_stacks_of_run && self.other_stacks_of_run.contains(&root))
+            };
             let keys = invocation.catalog.list().await?.into_keys();
-            let keys: Vec<_> = keys.filter(|key| is_other(root_stack_of(key))).collect();
-            for keys in keys.chunks(IN_MEMORY) {
-                for (key, record) in invocation.state.records().read_all(keys.to_vec()).await {
+            let keys: Vec<_> = keys.filter(|key| is_to_visit(root_stack_of(key))).collect();
+            for batch in keys.chunks(MAX_RECORDS_IN_MEMORY) {
+                for (key, record) in invocation.state.records().read_all(batch.to_vec()).await {
                     match record {
                         Ok(record) => visit(&key, &record),
                         Err(error) => visit(&key, &owners::read_newer(invocation, &key, error).await?),
@@ -320,7 +332,7 @@ impl Host for AwsHost<'_> {
     fn other_stack<'a>(&'a self, key: &'a RecordKey) -> Pending<'a, Result<Option<Record>>> {
         let Session { invocation, run, .. } = self.context.session;
         Box::pin(async move {
-            if run.operation == RunOperation::Destroy && self.neighbours.contains(key) {
+            if run.operation == RunOperation::Destroy && self.other_stacks_of_run.contains(key) {
                 return Ok(None);
             }
             Ok(invocation.state.records().tree(key, &[]).await?.merged())
@@ -331,7 +343,7 @@ impl Host for AwsHost<'_> {
         let Session { invocation, key, .. } = self.context.session;
         Box::pin(async move {
             let entries = invocation.state.revisions(key).read_entries().await?;
-            let retained = entries.iter().flat_map(|(key, entry)| entry.retained(key.occasion));
+            let retained = entries.iter().flat_map(|(entry_key, entry)| entry.retained(entry_key.occasion));
             Ok(retained.map(|retained| retained.state.clone()).collect())
         })
     }

@@ -76,12 +76,12 @@ pub(crate) async fn work(
         Job::Apply => Box::pin(apply(engine, host, config, stack)).await,
         Job::CreateEarly(round) => Box::pin(round.work(engine, host, config)).await,
         Job::RollBack(rollback) => Box::pin(rollback.work(engine, host, config, stack)).await,
-        Job::FinishRollback(scope) => {
+        Job::FinishRollback(extent) => {
             let is_cancelled = invocation.runs.cancelled_at(run).await.is_some();
             let error = if is_cancelled { cancellation::error() } else { error_after_alarm() };
-            Box::pin(roll_back(engine, host, config, stack, error, *scope)).await
+            Box::pin(roll_back(engine, host, config, stack, error, *extent)).await
         }
-        Job::PublishProxy => match Box::pin(publish_proxy(host, config, stack, job)).await {
+        Job::PublishProxy => match Box::pin(publish_proxy_and_return_plan(host, config, stack, job)).await {
             Ok(_) => Ok(Worked::Done { deletes: 0 }),
             Err(error) => Err(error.detail("outcome", UnfinishedState::DeletesPending.name())),
         },
@@ -90,7 +90,8 @@ pub(crate) async fn work(
         }
         Job::CleanUp => match Box::pin(clean_up_after_deploy(engine, host, config, stack)).await {
             Ok(worked) => Ok(worked),
-            Err(error) => clean_up::after_failure(&error).map(|left| Worked::Failed(error, left)),
+            Err(error) => clean_up::after_failure(&error)
+                .map(|unfinished_state| Worked::Failed(error, unfinished_state)),
         },
     }
 }
@@ -105,12 +106,12 @@ async fn apply(
     let exports = &host.exports;
     let Session { invocation, run, key, found, .. } = exports.session;
 
-    let planned = read_plan(host, config, stack).await?;
+    let planned = note_stack_id_and_read_plan(host, config, stack).await?;
     let deploy = config.deploy()?;
     // In an adoption, the function `adopt` has found out (probed) the attributes that only CloudFormation knows.
     let probed = invocation.runs.documents(run).read_if_written::<ProbedAttributes>().await?;
     let adopted = deploy.stack(key)?.adopted.as_ref();
-    let adoption = adopted.map(|stack| Adoption { stack, probed: probed.as_deref() });
+    let adoption = adopted.map(|adopted_stack| Adoption { stack: adopted_stack, probed: probed.as_deref() });
     let options = DeployOptions { adoption, ..deploy_options(exports.session, config)? };
 
     let tree = planned.tree()?;
@@ -152,19 +153,19 @@ async fn apply(
     }
 }
 
-/// Rolls back what the run has applied, as far as `scope` says. `error` is the reason.
+/// Rolls back what the run has applied, as far as `extent` says. `error` is the reason.
 pub(crate) async fn roll_back(
     engine: &Engine<'_>,
     host: &AwsHost<'_>,
     config: &RunConfig,
     stack: &StackRef,
     error: Error,
-    scope: RollbackExtent,
+    extent: RollbackExtent,
 ) -> Result<Worked> {
-    let plan = read_plan(host, config, stack).await?.plan;
+    let plan = note_stack_id_and_read_plan(host, config, stack).await?.plan;
     let options = deploy_options(host.exports.session, config)?;
 
-    let worked = Box::pin(engine.roll_back(&plan, &options, error, scope)).await?;
+    let worked = Box::pin(engine.roll_back(&plan, &options, error, extent)).await?;
 
     if let (Some(proxy), Worked::Failed(_, UnfinishedState::RolledBack)) = (&plan.proxy, &worked) {
         Box::pin(host.exports.restore_proxy(stack, proxy)).await;
@@ -196,7 +197,7 @@ async fn clean_up_after_deploy(
     let exports = &host.exports;
     let Session { invocation, run, .. } = exports.session;
     let (planned, cancelled_at) = futures::join!(
-        Box::pin(publish_proxy(host, config, stack, &Job::CleanUp)),
+        Box::pin(publish_proxy_and_return_plan(host, config, stack, &Job::CleanUp)),
         invocation.runs.cancelled_at(run)
     );
     let planned = planned?;
@@ -219,13 +220,13 @@ async fn clean_up_after_deploy(
 }
 
 /// Copies the stack's published exports to its proxy stack, if it has one. Returns the stack with its plan.
-async fn publish_proxy(
+async fn publish_proxy_and_return_plan(
     host: &AwsHost<'_>,
     config: &RunConfig,
     stack: &StackRef,
     job: &Job<'_>,
 ) -> Result<PlannedStack> {
-    let mut planned = read_plan(host, config, stack).await?;
+    let mut planned = note_stack_id_and_read_plan(host, config, stack).await?;
 
     // The stack of CloudFormation becomes the proxy stack only at the end of an adoption.
     if config.deploy()?.stack(&host.exports.session.key)?.adopted.is_some() {
@@ -233,17 +234,17 @@ async fn publish_proxy(
     }
 
     if let Some(proxy) = &planned.plan.proxy {
-        let cleans_up = matches!(job, Job::CleanUp);
-        Box::pin(host.exports.publish_proxy(&planned.plan, proxy, cleans_up)).await?;
+        let is_clean_up = matches!(job, Job::CleanUp);
+        Box::pin(host.exports.publish_proxy(&planned.plan, proxy, is_clean_up)).await?;
     }
     Ok(planned)
 }
 
 /// Returns the options with which the engine deploys this stack.
 pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) -> Result<DeployOptions<'a>> {
-    let Session { run, key, found, .. } = session;
+    let Session { run, key, found: found_journal, .. } = session;
     let deploy = config.deploy()?;
-    let stack = deploy.stack(key)?;
+    let stack_config = deploy.stack(key)?;
 
     Ok(DeployOptions {
         execution: &run.execution,
@@ -251,14 +252,18 @@ pub(crate) fn deploy_options<'a>(session: &'a Session, config: &'a RunConfig) ->
         wait: deploy.options.wait,
         reads_from_run: config.reads_from_run(key),
         adoption: None,
-        macro_check: stack.macro_check(),
-        rollback_resources: stack.rollback_resources.as_ref(),
-        run_in_rollback: found.run_in_rollback.as_ref(),
+        macro_check: stack_config.macro_check(),
+        rollback_resources: stack_config.rollback_resources.as_ref(),
+        run_in_rollback: found_journal.run_in_rollback.as_ref(),
     })
 }
 
 /// Returns the stack with its plan, and stores the stack id in the record.
-async fn read_plan(host: &AwsHost<'_>, config: &RunConfig, stack: &StackRef) -> Result<PlannedStack> {
+async fn note_stack_id_and_read_plan(
+    host: &AwsHost<'_>,
+    config: &RunConfig,
+    stack: &StackRef,
+) -> Result<PlannedStack> {
     let session = host.exports.session;
     let stack_id = note_stack_id(host).await;
     session.invocation.runs.documents(&session.run).planned(config, stack, &stack_id).await

@@ -73,25 +73,27 @@ impl Exports<'_> {
         // The record says first that there may be a proxy stack, so that a later run finds it if this one
         // dies.
         self.note_proxy(earlier_settings.or(proxy.settings)).await?;
-        let held_imports = proxy.settings.imports.then_some(&plan.imports.foreign_exports);
-        let imports = held_imports.into_iter().flatten();
-        let change = |present: &Proxy| {
-            let mut next = present.unexporting(&proxy.leaving, &self.record.borrow());
+        let imports_to_protect = proxy.settings.imports.then_some(&plan.imports.foreign_exports);
+        let imports = imports_to_protect.into_iter().flatten();
+        let next_content = |present_content: &Proxy| {
+            let mut next = present_content.unexporting(&proxy.leaving, &self.record.borrow());
             next.imports.extend(imports.clone().map(|(name, _)| name.clone()));
             next
         };
 
-        let outputs = self.proxy().change(&change).await?;
+        let outputs = self.proxy().change(&next_content).await?;
         // The proxy stack shows each import as an output. Compare it with the plan, because the value may have
         // changed before the import began to protect it. CloudFormation may garble non-ASCII values, so those are
         // skipped.
-        for (name, planned) in imports.clone().filter(|(_, planned)| planned.value.is_ascii()) {
+        for (name, planned_import) in
+            imports.clone().filter(|(_, planned_import)| planned_import.value.is_ascii())
+        {
             let import_output = outputs
                 .as_array()
                 .into_iter()
                 .flatten()
                 .find(|output| output["OutputKey"] == output_of_import(name));
-            if import_output.is_none_or(|output| output["OutputValue"] != planned.value) {
+            if import_output.is_none_or(|output| output["OutputValue"] != planned_import.value) {
                 let message = format!("the CloudFormation export `{name}` changed after this deploy read it");
                 return Err(Error::new(Code::ProducerBeingDestroyedError, message)
                     .hint("deploy again to use the new value"));
@@ -103,36 +105,41 @@ impl Exports<'_> {
     /// Removes exports from the proxy stack before the resources that they name are replaced.
     pub async fn retract(&self, names: &[ExportName]) -> Result<()> {
         // CloudFormation changes a stack for one caller at a time.
-        let _turn = self.records.lock().await;
+        let _exclusive_access = self.records.lock().await;
         if self.record.borrow().proxy().exports {
-            self.proxy().change(&|present| present.unexporting(names, &self.record.borrow())).await?;
+            self.proxy()
+                .change(&|present_content| present_content.unexporting(names, &self.record.borrow()))
+                .await?;
         }
         Ok(())
     }
 
     /// Copies the published exports to the proxy stack, except those that stay only until the clean-up. Exports that
-    /// move here from other stacks are added only with `cleans_up`.
-    pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan, cleans_up: bool) -> Result<()> {
+    /// move here from other stacks are added only with `is_clean_up`.
+    pub async fn publish_proxy(&self, plan: &Plan, proxy: &ProxyPlan, is_clean_up: bool) -> Result<()> {
         let records = self.records.lock().await;
-        let published: Vec<&Record> = records.all_records().map(|(_, record)| record).collect();
-        let change = |present: &Proxy| {
+        let published_records: Vec<&Record> = records.all_records().map(|(_, record)| record).collect();
+        let next_content = |present_content: &Proxy| {
             let mut left_out = plan.coordination.exports_kept_until_clean_up.clone();
-            let present_exports = present.exports();
+            let present_exports = present_content.exports();
             left_out.extend(
                 proxy
                     .arriving
                     .iter()
-                    .filter(|name| !cleans_up && !present_exports.contains_key(name.as_str()))
+                    .filter(|name| !is_clean_up && !present_exports.contains_key(name.as_str()))
                     .cloned(),
             );
-            present.publishing(proxy, &published).without(&left_out).with_read_outputs(proxy, &published)
+            present_content
+                .publishing(proxy, &published_records)
+                .without(&left_out)
+                .with_read_outputs(proxy, &published_records)
         };
-        self.proxy().change(&change).await.map(drop)
+        self.proxy().change(&next_content).await.map(drop)
     }
 
     /// After a rollback: gives the proxy stack the content of the deployed revision again. The next deploy does so if this fails.
     pub async fn restore_proxy(&self, stack: &StackRef, proxy: &ProxyPlan) {
-        let restored = async {
+        let restoring = async {
             let record = self.record.borrow().clone();
             if !record.was_deployed() && record.is_empty() {
                 return self.proxy().change(&|_| Proxy::default()).await.map(drop);
@@ -142,19 +149,22 @@ impl Exports<'_> {
             // withdrawn.
             let begun =
                 self.session.invocation.runs.documents(&self.session.run).read_of::<Begun>(stack).await?;
-            let as_before = |(path, record): (&StackPath, &Record)| {
+            let as_at_start_of_run = |(path, record): (&StackPath, &Record)| {
                 let mut record = record.clone();
                 republish_except(&mut record, begun.withdrawn(path));
                 record
             };
 
-            let before: Vec<Record> = self.records.lock().await.all_records().map(as_before).collect();
-            let before: Vec<&Record> = before.iter().collect();
-            self.proxy().change(&|present| present.rolled_back(proxy, &before)).await?;
+            let records_at_start: Vec<Record> =
+                self.records.lock().await.all_records().map(as_at_start_of_run).collect();
+            let records_at_start: Vec<&Record> = records_at_start.iter().collect();
+            self.proxy()
+                .change(&|present_content| present_content.rolled_back(proxy, &records_at_start))
+                .await?;
             self.note_proxy(record.proxy().without(proxy.added)).await
         };
 
-        if let Err(error) = restored.await {
+        if let Err(error) = restoring.await {
             tracing::warn!(
                 error = error.message(),
                 "after the rollback, the stack's exports were not restored in CloudFormation; the \
@@ -165,25 +175,29 @@ impl Exports<'_> {
 
     /// After the deletes: removes the imports that no resource uses any more.
     pub async fn close_proxy(&self, plan: &Plan, proxy: &ProxyPlan) -> Result<()> {
-        let is_held = |name: &ExportName| {
+        let may_still_be_used = |name: &ExportName| {
             // A retired export has left the template, but stays for its consumers. Its resource may use any earlier
             // import.
             proxy.settings.imports
                 && (plan.imports.foreign_exports.contains_key(name) || !plan.retired.is_empty())
         };
 
-        let change = |present: &Proxy| Proxy {
-            imports: present.imports.iter().filter(|name| is_held(name)).cloned().collect(),
-            ..present.clone()
+        let next_content = |present_content: &Proxy| Proxy {
+            imports: present_content.imports.iter().filter(|name| may_still_be_used(name)).cloned().collect(),
+            ..present_content.clone()
         };
-        self.proxy().change(&change).await?;
+        self.proxy().change(&next_content).await?;
         self.note_proxy(proxy.settings).await
     }
 
-    /// Destroys a stack that has a proxy stack: removes the proxy's exports, runs `delete`, and then removes the
+    /// Destroys a stack that has a proxy stack: removes the proxy's exports, runs `delete_resources`, and then removes the
     /// proxy's imports.
-    pub async fn destroy_with_proxy(&self, delete: impl Future<Output = Result<Worked>>) -> Result<Worked> {
-        let without_outputs = |present: &Proxy| Proxy { outputs: BTreeMap::new(), ..present.clone() };
+    pub async fn destroy_with_proxy(
+        &self,
+        delete_resources: impl Future<Output = Result<Worked>>,
+    ) -> Result<Worked> {
+        let without_outputs =
+            |present_content: &Proxy| Proxy { outputs: BTreeMap::new(), ..present_content.clone() };
         match self.proxy().change(&without_outputs).await {
             // CloudFormation refuses to remove an export that is imported. Nothing has been deleted so far.
             Err(error) if error.code() == Code::StackHasActiveImportsError => {
@@ -192,7 +206,7 @@ impl Exports<'_> {
             other => other?,
         };
 
-        let worked = delete.await?;
+        let worked = delete_resources.await?;
         if let Worked::Done { .. } = worked {
             self.proxy().change(&|_| Proxy::default()).await?;
         }

@@ -32,15 +32,19 @@ pub(crate) struct Secrets {
     pub reader: SecretReader,
     /// Whether a call contained a secret that cannot be read any more. AWS may repeat such a secret, so messages of AWS are then
     /// not shown.
-    sent_unreadable: Cell<bool>,
+    has_sent_unreadable_secret: Cell<bool>,
     /// The recorded properties of the resources that have an unreadable secret, by resource type. Models of other types
     /// cannot contain that secret.
-    unreadable_by_type: RefCell<BTreeMap<ResourceType, Vec<Value>>>,
+    properties_with_unreadable_secret: RefCell<BTreeMap<ResourceType, Vec<Value>>>,
 }
 
 impl Secrets {
     pub fn new(reader: SecretReader) -> Self {
-        Self { reader, sent_unreadable: Cell::new(false), unreadable_by_type: RefCell::default() }
+        Self {
+            reader,
+            has_sent_unreadable_secret: Cell::new(false),
+            properties_with_unreadable_secret: RefCell::default(),
+        }
     }
 
     /// Whether the invocation has met no secret so far.
@@ -50,7 +54,7 @@ impl Secrets {
 
     /// Whether AWS may repeat a secret that cdkd cannot read, and so cannot recognize.
     pub fn has_unreadable_secret(&self) -> bool {
-        self.sent_unreadable.get() || !self.unreadable_by_type.borrow().is_empty()
+        self.has_sent_unreadable_secret.get() || !self.properties_with_unreadable_secret.borrow().is_empty()
     }
 
     /// Returns only the properties whose secrets can be read. A custom resource handler gets them as the old properties
@@ -69,12 +73,12 @@ impl Secrets {
     /// Reads the secrets of a call that an earlier invocation has made, to recognize them when AWS repeats
     /// them. A secret that is gone cannot be told from other text.
     pub async fn read_versions(&self, intent: &Intent) -> Result<()> {
-        let node = Node::from_document(&intent.body)?;
-        self.read_secrets_of_handler(&intent.type_name, &node).await?;
-        match self.reader.read_versions(node.secrets(), &intent.versions).await {
+        let sent_body = Node::from_document(&intent.body)?;
+        self.read_secrets_of_handler(&intent.type_name, &sent_body).await?;
+        match self.reader.read_versions(sent_body.secrets(), &intent.versions).await {
             Err(error) if error.kind() == Kind::Retryable => Err(error),
             Err(_) => {
-                self.sent_unreadable.set(true);
+                self.has_sent_unreadable_secret.set(true);
                 Ok(())
             }
             Ok(()) => Ok(()),
@@ -99,9 +103,9 @@ impl Secrets {
     pub async fn recognize(&self, state: &ResourceState) {
         for secret in state.lifted().secrets() {
             if self.reader.read_secrets([secret]).await.is_err() {
-                let parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
-                for type_name in parts.chain([state.type_name().to_owned()]) {
-                    self.unreadable_by_type
+                let types_of_parts = identifiers(state).into_iter().map(|(type_name, _)| type_name);
+                for type_name in types_of_parts.chain([state.type_name().to_owned()]) {
+                    self.properties_with_unreadable_secret
                         .borrow_mut()
                         .entry(type_name)
                         .or_default()
@@ -153,7 +157,7 @@ impl Secrets {
         response: &Response<'_>,
     ) -> Result<Value> {
         // An unreadable secret cannot be found in the data, so all values are masked, unless the handler has set `NoEcho`.
-        if self.sent_unreadable.get() && !flow.given.is_empty() && data.get(NO_ECHO).is_none() {
+        if self.has_sent_unreadable_secret.get() && !flow.given.is_empty() && data.get(NO_ECHO).is_none() {
             // The data is not the model of a resource type, so no type name applies.
             return Ok(self.mask_model(&data, "", flow));
         }
@@ -162,28 +166,35 @@ impl Secrets {
 
     /// Returns a model in a form that can be stored. Its secrets are masked, and are read again when needed.
     pub fn mask_model(&self, model: &Value, type_name: &str, flow: &SecretFlow) -> Value {
-        let on_record = self.unreadable_by_type.borrow().get(type_name).cloned().unwrap_or_default();
-        if flow.given.is_empty() || !self.sent_unreadable.get() && on_record.is_empty() {
+        let recorded_properties =
+            self.properties_with_unreadable_secret.borrow().get(type_name).cloned().unwrap_or_default();
+        if flow.given.is_empty() || !self.has_sent_unreadable_secret.get() && recorded_properties.is_empty() {
             return self.reader.redactor_for(flow).value(model, None);
         }
         // A secret is unreadable, so any property may contain it. Only properties that identify the resource never do.
         // `masked_but_for_marks` masks the others, except for the tags of cdkd and CloudFormation that mark the owner.
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let names = schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
-        let is_address =
+        let schema_identifiers =
+            schema.primary_identifier.iter().chain(schema.additional_identifiers.iter().flatten());
+        let is_arn_or_id =
             |path: &&schema::PropertyPath| path.top().ends_with("Arn") || path.top().ends_with("Id");
-        let names = names.chain(schema.read_only.iter().filter(is_address));
-        let names: Vec<&str> = names.map(schema::PropertyPath::top).collect();
+        let identifying_paths = schema_identifiers.chain(schema.read_only.iter().filter(is_arn_or_id));
+        let identifying_properties: Vec<&str> = identifying_paths.map(schema::PropertyPath::top).collect();
         let properties = model.as_object().into_iter().flatten();
-        let kept = properties.map(|(name, value)| {
+        let masked_properties = properties.map(|(name, value)| {
             // The rules of a security group have no secrets, and have to be known to change them.
-            let is_safe = names.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
+            let is_safe =
+                identifying_properties.contains(&name.as_str()) || facts(type_name).has_traffic_rules();
             (
                 name.clone(),
-                if is_safe { value.clone() } else { masked_but_for_marks(&schema, name, value, &on_record) },
+                if is_safe {
+                    value.clone()
+                } else {
+                    masked_but_for_marks(&schema, name, value, &recorded_properties)
+                },
             )
         });
-        Value::Object(kept.collect())
+        Value::Object(masked_properties.collect())
     }
 
     /// Returns the body of a call with the plaintexts of its secrets, which exists only in memory and for

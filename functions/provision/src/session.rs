@@ -44,7 +44,7 @@ pub(crate) async fn in_session(
     let margin = time_margin(invocation);
     let documents = invocation.runs.documents(run);
 
-    let worked = Session::work_on(invocation, run, stack, async |session| {
+    let session_future = Session::work_on(invocation, run, stack, async |session| {
         let mut records = session.record().await?;
         if let Job::RollBack(rollback) = job
             && let Some(worked) = rollback.without_calls(session, records.record.is_empty())
@@ -70,8 +70,8 @@ pub(crate) async fn in_session(
         let engine = Engine::new(&host, engine_settings(&context, &config, job), &session.found);
 
         // After early creates, and in a `rollBack`, the progress keeps listing the steps of the previous invocation.
-        let continues = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
-        let reporter = Reporter::new(session, &engine.log, continues);
+        let continues_earlier_progress = EarlyPlan::count(stack) > 0 || matches!(job, Job::RollBack(_));
+        let reporter = Reporter::new(session, &engine.log, continues_earlier_progress);
         // `while_watching` passes a cancellation of the run on to the engine.
         let working =
             while_watching(session, &engine, job, Box::pin(work(&engine, &host, &config, job, stack)));
@@ -91,15 +91,19 @@ pub(crate) async fn in_session(
     });
 
     // Nothing above has run yet. While it runs, the stack's plan is fetched ahead. A recovery needs no plan.
-    let worked = match job {
-        Job::Recover => worked.await,
-        _ => documents.while_reading_ahead(stack, |name| name == PlanDocument::NAME, Box::pin(worked)).await,
+    let result_of_session = match job {
+        Job::Recover => session_future.await,
+        _ => {
+            documents
+                .while_reading_ahead(stack, |name| name == PlanDocument::NAME, Box::pin(session_future))
+                .await
+        }
     };
 
     // The outer result is that of the session and the save, and the inner one that of the work.
-    let (result_of_work, journal) = worked?;
+    let (result_of_work, journal_end) = result_of_session?;
     let (worked, stack) = result_of_work?;
-    Ok((worked, stack.with_journal(journal)))
+    Ok((worked, stack.with_journal(journal_end)))
 }
 
 /// Returns the invocation with the IAM role for this job. The role is saved in the record before the first call, so
@@ -119,8 +123,8 @@ async fn assume_role(
 
     let role = if run.operation == RunOperation::Destroy {
         let revisions = invocation.state.revisions(key);
-        let source = revisions.source(records.all_stored());
-        role::for_destroy(&records.record, revisions.read_if_any(&source, Fetched::new()).await?)
+        let revision_source = revisions.source(records.all_stored());
+        role::for_destroy(&records.record, revisions.read_if_any(&revision_source, Fetched::new()).await?)
     } else {
         config.deploy()?.stack(key)?.role.clone()
     };
@@ -135,7 +139,7 @@ async fn assume_role(
 
     let stack_config = config.deploy().and_then(|task| task.stack(key));
     let has_new_ownership =
-        stack_config.is_ok_and(|config| note_first_ownership(records, config, &session.stack_id));
+        stack_config.is_ok_and(|stack_config| note_first_ownership(records, stack_config, &session.stack_id));
 
     // `note_first_ownership` records the app and the expiry of a stack that was never deployed. Like `role::note`, it changes the
     // record in memory, and returns whether it has to be saved.
@@ -159,23 +163,23 @@ async fn save(
 
 /// Writes the steps that this invocation has finished or failed to a document of the run.
 async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Result<StackRef> {
-    let steps = log.done.take();
-    let failed = log.failed.take();
+    let finished_steps = log.done.take();
+    let failed_steps = log.failed.take();
 
     // If the journal has intents, go on even without steps: an earlier try of this invocation may have done all the work and
     // written the document, and later steps need its digest.
-    if steps.is_empty() && failed.is_empty() && session.found.intents == 0 {
+    if finished_steps.is_empty() && failed_steps.is_empty() && session.found.intents == 0 {
         return Ok(stack.clone());
     }
 
-    let done = Done { execution: session.run.execution.clone(), steps, failed };
+    let done = Done { execution: session.run.execution.clone(), steps: finished_steps, failed: failed_steps };
     let documents = session.invocation.runs.documents(&session.run);
     let name = Done::name(Done::count(stack));
 
     // An earlier try of this invocation did a part of the work, but its response was lost.
-    let merge = |mut earlier: Done, now: Done| {
-        earlier.steps.extend(now.steps);
-        earlier.failed.extend(now.failed);
+    let merge = |mut earlier: Done, current: Done| {
+        earlier.steps.extend(current.steps);
+        earlier.failed.extend(current.failed);
         let must_write = true;
         (earlier, must_write)
     };
@@ -187,14 +191,14 @@ async fn write_done(session: &Session, stack: &StackRef, log: &StepLog) -> Resul
 fn engine_settings(context: &Context<'_>, config: &RunConfig, job: &Job<'_>) -> Settings {
     let Session { key, nonce, .. } = context.session;
     let invocation = &context.acting;
-    let role = invocation.settings.exec_role.as_deref().unwrap_or_default();
+    let role_arn = invocation.settings.exec_role.as_deref().unwrap_or_default();
 
     Settings {
         budget: TimeBudget {
             key: key.clone(),
             nonce: nonce.clone(),
             ends: invocation.deadline - context.margin,
-            acting_role: role.rsplit('/').next().unwrap_or_default().to_owned(),
+            acting_role: role_arn.rsplit('/').next().unwrap_or_default().to_owned(),
             in_use_until: Timestamp::EPOCH,
         },
         // The options of this run say nothing about the calls of an earlier one.

@@ -20,18 +20,18 @@ use tokio::sync::{OnceCell, Semaphore};
 use crate::{Publishing, Stop, plan};
 
 /// The pause between two polls of a build.
-const PAUSE: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// The repository of the installation for the layers of earlier builds.
-const CACHE: &str = "cdkd-build-cache";
+const CACHE_REPOSITORY: &str = "cdkd-build-cache";
 
 pub(crate) struct Builds<'a> {
     publishing: &'a Publishing<'a>,
     execution: &'a str,
     builder: Option<ImageBuilder>,
     /// The builds that existed before this invocation started any.
-    earlier: OnceCell<Vec<Build>>,
+    existing_at_start: OnceCell<Vec<Build>>,
     /// Limits the concurrent uploads of build contexts, because each needs memory.
-    folders: Semaphore,
+    context_uploads: Semaphore,
     /// Whether a build is still running. That counts as progress, even if nothing was published.
     pub running: Cell<bool>,
 }
@@ -44,8 +44,8 @@ impl<'a> Builds<'a> {
             publishing,
             execution,
             builder,
-            earlier: OnceCell::new(),
-            folders: Semaphore::new(2),
+            existing_at_start: OnceCell::new(),
+            context_uploads: Semaphore::new(2),
             running: Cell::new(false),
         }
     }
@@ -56,14 +56,14 @@ impl<'a> Builds<'a> {
         let name = &image.name;
         let host = registry_host(account, &image.region);
         let reference = format!("{host}/{}:{}", name.repository, name.tag);
-        let earlier = self.earlier.get_or_try_init(|| builder.latest()).await?;
-        let earlier = earlier.iter().find(|build| {
+        let earlier_builds = self.existing_at_start.get_or_try_init(|| builder.latest()).await?;
+        let reusable_build = earlier_builds.iter().find(|build| {
             // Another run may have started it. A build of this run that has ended is not repeated.
             build.reference == reference
                 && (build.status == BuildStatus::Running || build.execution == self.execution)
         });
 
-        let mut build = match earlier {
+        let mut build = match reusable_build {
             Some(build) => build.clone(),
             None => self.start(builder, image, source, &reference, host).await?,
         };
@@ -80,7 +80,7 @@ impl<'a> Builds<'a> {
                 }
                 BuildStatus::Running => {}
             }
-            system::sleep(PAUSE).await;
+            system::sleep(POLL_INTERVAL).await;
             build = builder.poll(&build).await?;
         }
     }
@@ -97,7 +97,7 @@ impl<'a> Builds<'a> {
     ) -> Result<Build, Stop> {
         let settings = &self.publishing.invocation.settings;
         let own_host = registry_host(settings.account.as_str(), &settings.region);
-        let input = build_input(image, source, reference, &format!("{own_host}/{CACHE}"))?;
+        let input = build_input(image, source, reference, &format!("{own_host}/{CACHE_REPOSITORY}"))?;
 
         // The build context is uploaded like a zipped file asset.
         let folder = File {
@@ -106,7 +106,7 @@ impl<'a> Builds<'a> {
             path: source.folder.clone(),
             packaging: Packaging::Zip,
             bucket: settings.runs_bucket.clone(),
-            key: folder_key(self.publishing.invocation, image),
+            key: build_context_key(self.publishing.invocation, image),
             role_account: None,
         };
 
@@ -114,12 +114,12 @@ impl<'a> Builds<'a> {
             Ok(tree.context_below(folder))
         })?;
         // The semaphore is never closed.
-        let permit = self.folders.acquire().await;
+        let permit = self.context_uploads.acquire().await;
         self.publishing.stream(&job).await?;
         drop(permit);
         let mut registries = vec![own_host, host];
         registries.dedup();
-        let image = ImageToBuild {
+        let image_to_build = ImageToBuild {
             reference,
             execution: self.execution,
             folder: (&folder.bucket, &folder.key),
@@ -128,7 +128,7 @@ impl<'a> Builds<'a> {
         };
 
         loop {
-            match builder.start(&image).await {
+            match builder.start(&image_to_build).await {
                 // The queue of CodeBuild has room for five times as many builds as may run at the same time.
                 Err(error) if is_queue_full(&error) => {}
                 started => return Ok(started?),
@@ -138,7 +138,7 @@ impl<'a> Builds<'a> {
                 self.running.set(true);
                 return Err(Stop::OutOfTime);
             }
-            system::sleep(PAUSE).await;
+            system::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -151,7 +151,7 @@ fn is_queue_full(error: &Error) -> bool {
 }
 
 /// Returns the key of the zip for a build. Each invocation has keys of its own, so that no build gets the files of another.
-fn folder_key(invocation: &Invocation, image: &Image) -> String {
+fn build_context_key(invocation: &Invocation, image: &Image) -> String {
     format!("builds/{}/{}/{}.zip", invocation.request_id, image.region, image.name.tag)
 }
 

@@ -38,25 +38,25 @@ use crate::transcoder::broken;
 use crate::{Address, Publishing, Stop};
 
 /// How many images are published at once. Most of them wait for a build, or for one of the limits below.
-const IMAGES: usize = 64;
+const MAX_CONCURRENT_IMAGES: usize = 64;
 /// How many archives are read at once.
-const ARCHIVES: usize = 2;
+const MAX_CONCURRENT_ARCHIVES: usize = 2;
 /// How many layers are shared at once. This needs no memory.
-const SHARED: usize = 16;
+const MAX_CONCURRENT_SHARES: usize = 16;
 /// How many layers are uploaded at once. Each needs the memory of a few parts.
-const UPLOADS: usize = 2;
+const MAX_CONCURRENT_UPLOADS: usize = 2;
 /// How many bytes of a layer are read at once.
-const READ: u64 = 4 << 20;
+const BYTES_PER_READ: u64 = 4 << 20;
 
 /// The registries to which images are published, and what is shared by all uploads.
 pub(crate) struct Images<'a> {
     publishing: &'a Publishing<'a>,
     /// The registries by region and account.
     registries: BTreeMap<(Region, String), ImageRegistry>,
-    /// The three semaphores enforce the limits `ARCHIVES`, `SHARED` and `UPLOADS`.
-    archives: Semaphore,
-    shares: Semaphore,
-    uploads: Semaphore,
+    /// The three semaphores enforce the limits `MAX_CONCURRENT_ARCHIVES`, `MAX_CONCURRENT_SHARES` and `MAX_CONCURRENT_UPLOADS`.
+    archive_permits: Semaphore,
+    share_permits: Semaphore,
+    upload_permits: Semaphore,
     pub builds: Builds<'a>,
     /// How many layers this invocation has uploaded that the next one can reuse. They count as progress.
     pub uploaded: Cell<usize>,
@@ -75,9 +75,9 @@ impl<'a> Images<'a> {
         Self {
             publishing,
             registries: registries.collect(),
-            archives: Semaphore::new(ARCHIVES),
-            shares: Semaphore::new(SHARED),
-            uploads: Semaphore::new(UPLOADS),
+            archive_permits: Semaphore::new(MAX_CONCURRENT_ARCHIVES),
+            share_permits: Semaphore::new(MAX_CONCURRENT_SHARES),
+            upload_permits: Semaphore::new(MAX_CONCURRENT_UPLOADS),
             builds: Builds::new(publishing, execution),
             uploaded: Cell::new(0),
         }
@@ -95,27 +95,28 @@ impl<'a> Images<'a> {
     /// Returns the images that have to be published. If a repository cannot be read, its images are recorded as
     /// failed instead.
     pub async fn missing<'i>(&self, images: &'i [Image]) -> Vec<&'i Image> {
-        let mut repositories: BTreeMap<String, Vec<&Image>> = BTreeMap::new();
+        let mut images_by_repository: BTreeMap<String, Vec<&Image>> = BTreeMap::new();
         for image in images {
-            repositories.entry(self.address(image).storage).or_default().push(image);
+            images_by_repository.entry(self.address(image).storage).or_default().push(image);
         }
-        let checks = repositories.values().map(|images| async move {
-            let Some(first) = images.first() else { return Vec::new() };
+        let checks = images_by_repository.values().map(|images| async move {
+            let Some(first_image) = images.first() else { return Vec::new() };
             let tags: Vec<&str> = images.iter().map(|image| image.name.tag.as_str()).collect();
-            let found = match self.registry(first) {
-                Ok(registry) => registry.manifests(&first.name.repository, &tags).await,
+            let manifests_by_tag = match self.registry(first_image) {
+                Ok(registry) => registry.manifests(&first_image.name.repository, &tags).await,
                 Err(error) => Err(Refusal::Other(error)),
             };
 
-            match found {
-                Ok(found) => {
+            match manifests_by_tag {
+                Ok(manifests_by_tag) => {
                     let checks = images.iter().map(|image| async {
-                        (!self.is_published(image, found.get(&image.name.tag)).await).then_some(*image)
+                        (!self.is_published(image, manifests_by_tag.get(&image.name.tag)).await)
+                            .then_some(*image)
                     });
                     concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
                 }
                 Err(refusal) => {
-                    let error = Rc::new(self.publishing.explain(first.destination(), refusal));
+                    let error = Rc::new(self.publishing.explain(first_image.destination(), refusal));
                     let failed = images.iter().map(|image| (self.address(image), Rc::clone(&error)));
                     self.publishing.failed.borrow_mut().extend(failed);
                     Vec::new()
@@ -125,9 +126,9 @@ impl<'a> Images<'a> {
         concurrently(UNLIMITED, checks).await.into_iter().flatten().collect()
     }
 
-    /// Whether the image that ECR has under the tag (`found`) is the one to publish.
-    async fn is_published(&self, image: &Image, found: Option<&StoredManifest>) -> bool {
-        let Some(found) = found else { return false };
+    /// Whether the image that ECR has under the tag (`stored_manifest`) is the one to publish.
+    async fn is_published(&self, image: &Image, stored_manifest: Option<&StoredManifest>) -> bool {
+        let Some(stored_manifest) = stored_manifest else { return false };
         let tag = &image.name.tag;
 
         // An image has no expected size or checksum to compare.
@@ -139,14 +140,14 @@ impl<'a> Images<'a> {
         }
 
         if let Some(published) = index.published_to(&storage).filter(|published| published.knows(tag)) {
-            return published.has(tag, &found.digest, &asset);
+            return published.has(tag, &stored_manifest.digest, &asset);
         }
         // The index does not know the tag. A built image is accepted and added to the index, because every build gives
         // another digest, so there is nothing to compare. An archive is published again, which skips the layers that
         // ECR already has.
         let is_build = matches!(image.source, ImageSource::Build(_));
         if is_build {
-            index.insert(&storage, tag, &found.digest, &asset).await;
+            index.insert(&storage, tag, &stored_manifest.digest, &asset).await;
         }
         is_build
     }
@@ -175,23 +176,28 @@ impl<'a> Images<'a> {
                 }
             }
         });
-        concurrently(IMAGES, work).await;
+        concurrently(MAX_CONCURRENT_IMAGES, work).await;
     }
 
     /// Publishes an image, and returns its digest.
     async fn publish_one(&self, image: &Image) -> Result<String, Stop> {
         let registry = self.registry(image)?;
-        for other in &image.other_names {
-            let found = match registry.manifests(&other.repository, &[&other.tag]).await {
-                Ok(found) => found,
+        for other_name in &image.other_names {
+            let manifests_by_tag = match registry.manifests(&other_name.repository, &[&other_name.tag]).await
+            {
+                Ok(manifests_by_tag) => manifests_by_tag,
                 // A repository that cannot be read, or that does not exist, has no image for cdkd.
                 Err(Refusal::NoStorage | Refusal::Denied { .. }) => continue,
                 Err(refusal) => return Err(refusal.into()),
             };
 
-            if let Some(manifest) = found.get(&other.tag) {
-                let copy =
-                    ImageCopy { images: self, registry, from: &other.repository, to: &image.name.repository };
+            if let Some(manifest) = manifests_by_tag.get(&other_name.tag) {
+                let copy = ImageCopy {
+                    images: self,
+                    registry,
+                    from: &other_name.repository,
+                    to: &image.name.repository,
+                };
                 return copy.copy_manifest(manifest, Some(&image.name.tag)).await;
             }
         }
@@ -239,9 +245,9 @@ impl<'a> Images<'a> {
         };
 
         // The semaphore is never closed.
-        let _permit = self.archives.acquire().await;
+        let _permit = self.archive_permits.acquire().await;
         let mut reader = ArchiveReader::open(self.publishing, file).await?;
-        let name_image = |error: Error| {
+        let with_image_title = |error: Error| {
             let message =
                 format!("the `TarballImageAsset` `{}` cannot be published: {}", image.title, error.message());
             error.with_message(message)
@@ -253,10 +259,10 @@ impl<'a> Images<'a> {
             if self.publishing.is_out_of_time() {
                 return Err(Stop::OutOfTime);
             }
-            scan.supply(&reader.read(range).await?).map_err(name_image)?;
+            scan.supply(&reader.read(range).await?).map_err(with_image_title)?;
         }
 
-        let manifest = scan.image().map_err(name_image)?;
+        let manifest = scan.image().map_err(with_image_title)?;
         let archive = Archive { images: self, registry, file, repository: &image.name.repository };
         let blobs = archive.upload_blobs(&manifest).await?;
         Ok(archive.put_manifest(&manifest, &blobs, Some(&image.name.tag)).await?.digest)
@@ -310,7 +316,7 @@ impl ImageCopy<'_> {
                 .filter_map(|blob| Some((blob["digest"].as_str()?, blob["size"].as_u64()?)))
                 .collect();
             let work = blobs.into_iter().map(|(digest, size)| self.copy_blob(digest, size));
-            stream::iter(work).buffer_unordered(SHARED).try_collect::<()>().await?;
+            stream::iter(work).buffer_unordered(MAX_CONCURRENT_SHARES).try_collect::<()>().await?;
             Ok(self.registry.put_manifest(self.to, tag, &manifest.media_type, &manifest.text).await?)
         })
     }
@@ -319,13 +325,13 @@ impl ImageCopy<'_> {
     async fn copy_blob(&self, digest: &str, size: u64) -> Result<(), Stop> {
         // The semaphores are never closed.
         {
-            let _permit = self.images.shares.acquire().await;
+            let _permit = self.images.share_permits.acquire().await;
             if self.registry.share_layer(self.from, self.to, digest).await? {
                 return Ok(());
             }
         }
 
-        let _permit = self.images.uploads.acquire().await;
+        let _permit = self.images.upload_permits.acquire().await;
         if !self.registry.existing_layers(self.to, &[digest]).await?.is_empty() {
             return Ok(());
         }
@@ -337,7 +343,7 @@ impl ImageCopy<'_> {
                 return Err(Stop::OutOfTime);
             }
 
-            let end = size.min(position + READ);
+            let end = size.min(position + BYTES_PER_READ);
             upload.write(&layer.read(position..end).await?).await?;
             position = end;
         }
@@ -362,10 +368,10 @@ impl Archive<'_> {
         let mut blobs = BTreeMap::new();
         collect_blobs(manifest, &mut blobs);
         let known_digests: Vec<&str> = blobs.values().filter_map(|blob| blob.digest.as_deref()).collect();
-        let present = self.registry.existing_layers(self.repository, &known_digests).await?;
-        let (present, missing): (Vec<&Blob>, Vec<&Blob>) = blobs
-            .values()
-            .partition(|blob| blob.digest.as_ref().is_some_and(|digest| present.contains(digest)));
+        let digests_in_repository = self.registry.existing_layers(self.repository, &known_digests).await?;
+        let (present, missing): (Vec<&Blob>, Vec<&Blob>) = blobs.values().partition(|blob| {
+            blob.digest.as_ref().is_some_and(|digest| digests_in_repository.contains(digest))
+        });
         let mut published: BTreeMap<u64, Published> = present
             .into_iter()
             .filter_map(|blob| {
@@ -379,7 +385,9 @@ impl Archive<'_> {
                 let mut reader = ArchiveReader::open(self.images.publishing, self.file).await?;
                 Ok::<_, Stop>((blob.content.start, self.upload_blob(&mut reader, blob).await?))
             });
-            published.extend(stream::iter(work).buffer_unordered(UPLOADS).try_collect::<Vec<_>>().await?);
+            published.extend(
+                stream::iter(work).buffer_unordered(MAX_CONCURRENT_UPLOADS).try_collect::<Vec<_>>().await?,
+            );
         } else {
             let mut reader = reader;
             for blob in missing {
@@ -392,7 +400,7 @@ impl Archive<'_> {
     /// Uploads one layer or configuration from the archive, and gzips it if the manifest needs that.
     async fn upload_blob(&self, reader: &mut ArchiveReader<'_>, blob: &Blob) -> Result<Published, Stop> {
         // The semaphore is never closed.
-        let _permit = self.images.uploads.acquire().await;
+        let _permit = self.images.upload_permits.acquire().await;
         let size = blob.content.end - blob.content.start;
         let mut upload = self.registry.begin_upload(self.repository, size).await?;
         let mut encoder =
@@ -403,12 +411,12 @@ impl Archive<'_> {
                 return Err(Stop::OutOfTime);
             }
 
-            let end = blob.content.end.min(position + READ);
+            let end = blob.content.end.min(position + BYTES_PER_READ);
             let bytes = reader.read(position..end).await?;
             if (bytes.len() as u64) < end - position {
                 return Err(broken(self.file, "is cut off").into());
             }
-            write(&mut upload, encoder.as_mut(), &bytes).await?;
+            write_to_layer(&mut upload, encoder.as_mut(), &bytes).await?;
             position = end;
         }
 
@@ -417,8 +425,8 @@ impl Archive<'_> {
             upload.write(&encoder.finish().unwrap_or_default()).await?;
         }
         let published = upload.finish().await?;
-        if let Some(known) = &blob.digest {
-            if *known != published.digest {
+        if let Some(expected_digest) = &blob.digest {
+            if *expected_digest != published.digest {
                 return Err(broken(self.file, "has a layer that does not match its digest").into());
             }
             self.images.uploaded.set(self.images.uploaded.get() + 1);
@@ -457,7 +465,7 @@ impl Archive<'_> {
 }
 
 /// Adds bytes to a layer upload, through the gzip encoder if there is one.
-async fn write(
+async fn write_to_layer(
     upload: &mut LayerUpload<'_>,
     encoder: Option<&mut GzEncoder<Vec<u8>>>,
     bytes: &[u8],

@@ -45,7 +45,7 @@ use serde_json::Value;
 use source::OpenAssembly;
 
 /// How many lists of assets are read at once.
-const LISTS: usize = 16;
+const MAX_CONCURRENT_LIST_READS: usize = 16;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -82,7 +82,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // Several stacks may need one asset. `together` merges their lists, so that it is published once.
     let documents = &invocation.runs.documents(run);
     let reads = payload.stacks.iter().map(|stack| documents.read_of::<StackAssets>(stack));
-    let lists = try_concurrently(LISTS, reads).await?;
+    let lists = try_concurrently(MAX_CONCURRENT_LIST_READS, reads).await?;
     let needed_by_stack: Vec<BTreeSet<Address>> =
         lists.iter().map(|list| addresses(&invocation, &list.assets)).collect();
     let Some((upload, assets)) = together(lists)? else {
@@ -108,12 +108,12 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     let images = Images::new(&publishing, &assets.images, &run.execution);
     let (missing_files, missing_images) =
         futures::join!(publishing.missing(jobs), images.missing(&assets.images));
-    let missing = missing_files.len() + missing_images.len();
-    let failed_before = publishing.failed.borrow().len();
+    let missing_count = missing_files.len() + missing_images.len();
+    let failed_before_publishing = publishing.failed.borrow().len();
 
     publishing.wait_for_deletions().await;
     futures::join!(publishing.publish(missing_files), images.publish(missing_images));
-    let index_is_written = publishing.index.write().await;
+    let index_write_result = publishing.index.write().await;
 
     publishing.check_retryable()?;
     if payload.publish_only {
@@ -122,12 +122,12 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
 
     // Each asset is now skipped (it was there), failed, published, or left for the next invocation.
     let published = publishing.published.get();
-    let failed_since = publishing.failed.borrow().len() - failed_before;
-    let skipped = assets.len() - missing - failed_before;
-    let left = missing - published - failed_since;
+    let failed_while_publishing = publishing.failed.borrow().len() - failed_before_publishing;
+    let skipped = assets.len() - missing_count - failed_before_publishing;
+    let left = missing_count - published - failed_while_publishing;
     if left > 0 {
         // Without the index, the next invocation would publish the same assets again.
-        index_is_written?;
+        index_write_result?;
 
         let has_made_progress = published > 0 || images.uploaded.get() > 0 || images.builds.running.get();
         if !has_made_progress {
@@ -282,8 +282,8 @@ impl<'a> Publishing<'a> {
     /// Waits until `collect-garbage` has finished deleting the assets that have to be published again. This is very
     /// rare, and takes little more than a minute.
     async fn wait_for_deletions(&self) {
-        let left = self.being_deleted.after.since(settings::now());
-        system::sleep(left.min(self.invocation.time_left(self.margin))).await;
+        let time_until_deleted = self.being_deleted.after.since(settings::now());
+        system::sleep(time_until_deleted.min(self.invocation.time_left(self.margin))).await;
     }
 
     fn note_failure(&self, address: Address, error: Error) {
@@ -291,9 +291,9 @@ impl<'a> Publishing<'a> {
     }
 
     /// Records that a bucket or repository has refused an asset.
-    fn note_refusal(&self, address: Address, to: Destination<'_>, refusal: Refusal) {
+    fn note_refusal(&self, address: Address, destination: Destination<'_>, refusal: Refusal) {
         let refuses_all = matches!(refusal, Refusal::Denied { .. } | Refusal::NoStorage);
-        let error = Rc::new(self.explain(to, refusal));
+        let error = Rc::new(self.explain(destination, refusal));
         if refuses_all {
             self.unusable_storages.borrow_mut().insert(address.storage.clone(), Rc::clone(&error));
         }
@@ -303,7 +303,7 @@ impl<'a> Publishing<'a> {
     /// Fails with the errors of all assets that could not be published.
     fn check_no_failures(&self) -> Result<()> {
         let failed = self.failed.borrow();
-        Error::all(distinct(failed.values()))
+        Error::all(distinct_errors(failed.values()))
     }
 
     /// Fails if any error is retryable, so that the state machine retries the whole step.
@@ -316,16 +316,16 @@ impl<'a> Publishing<'a> {
     /// Fails if any of the given assets could not be published.
     fn check_assets(&self, assets: &BTreeSet<Address>) -> Result<()> {
         let failed = self.failed.borrow();
-        Error::all(distinct(assets.iter().filter_map(|address| failed.get(address))))
+        Error::all(distinct_errors(assets.iter().filter_map(|address| failed.get(address))))
     }
 
     /// Returns the error for a call that a destination has refused.
-    fn explain(&self, to: Destination<'_>, refusal: Refusal) -> Error {
+    fn explain(&self, destination: Destination<'_>, refusal: Refusal) -> Error {
         let account = self.invocation.settings.account.as_str();
         match refusal {
-            Refusal::Denied { permission, said } => denied(to, permission, &said, account),
-            Refusal::NoStorage => missing_storage(to, account),
-            Refusal::Other(error) => error.detail("asset", to.asset),
+            Refusal::Denied { permission, said } => denied(destination, permission, &said, account),
+            Refusal::NoStorage => missing_storage(destination, account),
+            Refusal::Other(error) => error.detail("asset", destination.asset),
         }
     }
 
@@ -342,12 +342,12 @@ impl<'a> Publishing<'a> {
 }
 
 /// Returns the errors without duplicates, because several assets may share one.
-fn distinct<'e>(errors: impl Iterator<Item = &'e Rc<Error>>) -> Vec<Error> {
-    let mut found: Vec<&Rc<Error>> = Vec::new();
+fn distinct_errors<'e>(errors: impl Iterator<Item = &'e Rc<Error>>) -> Vec<Error> {
+    let mut unique: Vec<&Rc<Error>> = Vec::new();
     for error in errors {
-        if !found.iter().any(|known| Rc::ptr_eq(known, error)) {
-            found.push(error);
+        if !unique.iter().any(|known| Rc::ptr_eq(known, error)) {
+            unique.push(error);
         }
     }
-    found.into_iter().map(|error| Error::clone(error)).collect()
+    unique.into_iter().map(|error| Error::clone(error)).collect()
 }

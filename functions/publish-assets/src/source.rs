@@ -23,7 +23,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 /// How many reads for one streamed object are under way at once.
 pub(crate) const AHEAD: usize = 32;
 /// The length of the longest path on Linux, in bytes.
-const MAX_LINK: u64 = 4096;
+const MAX_LINK_TARGET_BYTES: u64 = 4096;
 
 /// An opened assembly.
 pub(crate) struct OpenAssembly {
@@ -117,25 +117,27 @@ async fn tree_of_zips(
 
     // The empty path selects all files of the main zip. Of its parts, only those that the assets need are opened.
     add_zip(invocation, bucket, main_zip, "", &mut tree).await?;
-    parts.retain(|asset, _| assets.paths().any(|path| is_within(path, asset) || is_within(asset, path)));
-    let opened = parts.into_iter().map(|(asset, part)| async move {
-        Ok::<_, Error>((UploadedZip::open(invocation, bucket, part).await?, asset))
+    parts.retain(|asset_path, _| {
+        assets.paths().any(|path| is_within(path, asset_path) || is_within(asset_path, path))
+    });
+    let opened = parts.into_iter().map(|(asset_path, part)| async move {
+        Ok::<_, Error>((UploadedZip::open(invocation, bucket, part).await?, asset_path))
     });
 
     let mut opened = stream::iter(opened).buffer_unordered(AHEAD);
-    while let Some((part, asset)) = opened.try_next().await? {
-        add_zip(invocation, bucket, part, &asset, &mut tree).await?;
-        check_count(&tree)?;
+    while let Some((part, asset_path)) = opened.try_next().await? {
+        add_zip(invocation, bucket, part, &asset_path, &mut tree).await?;
+        check_file_count(&tree)?;
     }
     Ok(tree)
 }
 
-/// Adds the files of a zip to `tree`, if they are at or below the path `asset`.
+/// Adds the files of a zip to `tree`, if they are at or below the path `asset_path`.
 async fn add_zip(
     invocation: &Invocation,
     bucket: &str,
     zip: UploadedZip<'_>,
-    asset: &str,
+    asset_path: &str,
     tree: &mut FileTree<SourceFile>,
 ) -> Result<()> {
     let content = zip.whole();
@@ -144,13 +146,14 @@ async fn add_zip(
     let zip_object = Rc::new(Object { key, etag, content });
 
     let mut links = Vec::new();
-    for entry in directory.entries().chain(directory.folders()).filter(|entry| is_within(&entry.path, asset))
+    for entry in
+        directory.entries().chain(directory.folders()).filter(|entry| is_within(&entry.path, asset_path))
     {
         let (offset, len) = directory.entry_range(entry);
         let file = SourceFile { object: Rc::clone(&zip_object), offset, len, entry: Some(entry.clone()) };
         if entry.link {
             // The content of a link is a path.
-            if entry.size > MAX_LINK {
+            if entry.size > MAX_LINK_TARGET_BYTES {
                 return Err(damaged(entry, "is a symbolic link whose target is too long to be a path"));
             }
             links.push((entry, (offset, len)));
@@ -195,9 +198,9 @@ async fn tree_of_objects(
     prefix: &str,
 ) -> Result<FileTree<SourceFile>> {
     let listed = invocation.aws.store.list(bucket, prefix).await?;
-    let found =
+    let paths_and_etags =
         listed.iter().filter_map(|object| Some((object.key.strip_prefix(prefix)?, object.etag.as_str())));
-    upload.check(&FoundUpload::Prefix(Listing::new(found)))?;
+    upload.check(&FoundUpload::Prefix(Listing::new(paths_and_etags)))?;
     let mut tree = FileTree::default();
     for object in listed {
         let path = object.key.get(prefix.len()..).unwrap_or_default();
@@ -210,13 +213,13 @@ async fn tree_of_objects(
         let len = object.size;
         let object = Rc::new(Object { key: object.key, etag: object.etag, content: None });
         tree.file(path, SourceFile { object, offset: 0, len, entry: None });
-        check_count(&tree)?;
+        check_file_count(&tree)?;
     }
     Ok(tree)
 }
 
 /// Fails if the assembly has more files than cdkd accepts.
-fn check_count(tree: &FileTree<SourceFile>) -> Result<()> {
+fn check_file_count(tree: &FileTree<SourceFile>) -> Result<()> {
     if tree.len() as u64 <= MAX_ENTRIES {
         return Ok(());
     }

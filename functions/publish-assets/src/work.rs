@@ -22,64 +22,64 @@ use crate::transcoder::{Ended, Transcoder};
 use crate::{Publishing, Stop};
 
 /// How many copies are under way at once.
-const COPIES: usize = 32;
+const MAX_CONCURRENT_COPIES: usize = 32;
 /// The most bytes that S3 copies in one request.
-const MAX_COPY: u64 = 5 << 30;
+const MAX_COPY_BYTES: u64 = 5 << 30;
 /// How many ranges of the zip, each with the files of several objects, are read at once.
-const GROUPS: usize = 2;
+const MAX_CONCURRENT_GROUPS: usize = 2;
 /// How many objects from one of these ranges are written at once.
 const WRITES_PER_GROUP: usize = 16;
 /// How many objects are streamed at once.
-const STREAMS: usize = 2;
+const MAX_CONCURRENT_STREAMS: usize = 2;
 /// The most memory, in kilobytes, for all objects that are created in memory, and for what one stream reads
 /// ahead.
-const MEMORY: u32 = 32 << 10;
+const MEMORY_KILOBYTES: u32 = 32 << 10;
 /// The size of one read of a stream, in bytes.
-const READ: u64 = 4 << 20;
+const BYTES_PER_READ: u64 = 4 << 20;
 /// How many bytes are processed before other work gets its turn. Inflated, they are at most a thousand times
 /// as many.
-const STEP: usize = 8 << 10;
+const BYTES_PER_STEP: usize = 8 << 10;
 
 impl<'a> Publishing<'a> {
     /// Writes the objects. No further object is started once time is short, or once its bucket has turned out to refuse
     /// all assets.
     pub(crate) async fn publish(&self, jobs: Vec<Job<'a>>) {
         let mut copies = Vec::new();
-        let mut small = Vec::new();
-        let mut large = Vec::new();
+        let mut small_jobs = Vec::new();
+        let mut large_jobs = Vec::new();
         for job in jobs {
             // An extent is the offset and the length of the asset's files in the zip.
-            match (as_single_object(&job.body), extent(&job.body)) {
-                (Some(source), _) if source.len <= MAX_COPY => copies.push((job, source)),
+            match (as_single_object(&job.body), extent_in_zip(&job.body)) {
+                (Some(source), _) if source.len <= MAX_COPY_BYTES => copies.push((job, source)),
                 (_, Some(extent @ (_, len))) if len <= WINDOW && job.max_size <= WINDOW => {
-                    small.push((extent, job));
+                    small_jobs.push((extent, job));
                 }
-                _ => large.push(job),
+                _ => large_jobs.push(job),
             }
         }
 
         let copies = copies.iter().map(|(job, source)| self.copy(job, source));
-        concurrently(COPIES, copies).await;
+        concurrently(MAX_CONCURRENT_COPIES, copies).await;
 
         // Small objects whose files lie close together in one zip form a group, which takes one read.
-        let zip_of = |job: &Job<'a>| sources(&job.body).next().map(|source| &source.object.key);
-        small.sort_by_key(|(extent, job)| (zip_of(job), *extent));
-        let (extents, small): (Vec<_>, Vec<_>) = small.into_iter().unzip();
+        let zip_of = |job: &Job<'a>| source_files(&job.body).next().map(|source| &source.object.key);
+        small_jobs.sort_by_key(|(extent, job)| (zip_of(job), *extent));
+        let (extents, small_jobs): (Vec<_>, Vec<_>) = small_jobs.into_iter().unzip();
         let mut extents = extents.into_iter();
         let mut groups = Vec::new();
-        for jobs in small.chunk_by(|one, other| zip_of(one) == zip_of(other)) {
+        for jobs in small_jobs.chunk_by(|one, other| zip_of(one) == zip_of(other)) {
             let extents: Vec<_> = extents.by_ref().take(jobs.len()).collect();
             groups.extend(spans(&extents).into_iter().map(|span| (span, jobs)));
         }
 
-        let memory = Semaphore::new(MEMORY as usize);
+        let memory = Semaphore::new(MEMORY_KILOBYTES as usize);
         let groups = groups.iter().map(|(span, jobs)| {
             self.write_group(span, jobs.get(span.items.clone()).unwrap_or_default(), &memory)
         });
-        concurrently(GROUPS, groups).await;
+        concurrently(MAX_CONCURRENT_GROUPS, groups).await;
 
-        let streams = large.iter().map(|job| self.write_streamed(job));
-        concurrently(STREAMS, streams).await;
+        let streams = large_jobs.iter().map(|job| self.write_streamed(job));
+        concurrently(MAX_CONCURRENT_STREAMS, streams).await;
     }
 
     /// Records the result of a write: the `ETag` in the index, or the error.
@@ -115,7 +115,7 @@ impl<'a> Publishing<'a> {
 
     /// Writes several objects whose files are side by side in the zip.
     async fn write_group(&self, span: &Span, jobs: &[Job<'a>], memory: &Semaphore) {
-        let Some((first, source)) = jobs.first().and_then(|job| Some((job, sources(&job.body).next()?)))
+        let Some((first, source)) = jobs.first().and_then(|job| Some((job, source_files(&job.body).next()?)))
         else {
             return;
         };
@@ -183,17 +183,17 @@ impl<'a> Publishing<'a> {
     /// Reads the files of an object in order, and writes them to the sink as they come. An archive gets a header and a trailer around
     /// each file.
     async fn write_body(&self, job: &Job<'_>, sink: &mut Sink<'_>) -> Result<(), Stop> {
-        let files: Vec<&SourceFile> = sources(&job.body).collect();
+        let files: Vec<&SourceFile> = source_files(&job.body).collect();
         let mut archive = Writer::default();
 
         // Reads run ahead of the writes, as far as the memory allows.
-        let ahead = Semaphore::new(MEMORY as usize);
+        let read_ahead_memory = Semaphore::new(MEMORY_KILOBYTES as usize);
         let ranges_to_read = plan_reads(&files);
         let reads = ranges_to_read.iter().map(|range| {
-            let ahead = &ahead;
+            let read_ahead_memory = &read_ahead_memory;
             async move {
                 // Reads get their memory in the order in which the stream needs their bytes.
-                let permit = ahead.acquire_many(kilobytes(range.len)).await;
+                let permit = read_ahead_memory.acquire_many(kilobytes(range.len)).await;
                 let bytes = self.source.fetch(self.invocation, range.file, range.offset, range.len).await?;
                 Ok::<_, Error>((range, bytes, permit))
             }
@@ -202,7 +202,7 @@ impl<'a> Publishing<'a> {
 
         // A transcoder converts one file from its form in the upload to its form in the published object.
         let mut current_file: Option<Transcoder> = None;
-        let refused = |refusal| Stop::from(self.explain(job.file.destination(), refusal));
+        let refusal_to_stop = |refusal| Stop::from(self.explain(job.file.destination(), refusal));
         while let Some(read) = reads.next().await {
             let (range, bytes, _permit) = read?;
             if self.is_out_of_time() {
@@ -212,10 +212,11 @@ impl<'a> Publishing<'a> {
             for file_index in range.items.clone() {
                 let Some(source) = files.get(file_index).copied() else { continue };
                 let start = usize::try_from(source.offset.saturating_sub(range.offset)).unwrap_or(usize::MAX);
-                let mut content = bytes.get(if range.first { start } else { 0 }..).unwrap_or_default();
+                let mut content =
+                    bytes.get(if range.has_file_start { start } else { 0 }..).unwrap_or_default();
 
                 // A file begins. Its header in the uploaded zip is skipped, and the published archive gets a header of its own.
-                if range.first {
+                if range.has_file_start {
                     let mut transcoder = Transcoder::new(&job.body, source);
                     if let Some(entry) = &source.entry {
                         let start = usize::try_from(content_start(entry, content)?).unwrap_or(usize::MAX);
@@ -225,42 +226,44 @@ impl<'a> Publishing<'a> {
                         && let Some(item) = items.get(file_index)
                     {
                         let (header, entry) = archive.header(&item.name, item.mode, item.content)?;
-                        sink.write(&header).await.map_err(refused)?;
+                        sink.write(&header).await.map_err(refusal_to_stop)?;
                         transcoder.entry = Some(entry);
                     }
                     current_file = Some(transcoder);
                 }
 
                 let Some(transcoder) = &mut current_file else { continue };
-                for step in transcoder.take_own_bytes(content).chunks(STEP) {
+                for step in transcoder.take_own_bytes(content).chunks(BYTES_PER_STEP) {
                     transcoder.push(source, step)?;
-                    sink.write(&transcoder.out).await.map_err(refused)?;
+                    sink.write(&transcoder.out).await.map_err(refusal_to_stop)?;
                     transcoder.out.clear();
                     tokio::task::yield_now().await;
                 }
 
                 // The file ends. In an archive, a trailer follows it.
-                if range.last
+                if range.has_file_end
                     && let Some(transcoder) = current_file.take()
                 {
                     let (rest, ended) = transcoder.finish(source)?;
-                    sink.write(&rest).await.map_err(refused)?;
+                    sink.write(&rest).await.map_err(refusal_to_stop)?;
                     if let Some(Ended { entry, compressed, crc32 }) = ended {
-                        sink.write(&archive.trailer(&entry, compressed, crc32)).await.map_err(refused)?;
+                        sink.write(&archive.trailer(&entry, compressed, crc32))
+                            .await
+                            .map_err(refusal_to_stop)?;
                     }
                 }
             }
         }
 
         if matches!(job.body, Body::Archive(_)) {
-            sink.write(&archive.finish()).await.map_err(refused)?;
+            sink.write(&archive.finish()).await.map_err(refusal_to_stop)?;
         }
         Ok(())
     }
 }
 
 /// Returns the files that a body is made of.
-fn sources<'b, 'a>(body: &'b Body<'a>) -> Box<dyn Iterator<Item = &'a SourceFile> + 'b> {
+fn source_files<'b, 'a>(body: &'b Body<'a>) -> Box<dyn Iterator<Item = &'a SourceFile> + 'b> {
     match body {
         Body::File(source) => Box::new(std::iter::once(*source)),
         Body::Archive(items) => Box::new(items.iter().map(|item| item.source)),
@@ -277,11 +280,11 @@ fn as_single_object<'a>(body: &Body<'a>) -> Option<&'a SourceFile> {
 
 /// Returns the offset and the length of the range in the zip that contains a whole body. `None` means that it
 /// is not in one zip.
-fn extent(body: &Body<'_>) -> Option<(u64, u64)> {
+fn extent_in_zip(body: &Body<'_>) -> Option<(u64, u64)> {
     let mut start = u64::MAX;
     let mut end = 0;
-    let first = sources(body).next()?;
-    for source in sources(body) {
+    let first = source_files(body).next()?;
+    for source in source_files(body) {
         if !source.is_beside(first) {
             return None;
         }
@@ -292,10 +295,10 @@ fn extent(body: &Body<'_>) -> Option<(u64, u64)> {
 }
 
 /// Creates an object from a range of the zip that contains all its files.
-fn build_in_memory(job: &Job<'_>, span: &Span, bytes: &[u8]) -> Result<Vec<u8>> {
+fn build_in_memory(job: &Job<'_>, span: &Span, span_bytes: &[u8]) -> Result<Vec<u8>> {
     let bytes_from = |source: &SourceFile| {
         let start = usize::try_from(source.offset.saturating_sub(span.offset)).unwrap_or(usize::MAX);
-        bytes.get(start..).unwrap_or_default()
+        span_bytes.get(start..).unwrap_or_default()
     };
     match &job.body {
         Body::File(source) => match &source.entry {
@@ -329,9 +332,9 @@ pub(crate) struct StreamRead<'a> {
     /// The indexes of the files in this range: several whole files, or a single file of which it has one piece.
     items: std::ops::Range<usize>,
     /// Whether it contains the beginning of its files.
-    first: bool,
+    has_file_start: bool,
     /// Whether it contains the end of its files.
-    last: bool,
+    has_file_end: bool,
 }
 
 /// Returns the reads for these files, in their order.
@@ -354,7 +357,14 @@ fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
         } else {
             let offset = span.offset;
             let len = span.len;
-            ranges_to_read.push(StreamRead { file, offset, len, items: span.items, first: true, last: true });
+            ranges_to_read.push(StreamRead {
+                file,
+                offset,
+                len,
+                items: span.items,
+                has_file_start: true,
+                has_file_end: true,
+            });
         }
     }
     ranges_to_read
@@ -363,24 +373,24 @@ fn plan_reads<'a>(files: &[&'a SourceFile]) -> Vec<StreamRead<'a>> {
 /// Splits one file into reads. `file_index` is its index among the files of the asset.
 pub(crate) fn split_into_reads(file_index: usize, file: &SourceFile) -> Vec<StreamRead<'_>> {
     let end = file.offset + file.len;
-    let pieces = file.len.div_ceil(READ).max(1);
-    let piece = |number: u64| {
-        let offset = file.offset + number * READ;
-        let first = number == 0;
-        let last = number + 1 == pieces;
+    let piece_count = file.len.div_ceil(BYTES_PER_READ).max(1);
+    let read_of_piece = |number: u64| {
+        let offset = file.offset + number * BYTES_PER_READ;
+        let has_file_start = number == 0;
+        let has_file_end = number + 1 == piece_count;
         StreamRead {
             file,
             offset,
-            len: READ.min(end - offset),
+            len: BYTES_PER_READ.min(end - offset),
             items: file_index..file_index + 1,
-            first,
-            last,
+            has_file_start,
+            has_file_end,
         }
     };
-    (0..pieces).map(piece).collect()
+    (0..piece_count).map(read_of_piece).collect()
 }
 
 /// Converts bytes to the kilobytes that a semaphore counts, but never to more than it has.
 fn kilobytes(bytes: u64) -> u32 {
-    u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX).clamp(1, MEMORY)
+    u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX).clamp(1, MEMORY_KILOBYTES)
 }

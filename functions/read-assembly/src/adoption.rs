@@ -54,7 +54,7 @@ pub(crate) async fn read_stacks(
     input: &DeployInput,
     region: &Region,
 ) -> Result<(Descriptions, Adoption)> {
-    let read = input.stacks.iter().map(|name| async {
+    let stack_reads = input.stacks.iter().map(|name| async {
         let key = RecordKey::new(name.parse()?, region.clone());
         let found = read_stack(invocation, &key).await?;
         Ok::<_, Error>((key, found))
@@ -63,20 +63,20 @@ pub(crate) async fn read_stacks(
     let mut stacks = BTreeMap::new();
     let mut adoption = Adoption::default();
     let mut found_stacks = Vec::new();
-    for result in concurrently(UNLIMITED, read).await {
+    for result in concurrently(UNLIMITED, stack_reads).await {
         found_stacks.extend(adoption.note_obstacle(result)?);
     }
 
     // The adopted stacks leave CloudFormation in this run, so their own imports and output reads are no reason to keep
     // an output.
     let all_ids: Vec<String> = found_stacks.iter().flat_map(|(_, found)| found.ids()).collect();
-    let adopted: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
+    let adopted_names: Vec<&str> = all_ids.iter().map(|id| stack_name(id)).collect();
 
     // Search for the stacks that read these outputs with `Fn::GetStackOutput`.
-    let search = if found_stacks.iter().any(|(_, found)| found.has_outputs()) {
+    let reader_search = if found_stacks.iter().any(|(_, found)| found.has_outputs()) {
         // The other half of the time is for the rest of this step.
-        let limit = invocation.time_left(Duration::ZERO) / 2;
-        invocation.cloudformation.search_readers(region, &all_ids, limit).await
+        let time_limit = invocation.time_left(Duration::ZERO) / 2;
+        invocation.cloudformation.search_readers(region, &all_ids, time_limit).await
     } else {
         ReaderSearch::default()
     };
@@ -84,31 +84,34 @@ pub(crate) async fn read_stacks(
     for (key, found) in found_stacks {
         let ids = found.ids();
         let (last_update, kept_outputs) = match found {
-            Found::ToAdopt(mut stack) => {
+            FoundStack::ToAdopt(mut stack) => {
                 // CloudFormation returns a template without its non-ASCII characters. The input has the original
                 // texts.
                 stack.restore_texts(&input.texts);
 
                 // The input may call a stack by its name, display name or artifact id. An adopted stack has only
                 // its name, which stands for all three.
-                let given = input.parameters.for_stack([key.stack.as_str(); 3]);
-                adoption
-                    .note_obstacle(check_parameters(&mut stack, &key, |name| given.contains_key(name)))?;
+                let given_parameters = input.parameters.for_stack([key.stack.as_str(); 3]);
+                adoption.note_obstacle(check_parameters(&mut stack, &key, |name| {
+                    given_parameters.contains_key(name)
+                }))?;
                 let in_use =
-                    adoption.note_obstacle(outputs_in_use(invocation, &key, &stack, &adopted).await)?;
-                let kept_outputs = adoption.add(&key, &mut stack, &in_use.unwrap_or_default(), &search)?;
+                    adoption.note_obstacle(outputs_in_use(invocation, &key, &stack, &adopted_names).await)?;
+                let kept_outputs =
+                    adoption.add(&key, &mut stack, &in_use.unwrap_or_default(), &reader_search)?;
 
                 // The time lets a later step notice that somebody has updated the stack since.
                 let last_update = stack.last_update;
                 stacks.insert(key, *stack);
                 (Some(last_update), kept_outputs)
             }
-            Found::OnRecord { record, mut outputs, .. } => {
-                let kept_outputs =
-                    adoption.note_obstacle(outputs_to_keep(invocation, &key, &record, &adopted).await)?;
+            FoundStack::OnRecord { record, mut outputs, .. } => {
+                let kept_outputs = adoption.note_obstacle(
+                    outputs_to_keep_of_recorded_stack(invocation, &key, &record, &adopted_names).await,
+                )?;
                 let kept_outputs = kept_outputs.unwrap_or_default();
                 outputs.retain(|name| !kept_outputs.contains(name));
-                adoption.note_obstacle(search.check_unread(&key, &outputs))?;
+                adoption.note_obstacle(reader_search.check_unread(&key, &outputs))?;
                 (None, kept_outputs)
             }
         };
@@ -211,7 +214,7 @@ fn policy_warnings(key: &RecordKey, stack: &StackDescription, adopted: &AdoptedS
 }
 
 /// A stack that the input names.
-enum Found {
+enum FoundStack {
     ToAdopt(Box<StackDescription>),
     /// An earlier run has put the stack on record.
     OnRecord {
@@ -223,7 +226,7 @@ enum Found {
     },
 }
 
-impl Found {
+impl FoundStack {
     fn ids(&self) -> Vec<String> {
         match self {
             Self::ToAdopt(stack) => stack.ids(),
@@ -240,25 +243,26 @@ impl Found {
 }
 
 /// Reads a stack, and refuses one that cdkd has deployed itself.
-async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
+async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<FoundStack> {
     let region = &key.region;
     let name = key.stack.as_str();
     let record = invocation.state.records().tree(key, &[]).await?.merged();
     let Some(record) = record.filter(Record::was_deployed) else {
         let stack = invocation.cloudformation.stack(region, name).await?;
         let stack = stack.filter(|stack| !proxy::is_proxy(&stack.template));
-        let missing = || {
+        let not_found_error = || {
             let message = format!("CloudFormation has no stack `{name}` in {region}");
             Error::new(Code::CannotAdopt, message)
                 .hint("check the name and the region; a stack that was never deployed needs no adoption")
         };
-        return stack.map(Box::new).map(Found::ToAdopt).ok_or_else(missing);
+        return stack.map(Box::new).map(FoundStack::ToAdopt).ok_or_else(not_found_error);
     };
 
-    let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
-    let known_id = invocation.cloudformation.stack_id(region, name).await?;
-    let has_resources = known_id.is_some() && invocation.cloudformation.has_resources(region, name).await?;
-    if has_resources && known_id.is_some_and(|known| known != stack_id) {
+    let recorded_stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
+    let id_in_cloudformation = invocation.cloudformation.stack_id(region, name).await?;
+    let has_resources =
+        id_in_cloudformation.is_some() && invocation.cloudformation.has_resources(region, name).await?;
+    if has_resources && id_in_cloudformation.is_some_and(|known| known != recorded_stack_id) {
         let message = format!(
             "{key} cannot be adopted: both cdkd and CloudFormation have a separate stack of that name"
         );
@@ -270,9 +274,9 @@ async fn read_stack(invocation: &Invocation, key: &RecordKey) -> Result<Found> {
 
     let nested = record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
     let nested = nested.map(|(_, state)| state.id().to_string());
-    let ids = std::iter::once(stack_id).chain(nested).collect();
+    let ids = std::iter::once(recorded_stack_id).chain(nested).collect();
     let outputs = if has_resources { record.outputs().keys().cloned().collect() } else { Vec::new() };
-    Ok(Found::OnRecord { ids, record: Box::new(record), outputs })
+    Ok(FoundStack::OnRecord { ids, record: Box::new(record), outputs })
 }
 
 /// Refuses a stack with `NoEcho` parameters for which the input has no value, because their defaults may not be what
@@ -282,7 +286,7 @@ fn check_parameters(
     key: &RecordKey,
     is_given: impl Fn(&str) -> bool,
 ) -> Result<()> {
-    let missing = stack.hidden_parameters.iter().filter(|name| !is_given(name)).map(|name| {
+    let errors = stack.hidden_parameters.iter().filter(|name| !is_given(name)).map(|name| {
         stack.parameters.insert(name.clone(), json!("{{resolve:secretsmanager:unknown}}"));
         let message = format!("cdkd needs the parameter `{name}` to adopt {key}, but CloudFormation hides its value (`NoEcho`)");
         Error::new(Code::MissingParameter, message).hint(format!(
@@ -290,22 +294,23 @@ fn check_parameters(
             key.stack
         ))
     });
-    Error::all(missing.collect())
+    Error::all(errors.collect())
 }
 
-/// Returns the outputs that have to stay in CloudFormation, because stacks that are not `adopted` import them, or because other
+/// Returns the outputs that have to stay in CloudFormation, because stacks outside the adoption import them, or because other
 /// accounts read them. Fails if such a stack imports from one of this stack's nested stacks, because only the root stack stays
 /// as a proxy stack.
 ///
-/// `adopted` are the names of all stacks that this run adopts.
+/// `adopted_names` are the names of all stacks that this run adopts.
 async fn outputs_in_use(
     invocation: &Invocation,
     key: &RecordKey,
     stack: &StackDescription,
-    adopted: &[&str],
+    adopted_names: &[&str],
 ) -> Result<BTreeSet<String>> {
     let importers = invocation.cloudformation.importers(key, stack.all_exports()).await?;
-    let importers = importers.without(|importer| adopted.contains(&importer.key.stack.as_str())).consumers;
+    let importers =
+        importers.without(|importer| adopted_names.contains(&importer.key.stack.as_str())).consumers;
     let importers_of_nested =
         importers.iter().filter(|importer| !stack.exports.contains_key(&importer.export));
     let importers_of_nested = Vec::from_iter(
@@ -322,28 +327,28 @@ async fn outputs_in_use(
     }
 
     let template = Template::parse(stack.template.to_string().as_bytes(), key.stack.as_str());
-    let read_by_others = template
+    let read_by_other_accounts = template
         .iter()
         .filter(|template| has_reader_role(template))
         .flat_map(|template| template.outputs.keys());
-    let read_by_others = read_by_others.filter(|name| name.starts_with(READ_BY_OTHERS));
+    let read_by_other_accounts = read_by_other_accounts.filter(|name| name.starts_with(READ_BY_OTHERS));
     let imported = importers.iter().filter_map(|importer| stack.exports.get(&importer.export));
-    Ok(imported.chain(read_by_others).cloned().collect())
+    Ok(imported.chain(read_by_other_accounts).cloned().collect())
 }
 
 /// Like [`outputs_in_use`], for a stack that an earlier run has put on record. Exports stay only if the record says
 /// that the proxy stack has exports. The record also lists the outputs for which that run found readers.
-async fn outputs_to_keep(
+async fn outputs_to_keep_of_recorded_stack(
     invocation: &Invocation,
     key: &RecordKey,
     record: &Record,
-    adopted: &[&str],
+    adopted_names: &[&str],
 ) -> Result<Vec<String>> {
     let stack = invocation.cloudformation.stack(&key.region, key.stack.as_str());
     let Some(stack) = (if record.proxy().has_any() { stack.await? } else { None }) else {
         return Ok(Vec::new());
     };
-    let mut kept = outputs_in_use(invocation, key, &stack, adopted).await?;
+    let mut kept = outputs_in_use(invocation, key, &stack, adopted_names).await?;
     kept.retain(|name| record.proxy().exports || stack.exports.values().all(|exported| exported != name));
     kept.extend(record.proxy_outputs());
     match kept.iter().find(|name| record.is_secret_output(name)) {
@@ -353,13 +358,13 @@ async fn outputs_to_keep(
 }
 
 /// Returns a warning if outputs stay in a proxy stack.
-fn proxy_warning(key: &RecordKey, kept_outputs: &BTreeSet<String>) -> Option<String> {
-    (!kept_outputs.is_empty()).then(|| {
+fn proxy_warning(key: &RecordKey, outputs_in_proxy: &BTreeSet<String>) -> Option<String> {
+    (!outputs_in_proxy.is_empty()).then(|| {
         format!(
             "after the adoption, a small stack with the name of {key} stays in CloudFormation (a proxy \
              stack), because other stacks use its outputs {}. cdkd keeps it up to date. Do not delete \
              the proxy stack",
-            kept_outputs.iter().cloned().collect::<Vec<_>>().join(", ")
+            outputs_in_proxy.iter().cloned().collect::<Vec<_>>().join(", ")
         )
     })
 }

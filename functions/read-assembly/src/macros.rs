@@ -23,7 +23,7 @@ use cdkd_core::{Error, Result};
 
 /// How many stacks, and how many templates of each, are expanded at once. CloudFormation allows an account only a few
 /// requests per second.
-const IN_FLIGHT: usize = 4;
+const MAX_CONCURRENT_EXPANSIONS: usize = 4;
 
 /// What the expansion has used and found.
 #[derive(Default)]
@@ -47,8 +47,10 @@ impl Expanded {
     /// A renamed stack inherits parameter values from its old name. Fails if its macros ran without those values.
     pub fn check_inherited(&self, selection: &Selection, inherited: &InheritedParameters) -> Result<()> {
         selection.stacks.iter().try_for_each(|stack| {
-            let both = inherited.get(&stack.key()).zip(self.parameters.get(&stack.key()));
-            both.map_or(Ok(()), |(inherited, bound)| stack.check_inherited(inherited, bound))
+            let inherited_and_used = inherited.get(&stack.key()).zip(self.parameters.get(&stack.key()));
+            inherited_and_used.map_or(Ok(()), |(inherited, used_by_macros)| {
+                stack.check_inherited(inherited, used_by_macros)
+            })
         })
     }
 }
@@ -68,11 +70,13 @@ pub(crate) async fn expand(
     };
     let stacks =
         selection.stacks.iter_mut().filter(|stack| !input.options.publish_only && is_incomplete(stack));
-    let all =
-        concurrently(IN_FLIGHT, stacks.map(|stack| expand_stack(invocation, run, expanded_by, stack, input)))
-            .await;
+    let stack_results = concurrently(
+        MAX_CONCURRENT_EXPANSIONS,
+        stacks.map(|stack| expand_stack(invocation, run, expanded_by, stack, input)),
+    )
+    .await;
 
-    for stack_result in Error::collect(all)? {
+    for stack_result in Error::collect(stack_results)? {
         expanded.parameters.extend(stack_result.parameters);
         expanded.user_macros.extend(stack_result.user_macros);
         expanded.has_downloads |= stack_result.has_downloads;
@@ -114,34 +118,38 @@ async fn expand_stack(
     input: &DeployInput,
 ) -> Result<Expanded> {
     let key = stack.key();
-    let mut sources = stack.sources(&input.parameters);
+    let mut parameter_sources = stack.sources(&input.parameters);
     if input.options.previous_parameters
         && let Some(found) = invocation.state.records().read(&key).await?
     {
-        sources.previous = found.record.deploy().unwrap_or_default().parameters.into_iter().collect();
+        parameter_sources.previous =
+            found.record.deploy().unwrap_or_default().parameters.into_iter().collect();
     }
 
     let lookups = &if stack.dependencies.is_empty() { Lookups::default() } else { Lookups::before_others() };
-    let service = &invocation.lookups;
-    let allowed = &invocation.settings.macros;
-    let bound = service.evaluate(&key.region, lookups, || stack.bind_for_macros(&sources, lookups)).await?;
+    let lookup_service = &invocation.lookups;
+    let allowed_macros = &invocation.settings.macros;
+    let bound_parameters = lookup_service
+        .evaluate(&key.region, lookups, || stack.bind_for_macros(&parameter_sources, lookups))
+        .await?;
     let mut expanded = Expanded::default();
     let mut reads = Reads::default();
     let mut imported = Imported::default();
     let mut included_files = BTreeMap::new();
     loop {
         let known = KnownValues {
-            parameters: &bound,
+            parameters: &bound_parameters,
             lookups,
             reads: &reads,
             imports: &imported,
             included_files: &included_files,
         };
 
-        let missing =
-            service.evaluate(&key.region, lookups, || stack.missing_templates(known, allowed)).await?;
+        let missing = lookup_service
+            .evaluate(&key.region, lookups, || stack.missing_templates(known, allowed_macros))
+            .await?;
         if missing.is_empty() {
-            return Ok(Expanded { parameters: BTreeMap::from([(key, bound)]), ..expanded });
+            return Ok(Expanded { parameters: BTreeMap::from([(key, bound_parameters)]), ..expanded });
         }
 
         // Supply what is missing: the results of macros, nested templates, included files, and imported values.
@@ -149,7 +157,7 @@ async fn expand_stack(
             .expansions
             .iter()
             .map(|(_, expansion)| macros::expand(invocation, run, expanded_by, &key, expansion));
-        let results = Error::collect(concurrently(IN_FLIGHT, expansions).await)?;
+        let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, expansions).await)?;
         for ((path, expansion), template) in missing.expansions.iter().zip(results) {
             expanded.user_macros.extend(expansion.own_macros().map(str::to_owned));
             stack.set_expanded(path, expansion.keep_in(template))?;
@@ -157,7 +165,7 @@ async fn expand_stack(
 
         let downloads =
             missing.downloads.iter().map(|(_, url)| templates::download(invocation, expanded_by, &key, url));
-        let results = Error::collect(concurrently(IN_FLIGHT, downloads).await)?;
+        let results = Error::collect(concurrently(MAX_CONCURRENT_EXPANSIONS, downloads).await)?;
         for ((path, url), template) in missing.downloads.iter().zip(results) {
             expanded.has_downloads = true;
             stack.set_downloaded(path, url, template)?;
@@ -176,7 +184,7 @@ async fn expand_stack(
 
         if !missing.reads.is_empty() {
             reads.extend(missing.reads);
-            imported = Box::pin(import(invocation, run, input, &key, &reads)).await?;
+            imported = Box::pin(read_imports_of_template_urls(invocation, run, input, &key, &reads)).await?;
             expanded.producers.extend(imported.exports.values().map(|found| root_stack_of(&found.producer)));
             expanded.producers.extend(imported.outputs.keys().map(|read| read.source.clone()));
         }
@@ -184,7 +192,7 @@ async fn expand_stack(
 }
 
 /// Reads the current exports and outputs that the URLs of nested templates use.
-async fn import(
+async fn read_imports_of_template_urls(
     invocation: &Invocation,
     run: &Run,
     input: &DeployInput,

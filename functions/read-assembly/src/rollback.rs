@@ -83,11 +83,12 @@ pub(crate) async fn read_stacks(
         Box::pin(Target::find(rollback_to, &search, input.app_name.as_deref(), &log, state)).await?;
     let mut notices = if is_last_deploy {
         // If the attempts have already undone their changes, the notice names the deploy that is live, and a command to roll that
-        // back. If the input has `--allow-data-loss`, the loss of all other data is refused, and so it is by that command.
+        // back. An input with `--allow-data-loss` refuses the loss of all other data, so that command gets `Refuse` too.
         let on_data_loss =
             if input.allow_data_loss.is_empty() { input.options.on_data_loss } else { OnDataLoss::Refuse };
-        let live = Box::pin(attempts.notice_of_live_release(&named, on_data_loss, &log, state)).await?;
-        live.map_or_else(|| attempts.notices(), |notice| vec![notice])
+        let notice_of_live_deploy =
+            Box::pin(attempts.notice_of_live_release(&named, on_data_loss, &log, state)).await?;
+        notice_of_live_deploy.map_or_else(|| attempts.notices(), |notice| vec![notice])
     } else {
         let when = if point.is_before { "before" } else { "after" };
         vec![format!("the stacks are rolled back to how they were {when} the deploy `{}`", point.run)]
@@ -109,16 +110,16 @@ pub(crate) async fn read_stacks(
     let (mut stacks, warnings) = Box::pin(select_stacks(invocation, &scope)).await?;
     scope.check_app(&stacks)?;
     let stack_names = stacks.keys().map(|key| key.stack.to_string()).collect();
-    Box::pin(add_partners(invocation, &mut stacks, &scope)).await?;
+    Box::pin(add_other_stacks_of_moves(invocation, &mut stacks, &scope)).await?;
     scope.check_has_earlier_deploy(&stacks)?;
 
-    // Resources that were removed but retained since the point are reused, unless another stack has taken them over. `given` has
-    // the existing resources that the input names. The stack's name also stands for its display name and its artifact id.
-    let mut given = Given::new();
+    // Resources that were removed but retained since the point are reused, unless another stack has taken them over.
+    // The input may also name existing resources. There, the stack's name also stands for its display name and its artifact id.
+    let mut given_resources = Given::new();
     for key in stacks.keys() {
-        given.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
+        given_resources.insert(key.clone(), input.existing.resources_for([key.stack.as_str(); 3]));
     }
-    let resources_by_stack = resources_by_stack(&stacks, &scope.point, &log, &given)?;
+    let resources_by_stack = resources_by_stack(&stacks, &scope.point, &log, &given_resources)?;
     Box::pin(check_owners(invocation, &stacks, &resources_by_stack)).await?;
 
     notices.extend(notice_of_lost_data(stacks.values()));
@@ -157,8 +158,8 @@ fn describe_stacks(
             continue;
         };
 
-        let comes_back = record.is_new();
-        if comes_back {
+        let is_created_again = record.is_new();
+        if is_created_again {
             rollback.notices.push(format!(
                 "{key} was removed after the deploy that the rollback returns to, so the rollback creates it again. Its resources \
                  start empty, unless they \
@@ -171,7 +172,7 @@ fn describe_stacks(
         // Revisions do not store a stack's alarms and expiry date. The history entry of the run that removed the stack
         // does.
         let mut member = member_settings(scope, &key, &record, revision);
-        if comes_back
+        if is_created_again
             && let Some((_, removal)) =
                 rolled_back.into_iter().find(|(_, stored)| stored.entry.revision.is_none())
         {
@@ -195,18 +196,18 @@ async fn select_stacks(
         let has_joined = scope.has_joined(key, &invocation.state.summary(run).await?);
         Ok::<_, Error>(has_joined.then(|| key.clone()))
     });
-    let joined = try_concurrently(IN_FLIGHT, join_checks).await?.into_iter().flatten().collect();
-    let reads = scope.candidates(&joined).into_iter().map(|(key, history)| async move {
-        Ok::<_, Error>((key, role_of_stack(invocation, scope, key, history).await?))
+    let joined_stacks = try_concurrently(IN_FLIGHT, join_checks).await?.into_iter().flatten().collect();
+    let decisions = scope.candidates(&joined_stacks).into_iter().map(|(key, history)| async move {
+        Ok::<_, Error>((key, decide_for_stack(invocation, scope, key, history).await?))
     });
 
     let mut stacks = BTreeMap::new();
     let mut warnings = scope.unselected();
-    for (key, role) in try_concurrently(IN_FLIGHT, reads).await? {
-        match role {
-            StackRole::GoesBack(stack) => drop(stacks.insert(key.clone(), *stack)),
-            StackRole::Excluded(warning) => warnings.push(warning),
-            StackRole::Unchanged => {}
+    for (key, decision) in try_concurrently(IN_FLIGHT, decisions).await? {
+        match decision {
+            StackDecision::RolledBack(stack) => drop(stacks.insert(key.clone(), *stack)),
+            StackDecision::Excluded(warning) => warnings.push(warning),
+            StackDecision::Unchanged => {}
         }
     }
 
@@ -219,8 +220,8 @@ async fn select_stacks(
 }
 
 /// What a rollback does with a stack.
-enum StackRole {
-    GoesBack(Box<StackToRestore>),
+enum StackDecision {
+    RolledBack(Box<StackToRestore>),
     /// The stack is left out, with this warning.
     Excluded(String),
     /// The stack is already as it was at the point: unchanged since, or absent both then and now.
@@ -228,21 +229,22 @@ enum StackRole {
 }
 
 /// Decides whether a stack is rolled back, and reads the revision to which it returns.
-async fn role_of_stack(
+async fn decide_for_stack(
     invocation: &Invocation,
     scope: &RollbackScope<'_>,
     key: &RecordKey,
     history: &History,
-) -> Result<StackRole> {
+) -> Result<StackDecision> {
     let revisions = invocation.state.revisions(key);
 
     // The entries of the stack's history that the rollback undoes, the oldest first.
     let undone_entries = scope.rolled_back(key, history)?;
-    let Some(first_undone) = undone_entries.first() else { return Ok(StackRole::Unchanged) };
-    let revision = async {
+    let Some(first_undone) = undone_entries.first() else { return Ok(StackDecision::Unchanged) };
+    let read_revision = async {
         let Some(digest) = RollbackScope::revision(key, first_undone)? else { return Ok(None) };
         let Some(revision) = revisions.read_earlier(digest).await? else {
-            let last_available = Box::pin(last_with_revision(invocation, key, history, first_undone)).await?;
+            let last_available =
+                Box::pin(last_deploy_with_stored_revision(invocation, key, history, first_undone)).await?;
             return Err(revision_is_gone(key, first_undone, last_available));
         };
 
@@ -251,20 +253,20 @@ async fn role_of_stack(
         let exists = revision.has_resources() || revision.templates.values().any(has_forgotten);
         Ok::<_, Error>(exists.then_some(revision))
     };
-    let reads = undone_entries
-        .iter()
-        .map(|key| async move { Ok::<_, Error>((key.clone(), revisions.read_entry(key).await?)) });
+    let entry_reads = undone_entries.iter().map(|entry_key| async move {
+        Ok::<_, Error>((entry_key.clone(), revisions.read_entry(entry_key).await?))
+    });
     let (revision, rolled_back, tree) = futures::join!(
-        revision,
-        try_concurrently(IN_FLIGHT, reads),
+        read_revision,
+        try_concurrently(IN_FLIGHT, entry_reads),
         invocation.state.records().tree(key, &[])
     );
     let rolled_back = rolled_back?;
-    let found = tree?.merged();
-    let is_on_record = found.is_some();
-    let record = found.unwrap_or_else(|| Record::new(key));
+    let stored_record = tree?.merged();
+    let is_on_record = stored_record.is_some();
+    let record = stored_record.unwrap_or_else(|| Record::new(key));
     if let Some(warning) = scope.exclusion(key, &record, &rolled_back) {
-        return Ok(StackRole::Excluded(warning));
+        return Ok(StackDecision::Excluded(warning));
     }
 
     // This error comes only now, because an excluded stack needs no revision.
@@ -280,25 +282,25 @@ async fn role_of_stack(
     }
 
     if revision.is_none() && !is_on_record && !invocation.state.records().knows(key).await? {
-        return Ok(StackRole::Unchanged);
+        return Ok(StackDecision::Unchanged);
     }
     if first_undone.before == Before::New && had_predecessor(invocation, scope, key, first_undone).await? {
         let why = "that deploy created the stack, but an older stack had the same name, so cdkd cannot tell what \
          to return to. The stack stays as it is; destroy it yourself if you do not need it";
-        return Ok(StackRole::Excluded(scope.left_behind(key, why)));
+        return Ok(StackDecision::Excluded(scope.left_behind(key, why)));
     }
-    Ok(StackRole::GoesBack(Box::new(StackToRestore { record, revision, rolled_back })))
+    Ok(StackDecision::RolledBack(Box::new(StackToRestore { record, revision, rolled_back })))
 }
 
-/// Returns the last deploy before `first` whose preceding revision is still stored.
-async fn last_with_revision<'h>(
+/// Returns the last deploy before `first_undone` whose preceding revision is still stored.
+async fn last_deploy_with_stored_revision<'h>(
     invocation: &Invocation,
     key: &RecordKey,
     history: &'h History,
-    first: &EntryKey,
+    first_undone: &EntryKey,
 ) -> Result<Option<&'h EntryKey>> {
     let revisions = invocation.state.revisions(key);
-    for entry in history.entries.iter().rev().filter(|entry| entry.at < first.at) {
+    for entry in history.entries.iter().rev().filter(|entry| entry.at < first_undone.at) {
         let Before::Revision(digest) = &entry.before else { break };
         if entry.occasion.is_deploy() && revisions.read_earlier(digest).await?.is_some() {
             return Ok(Some(entry));
@@ -326,7 +328,7 @@ async fn had_predecessor(
 }
 
 /// If a resource move between stacks is unfinished, adds the other stack of the move, with its current revision.
-async fn add_partners(
+async fn add_other_stacks_of_moves(
     invocation: &Invocation,
     stacks: &mut BTreeMap<RecordKey, StackToRestore>,
     scope: &RollbackScope<'_>,
@@ -365,14 +367,16 @@ async fn check_owners(
     stacks: &BTreeMap<RecordKey, StackToRestore>,
     resources_by_stack: &BTreeMap<RecordKey, RollbackResources>,
 ) -> Result<()> {
-    let gone = stacks.iter().filter(|(_, stack)| stack.revision.is_some() && stack.record.is_new());
-    let gone: Records = gone.map(|(key, _)| (key.clone(), None)).collect();
-    Error::all(owners::stacks_of_cloudformation(invocation, &gone).await?)?;
-    let mut wanted = Vec::new();
+    let stacks_to_recreate =
+        stacks.iter().filter(|(_, stack)| stack.revision.is_some() && stack.record.is_new());
+    let stacks_to_recreate: Records = stacks_to_recreate.map(|(key, _)| (key.clone(), None)).collect();
+    Error::all(owners::stacks_of_cloudformation(invocation, &stacks_to_recreate).await?)?;
+    let mut resources_to_reuse = Vec::new();
     for (key, rollback_resources) in resources_by_stack {
-        wanted.extend(rollback_resources.retained.iter().map(|(id, state)| Wanted::retained(key, id, state)));
+        resources_to_reuse
+            .extend(rollback_resources.retained.iter().map(|(id, state)| Wanted::retained(key, id, state)));
     }
-    check_unowned(invocation, &wanted).await
+    check_unowned(invocation, &resources_to_reuse).await
 }
 
 /// Returns the settings with which a stack takes part in the rollback.

@@ -30,74 +30,75 @@ pub(crate) struct StoredAssembly<'a> {
 
 impl<'a> StoredAssembly<'a> {
     pub async fn open(invocation: &'a Invocation, location: &Location) -> Result<Self> {
-        let mut source = Self { invocation, location: location.clone(), zip: None, parts: Parts::default() };
+        let mut assembly =
+            Self { invocation, location: location.clone(), zip: None, parts: Parts::default() };
         if let Location::Zip { bucket, key } = location {
             let zip = UploadedZip::find(invocation, bucket, key)
                 .await
                 .map_err(|error| unreadable(location, error))?;
             let zip = zip.ok_or_else(|| assembly_not_found(&location.to_string()))?;
-            source.parts = zip.parts().await?;
-            source.zip = Some(zip);
+            assembly.parts = zip.parts().await?;
+            assembly.zip = Some(zip);
         }
-        Ok(source)
+        Ok(assembly)
     }
 
-    /// Returns the current version of the upload, covering the assets at the given paths, and a warning for each
-    /// missing asset.
-    pub async fn current_upload(&self, assets: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
-        let (found, missing) = if let Some(zip) = &self.zip {
-            let files =
+    /// Returns the current version of the upload, by which later steps notice if it or the assets at `asset_paths` were replaced.
+    /// Also returns the warnings about assets that the upload lacks, which `missing_assets` words.
+    pub async fn current_upload(&self, asset_paths: &BTreeSet<String>) -> Result<(Upload, Vec<String>)> {
+        let (found, warnings) = if let Some(zip) = &self.zip {
+            let paths_in_zip =
                 zip.directory.entries().chain(zip.directory.folders()).map(|entry| entry.path.as_str());
-            let missing =
-                assets.iter().filter(|path| self.parts.containing(path).is_none()).cloned().collect();
-            (FoundUpload::Zip(zip.object.etag.clone()), missing_assets(&missing, files))
-        } else if assets.is_empty() {
+            let assets_in_no_part =
+                asset_paths.iter().filter(|path| self.parts.containing(path).is_none()).cloned().collect();
+            (FoundUpload::Zip(zip.object.etag.clone()), missing_assets(&assets_in_no_part, paths_in_zip))
+        } else if asset_paths.is_empty() {
             (FoundUpload::Prefix(Listing::default()), Vec::new())
         } else {
             let prefix = self.location.key_of("");
             let listed = self.invocation.aws.store.list(self.location.bucket(), &prefix).await?;
-            let objects = listed
+            let paths_and_etags = listed
                 .iter()
                 .filter_map(|object| Some((object.key.strip_prefix(&prefix)?, object.etag.as_str())));
             (
-                FoundUpload::Prefix(Listing::new(objects.clone())),
-                missing_assets(assets, objects.map(|(path, _)| path)),
+                FoundUpload::Prefix(Listing::new(paths_and_etags.clone())),
+                missing_assets(asset_paths, paths_and_etags.map(|(path, _)| path)),
             )
         };
-        Ok((Upload::new(self.location.to_string(), &found, assets.iter().map(String::as_str)), missing))
+        Ok((Upload::new(self.location.to_string(), &found, asset_paths.iter().map(String::as_str)), warnings))
     }
 
     /// Whether the input or the `cdk.json` of the upload says that assets stay in the storage of `cdk
     /// bootstrap`. The file is read only if it can matter.
     pub async fn stays_with_cdk_bootstrap(&self, input: &DeployInput, selection: &Selection) -> Result<bool> {
-        let option = input.options.use_cdk_bootstrap_assets;
-        let has_assets_there = selection.stacks.iter().any(|stack| {
+        let choice_of_input = input.options.use_cdk_bootstrap_assets;
+        let has_cdk_bootstrap_assets = selection.stacks.iter().any(|stack| {
             let target = DeployTarget { account: &stack.account, region: &stack.region };
             AssetRedirections::is_needed(&stack.asset_manifests, target)
         });
 
-        let is_read = option.is_none() && has_assets_there;
-        let cdk_json = if is_read { self.read_file(CDK_JSON).await? } else { None };
-        opted_out(option, cdk_json.as_deref())
+        let needs_cdk_json = choice_of_input.is_none() && has_cdk_bootstrap_assets;
+        let cdk_json = if needs_cdk_json { self.read_file(CDK_JSON).await? } else { None };
+        opted_out(choice_of_input, cdk_json.as_deref())
     }
 
     /// Selects the stacks. A stack that is related to them only by an export name is added only if that export does not
     /// exist yet. Otherwise the run would deploy changes to that stack that nobody asked for. An added stack may import further
     /// missing exports, so the selection is repeated until it finds no new one.
-    pub async fn select(&self, request: Request, exports: &View<'_>) -> Result<Selection> {
-        let mut missing = BTreeSet::new();
+    pub async fn select(&self, request: Request, deployed_stacks: &View<'_>) -> Result<Selection> {
+        let mut missing_exports = BTreeSet::new();
         loop {
-            let exporters = Exporters::OfMissing(missing.clone());
+            let exporters = Exporters::OfMissing(missing_exports.clone());
             let selection = self.read_selection(Request { exporters, ..request.clone() }).await?;
 
-            let missing_before = missing.len();
+            let count_before = missing_exports.len();
             for export in &selection.expected_exports {
-                if !exports.has_export(&export.producer.region, &export.name).await? {
-                    missing.insert(export.clone());
+                if !deployed_stacks.has_export(&export.producer.region, &export.name).await? {
+                    missing_exports.insert(export.clone());
                 }
             }
 
-            if missing.len() == missing_before {
+            if missing_exports.len() == count_before {
                 return Ok(selection);
             }
         }
@@ -106,23 +107,24 @@ impl<'a> StoredAssembly<'a> {
     /// Fetches the files that the core's reader asks for, until it can make the selection.
     async fn read_selection(&self, request: Request) -> Result<Selection> {
         let mut reader = AssemblyReader::new(request);
-        let mut first = true;
+        let mut is_first_round = true;
         loop {
-            let needed = reader.need();
-            if needed.is_empty() {
+            let needed_paths = reader.need();
+            if needed_paths.is_empty() {
                 return reader.finish();
             }
 
-            let documents = concurrently(IN_FLIGHT, needed.iter().map(|path| self.read_file(path))).await;
-            for (path, document) in needed.iter().zip(documents) {
+            let documents =
+                concurrently(IN_FLIGHT, needed_paths.iter().map(|path| self.read_file(path))).await;
+            for (path, document) in needed_paths.iter().zip(documents) {
                 // If there is nothing at all below the prefix, the error is about the address, not about a
                 // missing manifest.
-                if first && matches!(document, Ok(None)) && self.is_empty_prefix().await? {
+                if is_first_round && matches!(document, Ok(None)) && self.is_empty_prefix().await? {
                     return Err(assembly_not_found(&self.location.to_string()));
                 }
                 reader.supply_fetched(path, document)?;
             }
-            first = false;
+            is_first_round = false;
         }
     }
 

@@ -60,10 +60,10 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
     }
 
     for (region, keys) in by_region {
-        let (read, write_outcome) = update_region(&region, &keys, invocation).await;
-        report_lost(&keys, &read, invocation).await;
+        let (record_reads, write_outcome) = update_region(&region, &keys, invocation).await;
+        report_lost(&keys, &record_reads, invocation).await;
         let unreadable: BTreeMap<RecordKey, Error> =
-            read.into_iter().filter_map(|(key, _, record)| Some((key, record.err()?))).collect();
+            record_reads.into_iter().filter_map(|(key, _, extract)| Some((key, extract.err()?))).collect();
 
         // If a document could not be written, all messages of the region have to come again.
         for key in &keys {
@@ -85,13 +85,14 @@ async fn handle_events(event: &Value, invocation: &Invocation) -> Result<Value> 
 
 /// Sends an SNS notice for each stack whose record somebody else has deleted or replaced. The index does not depend on
 /// the notice, so a failure is only logged.
-async fn report_lost(keys: &[RecordKey], read: &[Read], invocation: &Invocation) {
+async fn report_lost(keys: &[RecordKey], record_reads: &[Read], invocation: &Invocation) {
     let Some(topic) = &invocation.settings.notice_topic else { return };
 
     // `read_extracts` returns no `ETag` for a readable record that somebody else has overwritten, and in a few other cases.
     // `in_stack` decides whether a record is really lost.
-    let replaced = read.iter().filter(|(_, etag, extract)| etag.is_none() && extract.is_ok());
-    let possibly_lost = deleted_keys(keys, read).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
+    let replaced = record_reads.iter().filter(|(_, etag, extract)| etag.is_none() && extract.is_ok());
+    let possibly_lost =
+        deleted_keys(keys, record_reads).into_iter().chain(replaced.map(|(key, ..)| key.clone()));
 
     for root in possibly_lost.map(|key| root_stack_of(&key)).collect::<BTreeSet<_>>() {
         let sent = match invocation.state.lost_records().in_stack(&root).await.as_deref() {
@@ -118,25 +119,25 @@ async fn update_region(
     keys: &[RecordKey],
     invocation: &Invocation,
 ) -> (Vec<Read>, Result<()>) {
-    let (read, indexed) = update_index(region, keys, invocation).await;
+    let (record_reads, indexed_names) = update_index(region, keys, invocation).await;
 
     // The other document is updated even if the index cannot be written.
-    let deleted = deleted_keys(keys, &read);
+    let deleted = deleted_keys(keys, &record_reads);
     let references =
-        invocation.catalog.change_references(region, &read, DeletedRecords::These(&deleted)).await;
+        invocation.catalog.change_references(region, &record_reads, DeletedRecords::These(&deleted)).await;
 
     // These records have exports that the index lacks.
-    let lacking = match (indexed, references) {
-        (Ok(indexed), Ok(references)) => references.unindexed(region, &indexed),
-        (Err(error), _) | (_, Err(error)) => return (read, Err(error)),
+    let unindexed_records = match (indexed_names, references) {
+        (Ok(indexed_names), Ok(references)) => references.unindexed(region, &indexed_names),
+        (Err(error), _) | (_, Err(error)) => return (record_reads, Err(error)),
     };
 
     // While an export moves between stacks, both records have it, and the index may name the old owner. When the old
     // owner drops the export, the entry has to be restored from the other record.
-    if lacking.is_empty() {
-        return (read, Ok(()));
+    if unindexed_records.is_empty() {
+        return (record_reads, Ok(()));
     }
-    (read, complete_index(region, &lacking, invocation).await)
+    (record_reads, complete_index(region, &unindexed_records, invocation).await)
 }
 
 /// Reads records, and updates their entries in the index. Returns the records and the names that the index then has.
@@ -146,25 +147,26 @@ async fn update_index(
     keys: &[RecordKey],
     invocation: &Invocation,
 ) -> (Vec<Read>, Result<BTreeSet<String>>) {
-    let mut read = None;
-    let mut indexed = BTreeSet::new();
-    let changed = invocation
+    let mut record_reads = None;
+    let mut indexed_names = BTreeSet::new();
+    let write_outcome = invocation
         .index
         .change(region, async |index| {
-            read = Some(read_into(index, keys, invocation).await);
+            record_reads = Some(read_and_update_entries(index, keys, invocation).await);
 
             // An entry whose producer is in another region has a name, but no import can use it.
-            indexed = index.names().filter(|name| index.lookup(name).is_some()).map(String::from).collect();
+            indexed_names =
+                index.names().filter(|name| index.lookup(name).is_some()).map(String::from).collect();
             Ok(())
         })
         .await;
 
     // If the index could not be read, the closure has never run.
-    let read = match read {
-        Some(read) => read,
+    let record_reads = match record_reads {
+        Some(record_reads) => record_reads,
         None => invocation.catalog.read_extracts(keys.to_vec()).await,
     };
-    (read, changed.map(|_| indexed))
+    (record_reads, write_outcome.map(|_| indexed_names))
 }
 
 /// Adds the exports that `references.json` has but the index lacks. If the index was lost, this covers all stacks of
@@ -172,49 +174,64 @@ async fn update_index(
 ///
 /// The entry in `references.json` may be the wrong one, if an older read has overwritten a newer one. It is then
 /// corrected, or else every batch would read that record again.
-async fn complete_index(region: &Region, lacking: &[UnindexedRecord], invocation: &Invocation) -> Result<()> {
-    let mut changed = Vec::new();
+async fn complete_index(
+    region: &Region,
+    unindexed_records: &[UnindexedRecord],
+    invocation: &Invocation,
+) -> Result<()> {
+    let mut reads_with_other_etag = Vec::new();
     let mut deleted = BTreeSet::new();
 
-    let complete = async |index: &mut Index| {
+    let add_missing_entries = async |index: &mut Index| {
         // The closure runs again if another writer was faster.
-        changed.clear();
+        reads_with_other_etag.clear();
         deleted.clear();
 
-        for records in lacking.chunks(RECORDS_AT_ONCE) {
+        for records in unindexed_records.chunks(RECORDS_AT_ONCE) {
             let keys: Vec<RecordKey> = records.iter().map(|record| record.key.clone()).collect();
-            let etags: BTreeMap<_, _> = records.iter().map(|record| (&record.key, &record.etag)).collect();
-            let mut read = read_into(index, &keys, invocation).await;
+            let etags_in_references: BTreeMap<_, _> =
+                records.iter().map(|record| (&record.key, &record.etag)).collect();
+            let mut record_reads = read_and_update_entries(index, &keys, invocation).await;
 
-            deleted.extend(deleted_keys(&keys, &read));
-            read.retain(|(key, etag, _)| etag.is_some() && etag.as_ref() != etags.get(key).copied());
-            changed.extend(read);
+            deleted.extend(deleted_keys(&keys, &record_reads));
+            record_reads.retain(|(key, etag, _)| {
+                etag.is_some() && etag.as_ref() != etags_in_references.get(key).copied()
+            });
+            reads_with_other_etag.extend(record_reads);
         }
         Ok(())
     };
-    invocation.index.change(region, complete).await?;
+    invocation.index.change(region, add_missing_entries).await?;
 
-    if !changed.is_empty() || !deleted.is_empty() {
-        invocation.catalog.change_references(region, &changed, DeletedRecords::These(&deleted)).await?;
+    if !reads_with_other_etag.is_empty() || !deleted.is_empty() {
+        invocation
+            .catalog
+            .change_references(region, &reads_with_other_etag, DeletedRecords::These(&deleted))
+            .await?;
     }
     Ok(())
 }
 
 /// Reads records, updates their entries in `index`, and returns the records.
-async fn read_into(index: &mut Index, keys: &[RecordKey], invocation: &Invocation) -> Vec<Read> {
-    let read = invocation.catalog.read_extracts(keys.to_vec()).await;
-    let gone = deleted_keys(keys, &read);
+async fn read_and_update_entries(
+    index: &mut Index,
+    keys: &[RecordKey],
+    invocation: &Invocation,
+) -> Vec<Read> {
+    let record_reads = invocation.catalog.read_extracts(keys.to_vec()).await;
+    let deleted = deleted_keys(keys, &record_reads);
 
     // Nobody knows what an unreadable record exports, so its entries stay as they are.
-    let readable = read.iter().filter_map(|(key, _, record)| Some((key, Some(record.as_ref().ok()?))));
-    let stacks: Vec<_> = readable.chain(gone.iter().map(|key| (key, None))).collect();
-    index.update(&stacks);
-    read
+    let readable =
+        record_reads.iter().filter_map(|(key, _, extract)| Some((key, Some(extract.as_ref().ok()?))));
+    let extracts_by_key: Vec<_> = readable.chain(deleted.iter().map(|key| (key, None))).collect();
+    index.update(&extracts_by_key);
+    record_reads
 }
 
 /// Returns the keys whose records do not exist.
-fn deleted_keys(keys: &[RecordKey], read: &[Read]) -> BTreeSet<RecordKey> {
-    let existing: BTreeSet<&RecordKey> = read.iter().map(|(key, ..)| key).collect();
+fn deleted_keys(keys: &[RecordKey], record_reads: &[Read]) -> BTreeSet<RecordKey> {
+    let existing: BTreeSet<&RecordKey> = record_reads.iter().map(|(key, ..)| key).collect();
     keys.iter().filter(|key| !existing.contains(key)).cloned().collect()
 }
 
@@ -227,32 +244,35 @@ async fn rebuild(region: Option<&Region>, invocation: &Invocation) -> Result<Val
 
     let mut rebuilt = Vec::new();
     for region in regions {
-        let mut exports = 0;
-        let mut read = Vec::new();
+        let mut export_count = 0;
+        let mut record_reads = Vec::new();
         let changed = invocation
             .index
             .change(&region, async |index| {
                 let listed = invocation.catalog.list().await?.records_in_region(&region);
                 let keys = listed.into_iter().map(|(key, _)| key).collect();
-                read = invocation.catalog.read_extracts(keys).await;
+                record_reads = invocation.catalog.read_extracts(keys).await;
 
                 // An unreadable record fails the rebuild. Skipping it would leave its exports out of the index. A run
                 // that imports one of them would then scan all records, and fail on this one.
                 let mut records = Vec::new();
-                for (key, _, record) in &read {
-                    records.push((key, record.as_ref().map_err(Clone::clone)?, None));
+                for (key, _, extract) in &record_reads {
+                    records.push((key, extract.as_ref().map_err(Clone::clone)?, None));
                 }
 
                 *index = Index::rebuild(&region, records);
-                exports = index.names().count();
+                export_count = index.names().count();
                 Ok(())
             })
             .await?;
 
-        let references =
-            invocation.catalog.change_references(&region, &read, DeletedRecords::AllOthers).await?.len();
+        let record_count = invocation
+            .catalog
+            .change_references(&region, &record_reads, DeletedRecords::AllOthers)
+            .await?
+            .len();
         rebuilt.push(json!({
-            "region": region.as_str(), "exports": exports, "changed": changed, "references": references,
+            "region": region.as_str(), "exports": export_count, "changed": changed, "references": record_count,
         }));
     }
     Ok(json!({ "rebuilt": rebuilt }))

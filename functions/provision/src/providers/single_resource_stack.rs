@@ -8,8 +8,8 @@
 //! delete, and a *model* is a resource's properties as AWS returns them.
 //!
 //! `state.stack()` says in which CloudFormation stack a resource lives. An `unadopted::Address` is the original stack and the
-//! logical id of an unadopted resource. It and `Call` parse only the identifiers and request tokens of unadopted resources, which
-//! is how the methods tell the two cases apart.
+//! logical id of an unadopted resource. The methods recognize such a resource by parsing: `unadopted::Address::parse` accepts
+//! only its identifier, and `Call::parse` only its request token.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
@@ -43,9 +43,9 @@ use crate::context::{Context, READS, rate};
 pub(crate) struct StackProvider<'s> {
     context: &'s Context<'s>,
     /// The handle URL of each wait condition that is waiting, by the request token of its call.
-    waiting: RefCell<BTreeMap<String, String>>,
+    waiting_handle_urls: RefCell<BTreeMap<String, String>>,
     /// Whether the deploy has failed, so that nothing may wait for signals any more.
-    has_failed: Cell<bool>,
+    has_deploy_failed: Cell<bool>,
     /// Serializes the changes to unadopted resources. See [`UnadoptedResource::turn`].
     turn: Mutex<()>,
 }
@@ -53,13 +53,13 @@ pub(crate) struct StackProvider<'s> {
 impl Provider for StackProvider<'_> {
     fn send<'a>(&'a self, call: Sent<'a>) -> Pending<'a, Result<ProviderResult<Progress>>> {
         Box::pin(async move {
-            let sent = settings::now();
+            let sent_at = settings::now();
             let desired = call.states()?.desired;
             let type_name = &call.intent.type_name;
             let response = Box::pin(self.begin(call.intent.clone(), &desired)).await?;
-            self.context.note_rate(rate(ProviderKind::SingleResourceStack, type_name), sent, &response);
+            self.context.note_rate(rate(ProviderKind::SingleResourceStack, type_name), sent_at, &response);
             if let Ok(Progress { status: Status::InProgress, request_token, .. }) = &response {
-                self.note_wait(type_name, &desired, request_token).await;
+                self.note_wait_condition(type_name, &desired, request_token).await;
             }
             Ok(self.finish_response(Some(call), response).await)
         })
@@ -130,15 +130,15 @@ impl Provider for StackProvider<'_> {
     fn resume<'a>(&'a self, open: &'a Open) -> Pending<'a, ()> {
         Box::pin(async move {
             if let Some(request_token) = &open.request_token {
-                self.note_wait(&open.intent.type_name, &open.intent.body, request_token).await;
+                self.note_wait_condition(&open.intent.type_name, &open.intent.body, request_token).await;
             }
         })
     }
 
     fn stop_waiting(&self) -> Pending<'_, ()> {
         Box::pin(async move {
-            self.has_failed.set(true);
-            for (_, url) in self.waiting.take() {
+            self.has_deploy_failed.set(true);
+            for (_, url) in self.waiting_handle_urls.take() {
                 self.context.stacks().stop_waiting(&url).await;
             }
         })
@@ -147,7 +147,12 @@ impl Provider for StackProvider<'_> {
 
 impl<'s> StackProvider<'s> {
     pub fn new(context: &'s Context<'s>) -> Self {
-        Self { context, waiting: RefCell::default(), has_failed: Cell::new(false), turn: Mutex::default() }
+        Self {
+            context,
+            waiting_handle_urls: RefCell::default(),
+            has_deploy_failed: Cell::new(false),
+            turn: Mutex::default(),
+        }
     }
 
     fn unadopted_resource<'a>(&'a self, address: unadopted::Address<'a>) -> UnadoptedResource<'a> {
@@ -161,12 +166,13 @@ impl<'s> StackProvider<'s> {
         request_token: &str,
     ) -> Result<ProviderResult<Progress>> {
         let response = match Call::parse(request_token) {
-            Some(begun) => {
-                let mut response = self.unadopted_resource(begun.address).follow(begun).await;
+            Some(unadopted_call) => {
+                let mut response =
+                    self.unadopted_resource(unadopted_call.address).follow(unadopted_call).await;
                 if let Ok(Progress { model: Some(Value::Object(attributes)), .. }) = &mut response
                     && let Some(call) = call
                 {
-                    attributes.extend(self.probed_attributes(call, begun.address).await?);
+                    attributes.extend(self.probed_attributes(call, unadopted_call.address).await?);
                 }
                 response
             }
@@ -174,7 +180,7 @@ impl<'s> StackProvider<'s> {
         };
 
         if response.as_ref().is_ok_and(|progress| progress.status != Status::InProgress) {
-            self.waiting.borrow_mut().remove(request_token);
+            self.waiting_handle_urls.borrow_mut().remove(request_token);
         }
         Ok(self.finish_response(call, response).await)
     }
@@ -186,19 +192,19 @@ impl<'s> StackProvider<'s> {
         call: Sent<'_>,
         unadopted_address: unadopted::Address<'_>,
     ) -> Result<serde_json::Map<String, Value>> {
-        let mut used = call.intent.used_attributes.clone();
-        if used.is_empty() {
+        let mut used_attributes = call.intent.used_attributes.clone();
+        if used_attributes.is_empty() {
             return Ok(serde_json::Map::new());
         }
         // The resource's logical id in cdkd may have changed since the adoption, so use the one in CloudFormation.
-        for attribute in &mut used {
+        for attribute in &mut used_attributes {
             attribute.logical_id = unadopted_address.logical_id.parse()?;
         }
 
         let address = Address::from_call(call, None);
         let probed = ProbedResource {
             secret: &unadopted_address.probe_secret(),
-            attributes: used.iter().collect(),
+            attributes: used_attributes.iter().collect(),
             stacks: [].into(),
             visible: self.context.flow(address).visible,
         };
@@ -226,7 +232,7 @@ impl<'s> StackProvider<'s> {
     async fn begin(&self, mut intent: Intent, desired: &Value) -> Result<ProviderResult<Progress>> {
         let Context { record, session, .. } = self.context;
         // A wait condition shares the stack of its handle, so look for the handle's resource.
-        let handle = single_resource_stack::handle(&intent.type_name, desired).and_then(|url| {
+        let handle_resource = single_resource_stack::handle(&intent.type_name, desired).and_then(|url| {
             let record = record.borrow();
             record
                 .resource_states()
@@ -247,9 +253,10 @@ impl<'s> StackProvider<'s> {
                     Ok(stack) => state.set_stack(&stack),
                     Err(refused) => return Ok(Err(refused)),
                 }
-                let imported = Change::Put { address: intent.address.clone(), state: state.clone() };
-                session.journal.append(vec![Entry::Change(imported.clone())]).await?;
-                imported.apply(&mut record.borrow_mut());
+                let change_after_import =
+                    Change::Put { address: intent.address.clone(), state: state.clone() };
+                session.journal.append(vec![Entry::Change(change_after_import.clone())]).await?;
+                change_after_import.apply(&mut record.borrow_mut());
             }
             intent.identifier = state.stack().map(PhysicalId::from);
             if let Err(refused) = self.context.stacks().check_update(&intent, &state, desired).await {
@@ -262,8 +269,8 @@ impl<'s> StackProvider<'s> {
         if let Some(address) = address
             && intent.operation != Operation::Create
         {
-            let custom = intent.new_state().filter(|_| schema::is_custom(&intent.type_name));
-            let handler_properties = custom.and_then(|state| {
+            let custom_resource_state = intent.new_state().filter(|_| schema::is_custom(&intent.type_name));
+            let handler_properties = custom_resource_state.and_then(|state| {
                 unadopted::handler_properties(&state.lifted(), address.stack, &record.borrow())
             });
             return Ok(self
@@ -272,20 +279,22 @@ impl<'s> StackProvider<'s> {
                 .await);
         }
 
-        if let Some(address) = handle.as_ref().and_then(|(_, state)| unadopted::Address::from_state(state)) {
+        if let Some(address) =
+            handle_resource.as_ref().and_then(|(_, state)| unadopted::Address::from_state(state))
+        {
             return Ok(self.unadopted_resource(address).refuse_new_wait());
         }
-        match self.context.stacks().send(&intent, desired, handle.as_ref()).await {
+        match self.context.stacks().send(&intent, desired, handle_resource.as_ref()).await {
             Ok(progress) => self.revert_manual_changes(&intent, progress).await,
             refused => Ok(refused),
         }
     }
 
     /// If the call belongs to a wait condition, remembers its handle so that the wait can be stopped.
-    async fn note_wait(&self, type_name: &ResourceType, properties: &Value, request_token: &str) {
+    async fn note_wait_condition(&self, type_name: &ResourceType, properties: &Value, request_token: &str) {
         let Some(url) = single_resource_stack::handle(type_name, properties) else { return };
-        self.waiting.borrow_mut().insert(request_token.to_owned(), url.to_owned());
-        if self.has_failed.get() {
+        self.waiting_handle_urls.borrow_mut().insert(request_token.to_owned(), url.to_owned());
+        if self.has_deploy_failed.get() {
             self.stop_waiting().await;
         }
     }
@@ -331,13 +340,13 @@ impl<'s> StackProvider<'s> {
         }
         let plaintext = self.context.secrets.body_with_plaintexts(&Intent { body, ..intent.clone() })?;
         let token = &intent.client_token;
-        let sent = match live_model {
+        let response = match live_model {
             Some(_) => self.context.cloud.update(type_name, identifier, &plaintext, token).await,
             None => self.context.cloud.create(type_name, &plaintext, token).await,
         };
 
-        let status = match sent {
-            Ok(sent) => self.context.stacks().wait(&self.context.cloud, sent).await,
+        let status = match response {
+            Ok(revert_progress) => self.context.stacks().wait(&self.context.cloud, revert_progress).await,
             Err(refused) => Err(refused),
         };
 
@@ -406,12 +415,15 @@ impl<'s> StackProvider<'s> {
     async fn with_attributes(&self, call: Sent<'_>, mut progress: Progress) -> ProviderResult<Progress> {
         // The third field of the request token is the resource type.
         let type_name = &ResourceType::from(progress.request_token.split('|').nth(2).unwrap_or_default());
-        let reported = progress.model.as_mut().and_then(Value::as_object_mut);
+        let reported_attributes = progress.model.as_mut().and_then(Value::as_object_mut);
         if progress.status == Status::Success
-            && let (Some(reported), Some(schema)) = (reported, self.schema(type_name).await?)
+            && let (Some(reported_attributes), Some(schema)) =
+                (reported_attributes, self.schema(type_name).await?)
             && schema.provisionable()
-            && let Some(reference) =
-                reported.get(single_resource_stack::REFERENCE).and_then(Value::as_str).map(str::to_owned)
+            && let Some(reference) = reported_attributes
+                .get(single_resource_stack::REFERENCE)
+                .and_then(Value::as_str)
+                .map(str::to_owned)
         {
             // The identifier of these types is what `Ref` returns.
             self.context.wait_for_turn(READS).await;
@@ -425,13 +437,15 @@ impl<'s> StackProvider<'s> {
                 .masked_model(model, Address::from_call(call, Some(PhysicalId::borrowed(&reference))));
             let mut read_attributes = attributes(&schema, &model);
             // The resource is not read again when a template later asks for one of these attributes, so store them now.
-            let more = schema.more_attributes.iter();
-            read_attributes.extend(more.filter_map(|name| Some((name.clone(), model.get(name)?.clone()))));
+            let further_attribute_names = schema.more_attributes.iter();
+            read_attributes.extend(
+                further_attribute_names.filter_map(|name| Some((name.clone(), model.get(name)?.clone()))),
+            );
             if !schema::is_listed(type_name) {
                 // The type is not in cdkd's table, so nobody has reviewed which of its attributes are secrets.
                 read_attributes.iter_mut().for_each(|(name, value)| schema::mask_secrets(name, value));
             }
-            reported.extend(read_attributes);
+            reported_attributes.extend(read_attributes);
         }
         Ok(progress)
     }

@@ -28,9 +28,9 @@ pub(crate) struct SurveyResponse {
 pub(crate) async fn judge(reader: &Reader, run: &Run, stacks: &[StackRef]) -> Result<PrepareResponse> {
     let config = reader.config(run).await?;
     // Nothing is locked yet, so the records are read as in a dry run.
-    let unlocked = Run { dry_run: true, ..run.clone() };
-    let view = reader.view_ahead_of_run(&unlocked, config.deploy()?);
-    let plan = Box::pin(rounds::run::deploy(reader, &view, &unlocked, &config, stacks)).await?;
+    let as_dry_run = Run { dry_run: true, ..run.clone() };
+    let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
+    let plan = Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, stacks)).await?;
     survey_and_judge(reader, &view, &plan, Timing::Ahead).await?.check()?;
     Ok(run.clone().into())
 }
@@ -43,17 +43,18 @@ pub(crate) async fn survey(
     run: &Run,
     stacks: &[StackRef],
 ) -> Result<SurveyResponse> {
-    let (config, earlier) = futures::try_join!(reader.config(run), reader.adoption_survey_so_far(run))?;
-    let readings = earlier.map(|earlier| earlier.readings).unwrap_or_default();
+    let (config, earlier_survey) =
+        futures::try_join!(reader.config(run), reader.adoption_survey_so_far(run))?;
+    let readings = earlier_survey.map(|earlier_survey| earlier_survey.readings).unwrap_or_default();
     let mut survey = Survey { execution: run.execution.clone(), readings, ..Survey::default() };
 
     // A quarter of the remaining time is kept free.
     let resources = AdoptedResources::new(reader, reader.time_left() / 4);
 
-    let unlocked = Run { dry_run: true, ..run.clone() };
-    let view = reader.view_ahead_of_run(&unlocked, config.deploy()?);
+    let as_dry_run = Run { dry_run: true, ..run.clone() };
+    let view = reader.view_ahead_of_run(&as_dry_run, config.deploy()?);
     let mut obstacles = config.deploy()?.refusals_as_errors();
-    let plan = match Box::pin(rounds::run::deploy(reader, &view, &unlocked, &config, stacks)).await {
+    let plan = match Box::pin(rounds::run::deploy(reader, &view, &as_dry_run, &config, stacks)).await {
         Ok(plan) => Some(plan),
         Err(error) if error.kind() == Kind::Retryable => return Err(error),
         Err(error) => {
@@ -87,8 +88,8 @@ async fn survey_stack(
     let key = deployment.stack.key();
     let readings = survey.readings.remove(&id_in_run(key)).unwrap_or_default();
     let Some(mut stack_survey) = StackSurvey::new(deployment, readings)? else { return Ok(true) };
-    let mut is_in_time = true;
-    while is_in_time {
+    let mut has_time_left = true;
+    while has_time_left {
         let reads = stack_survey.next_reads();
         if reads.is_empty() {
             break;
@@ -100,17 +101,17 @@ async fn survey_stack(
                 // The stack's own role may be the only one allowed to read the resource, and this function cannot
                 // assume it.
                 Some(Err(_)) if deployment.stack.stack.inputs.config.role.is_some() => {}
-                Some(Err(refused)) => obstacles.push(unreadable(key, read, &refused.message)),
-                None => is_in_time = false,
+                Some(Err(refused)) => obstacles.push(unreadable_resource_error(key, read, &refused.message)),
+                None => has_time_left = false,
             }
         }
     }
     obstacles.extend(stack_survey.conclude(survey).err());
     survey.readings.insert(id_in_run(key), stack_survey.readings);
-    Ok(is_in_time)
+    Ok(has_time_left)
 }
 
-fn unreadable(key: &RecordKey, read: &ResourceRead, why: &str) -> Error {
+fn unreadable_resource_error(key: &RecordKey, read: &ResourceRead, why: &str) -> Error {
     let message = format!(
         "the stack cannot be adopted, because cdkd cannot read `{}` ({}) from AWS: \
         {why}",

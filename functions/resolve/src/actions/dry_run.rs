@@ -34,17 +34,17 @@ pub(crate) async fn deploy(
 
     let survey = Box::pin(reader.survey(&view, &plan, Timing::Ahead)).await?;
     let verdict = Box::pin(judge_with_review(reader, &survey, &plan)).await;
-    let adoption = reader.adoption_survey(run).await?;
+    let adoption_survey = reader.adoption_survey(run).await?;
     let constructs = reader.constructs(run).await?;
     let (plan, mut objections) = plan.with_verdict(verdict, &constructs);
     objections.notices.extend(survey.notice_of_failed_reads());
 
     // Save the plan with what it was based on, so that a later deploy of it can tell whether it is outdated.
     let mut plan_id = None;
-    if let Some(mut saved) = task.to_save.clone() {
+    if let Some(mut plan_to_save) = task.to_save.clone() {
         let bases = plan.bases(&survey.external_state());
-        saved.stacks = bases.into_iter().map(|(key, basis)| (id_in_run(&key), basis)).collect();
-        plan_id = Some(writer.save_plan(&saved).await?);
+        plan_to_save.stacks = bases.into_iter().map(|(key, basis)| (id_in_run(&key), basis)).collect();
+        plan_id = Some(writer.save_plan(&plan_to_save).await?);
     }
 
     let shown = plan.views(&survey.external_state());
@@ -55,7 +55,7 @@ pub(crate) async fn deploy(
     let findings = Findings {
         plans,
         shown,
-        warnings: [&adoption.warnings[..], &objections.warnings[..]].concat(),
+        warnings: [&adoption_survey.warnings[..], &objections.warnings[..]].concat(),
         notices: objections.notices,
         refusals: objections.refusals,
         plan_id,
@@ -85,9 +85,9 @@ pub(crate) async fn destroy(reader: &Reader, writer: &Writer, run: &Run) -> Resu
 
     let refusals = verdict.refusals.iter().map(|refusal| Cause::from(&refusal.error)).collect();
     let outlook = DestroyOutlook::new(plan.stacks.iter().map(StackPlan::plan), refusals);
-    let document = |stack: &StackPlan| PlanDocument::new(&run.execution, stack.plan().clone(), None);
+    let to_plan_document = |stack: &StackPlan| PlanDocument::new(&run.execution, stack.plan().clone(), None);
     let findings = Findings {
-        plans: plan.stacks.iter().map(document).collect(),
+        plans: plan.stacks.iter().map(to_plan_document).collect(),
         shown: plan.views(&survey.external_state()),
         notices: verdict.notices,
         plan_id: verdict.plan_id,

@@ -15,8 +15,8 @@ use cdkd_core::{Code, Error, Result};
 
 use crate::write::PLAN_TEXT;
 
-/// How many stacks a refusal names.
-const NAMED: usize = 20;
+/// How many stacks the error of `--fail` names.
+const MAX_STACKS_IN_MESSAGE: usize = 20;
 
 /// What a dry run has found out about its stacks, in their order.
 #[derive(Default)]
@@ -112,26 +112,30 @@ impl Findings {
 pub(super) fn require_no_changes(
     summaries: &[StackSummary],
     runs_bucket: &str,
-    plan: &str,
-    result: &str,
+    plan_key: &str,
+    result_key: &str,
 ) -> Result<()> {
-    let changed: Vec<String> = summaries
+    let changed_stacks: Vec<String> = summaries
         .iter()
         .filter(|summary| summary.changes == Some(true))
         .map(|summary| summary.key().to_string())
         .collect();
-    if changed.is_empty() {
+    if changed_stacks.is_empty() {
         return Ok(());
     }
 
-    let named = changed.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-    let more =
-        if changed.len() > NAMED { format!(" and {} more", changed.len() - NAMED) } else { String::new() };
+    let listed_names =
+        changed_stacks.iter().take(MAX_STACKS_IN_MESSAGE).cloned().collect::<Vec<_>>().join(", ");
+    let and_more = if changed_stacks.len() > MAX_STACKS_IN_MESSAGE {
+        format!(" and {} more", changed_stacks.len() - MAX_STACKS_IN_MESSAGE)
+    } else {
+        String::new()
+    };
     Err(Error::new(
         Code::PlanHasChanges,
-        format!("a deploy would change {} of {} stacks: {named}{more}", changed.len(), summaries.len()),
+        format!("a deploy would change {} of {} stacks: {listed_names}{and_more}", changed_stacks.len(), summaries.len()),
     )
-    .hint(format!("`--fail` makes any change an error; deploy the app to apply the changes. The plan is at s3://{runs_bucket}/{plan}"))
-    .detail("plan", plan)
-    .detail("result", result))
+    .hint(format!("`--fail` makes any change an error; deploy the app to apply the changes. The plan is at s3://{runs_bucket}/{plan_key}"))
+    .detail("plan", plan_key)
+    .detail("result", result_key))
 }

@@ -40,10 +40,10 @@ pub(crate) async fn deploy(
 
     let prepared = prepared.as_deref();
     // A dropped export is one whose name another stack of the run may take.
-    let mut dropped = prepared.map(Prepared::dropped).unwrap_or_default();
+    let mut dropped_exports = prepared.map(Prepared::dropped).unwrap_or_default();
     let mut prepared_stack = prepared.map(|prepared| prepared.for_stack(&stack.key())).unwrap_or_default();
     let mut deployment =
-        Box::pin(plan_alone(reader, run, stack, &config, &prepared_stack, &staged, &dropped)).await?;
+        Box::pin(plan_alone(reader, run, stack, &config, &prepared_stack, &staged, &dropped_exports)).await?;
 
     // A stack that has waited long for its turn checks whether the run was cancelled in the meantime.
     let has_waited = settings::now().since(deployment.stack.begun_at) > cancellation::INTERVAL;
@@ -53,19 +53,19 @@ pub(crate) async fn deploy(
 
     // `prepare` has checked the run and added it to the log of deploys, and `enforce` fails if the new plan goes
     // beyond what was checked. If the run has skipped that step, both happen here.
-    let mut summary = None;
+    let mut summary_to_log = None;
     if prepared.is_some() {
         prepared_stack.enforce(&mut deployment)?;
     } else {
         let plan = RunPlan::for_single_stack(&config, deployment);
-        summary = DeploySummary::from_plan(&plan)?;
+        summary_to_log = DeploySummary::from_plan(&plan)?;
         (deployment, prepared_stack) = Box::pin(judge_alone(reader, plan)).await?;
     }
 
     let Deployment { stack: unplanned, mut planned } = deployment;
     // CloudFormation allows one owner for an export name, so the proxy stack has to know which exports come from other stacks.
-    planned.note_arriving_exports(&dropped);
-    dropped.extend(planned.dropped());
+    planned.note_arriving_exports(&dropped_exports);
+    dropped_exports.extend(planned.dropped());
     // Add to the plan what the checks of the run have decided about this stack.
     planned = planned.at_turn(prepared_stack, settings::now());
 
@@ -76,7 +76,8 @@ pub(crate) async fn deploy(
         let intent = DeployIntent { planned: &planned, config: &unplanned.stack.inputs.config };
         let members = stacks_with_turns(&config, prepared);
         let handshake;
-        (handshake, stack) = writer.deploy_handshake(run, &stack, intent, members, dropped, &staged).await?;
+        (handshake, stack) =
+            writer.deploy_handshake(run, &stack, intent, members, dropped_exports, &staged).await?;
         planned = planned.after_handshake(handshake);
     }
 
@@ -85,12 +86,12 @@ pub(crate) async fn deploy(
         planned = planned.among_other_stacks();
     }
 
-    let entry = StoredEntry::for_turn(&config, &unplanned, planned.plan())?;
+    let history_entry = StoredEntry::for_turn(&config, &unplanned, planned.plan())?;
     let document = planned.document(&run.execution).with_deleted_paths(&unplanned);
     let (resolved, (), ()) = futures::try_join!(
         writer.write_plan_once(run, &stack, document),
-        writer.write_history_entry(unplanned.key(), entry.as_ref()),
-        writer.log_deploy(summary.as_ref())
+        writer.write_history_entry(unplanned.key(), history_entry.as_ref()),
+        writer.log_deploy(summary_to_log.as_ref())
     )?;
     Ok(Resolved { watched: watches_alarms, ..resolved })
 }
@@ -100,9 +101,9 @@ async fn judge_alone(reader: &Reader, plan: RunPlan<'_>) -> Result<(Deployment, 
     let mut verdict = survey_and_judge(reader, &reader.view(), &plan, Timing::BeforeHandshake).await?;
     verdict.check()?;
 
-    let no_stack =
+    let no_stack_error =
         || Error::new(Code::InternalError, "cdkd found no stack in the plan that it saved for this deploy");
-    let deployment = plan.into_deployments().next().ok_or_else(no_stack)?;
+    let deployment = plan.into_deployments().next().ok_or_else(no_stack_error)?;
     let prepared = verdict.stacks.remove(&id_in_run(deployment.stack.key())).unwrap_or_default();
     Ok((deployment, prepared))
 }
@@ -115,14 +116,14 @@ pub(crate) async fn destroy(
     stack: &StackRef,
 ) -> Result<Resolved> {
     let key = stack.key();
-    let (config, prepared, found) = futures::try_join!(
+    let (config, prepared, found_records) = futures::try_join!(
         reader.config(run),
         reader.prepared(run),
         Box::pin(reader.records(run, &key, None)),
     )?;
 
     let routing = reader.settings().routing(&key, Some(&config));
-    let plan = plan_destroy(&key, found, &config, prepared.for_stack(&key), &routing)?;
+    let plan = plan_destroy(&key, found_records, &config, prepared.for_stack(&key), &routing)?;
 
     writer.write_plan_once(run, stack, PlanDocument::new(&run.execution, plan, None)).await
 }

@@ -19,7 +19,7 @@ use super::Reader;
 use crate::each;
 
 /// How long all reads together may take. That is enough for the 500 resources of a large stack.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TIMEOUT_OF_ALL_READS: Duration = Duration::from_secs(20);
 /// How long to wait before a resource counts as deleted. Cloud Control may not find a new one at once.
 const RECHECK_DELAY: Duration = Duration::from_millis(500);
 
@@ -31,29 +31,29 @@ pub(super) struct FoundHotfixes {
 }
 
 impl Reader {
-    /// Reads the resources that the plan updates, and finds their hotfixes. `reads` says which updates to look at.
-    pub(super) async fn hotfixes(&self, plan: &RunPlan<'_>, reads: UpdateReads) -> FoundHotfixes {
+    /// Reads the resources that the plan updates, and finds their hotfixes. `which_updates` says which updates to look at.
+    pub(super) async fn hotfixes(&self, plan: &RunPlan<'_>, which_updates: UpdateReads) -> FoundHotfixes {
         let mut updates = Vec::new();
-        let mut secrets = BTreeMap::new();
+        let mut secrets_by_stack = BTreeMap::new();
         for deployment in plan.deployments() {
             let key = deployment.stack.key();
-            for update in updates_to_read(deployment, reads) {
-                secrets.entry(key).or_insert_with(|| secrets_to_hide(deployment));
+            for update in updates_to_read(deployment, which_updates) {
+                secrets_by_stack.entry(key).or_insert_with(|| secrets_to_hide(deployment));
                 updates.push((key, update));
             }
         }
 
         // The plan needs the rest of the function's time.
-        let limit = TIMEOUT.min(self.invocation.time_left(Duration::ZERO) / 3);
-        let begun = system::now();
+        let time_limit = TIMEOUT_OF_ALL_READS.min(self.invocation.time_left(Duration::ZERO) / 3);
+        let started_at = system::now();
         let rates = &CallRates::default();
         let models = each(&updates, |(key, update)| async move {
-            let left = limit.saturating_sub(system::since(begun));
+            let remaining_time = time_limit.saturating_sub(system::since(started_at));
             let timed_out = || Err("AWS has not responded in time".to_owned());
-            if left.is_zero() {
+            if remaining_time.is_zero() {
                 return timed_out();
             }
-            system::timeout(left, self.model_to_update(rates, &key.region, update))
+            system::timeout(remaining_time, self.read_live_model(rates, &key.region, update))
                 .await
                 .unwrap_or_else(|_| timed_out())
         })
@@ -67,7 +67,7 @@ impl Reader {
                 Ok(model) => {
                     let stack_hotfixes = found.by_stack.entry((*key).clone()).or_default();
                     let resource_hotfixes = stack_hotfixes.entry(address.clone()).or_default();
-                    update.add_hotfixes(model, secrets[key].as_ref(), resource_hotfixes);
+                    update.add_hotfixes(model, secrets_by_stack[key].as_ref(), resource_hotfixes);
                 }
                 Err(reason) => failures.push(format!("`{address}` of {key}: {reason}")),
             }
@@ -77,7 +77,7 @@ impl Reader {
     }
 
     /// Returns the model of a resource, `None` if it was deleted, or the reason why it cannot be read.
-    async fn model_to_update(
+    async fn read_live_model(
         &self,
         rates: &CallRates,
         region: &Region,

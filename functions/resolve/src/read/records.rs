@@ -45,37 +45,37 @@ impl Reader {
         // The traces cost a listing, so only a dry run reads them here. In a real run, the step `begin` has compared them with
         // the records, and the action `check` does so at its end.
         let lost_records = self.invocation.state.lost_records();
-        let lists_history = run.dry_run && stack.journal != Some(NO_JOURNAL);
+        let needs_traces = run.dry_run && stack.journal != Some(NO_JOURNAL);
         let read_traces =
-            async { if lists_history { lost_records.traces(&key).await.map(Some) } else { Ok(None) } };
-        let (inputs, (stored, journal), begun, fetched, traces) = futures::try_join!(
+            async { if needs_traces { lost_records.traces(&key).await.map(Some) } else { Ok(None) } };
+        let (inputs, (stored_records, journal), begun, revision_read_ahead, traces) = futures::try_join!(
             Box::pin(documents.inputs(config, &key)),
-            Box::pin(self.stored_records(run, &key, stack.journal)),
+            Box::pin(self.stored_records_and_journal(run, &key, stack.journal)),
             read_begun,
             revisions.read_ahead(stack.revision.as_ref()),
             read_traces,
         )?;
 
         // The stack had a record when the run locked it, so a missing one may be lost. `refuse` examines the S3 versions of the
-        // records, and fails only if one is really lost. `check` does the same, but only if the records or traces look suspicious.
-        if begun.as_ref().is_some_and(|begun| begun.revision.is_some()) && stored.root().is_none() {
+        // records, and fails only if one is really lost. The method `check` does the same if the records or traces look suspicious.
+        if begun.as_ref().is_some_and(|begun| begun.revision.is_some()) && stored_records.root().is_none() {
             lost_records.refuse(&key).await?;
         }
-        lost_records.check(&key, &stored, traces.as_ref()).await?;
+        lost_records.check(&key, &stored_records, traces.as_ref()).await?;
 
-        // `source` says where the revision of these records is. `fetched` is the revision that they probably name, read in advance.
-        let source = revisions.source(stored.all());
-        let revision = revisions.read_if_any(&source, fetched).await?;
-        let has_stored_root = stored.all().any(|(path, _)| path.is_root());
-        let found = StoredStack {
-            records: with_changes(&key, &stored, journal.changes),
+        // The records say where their revision is. If that is the one that was read ahead, it is not read again.
+        let revision_source = revisions.source(stored_records.all());
+        let revision = revisions.read_if_any(&revision_source, revision_read_ahead).await?;
+        let has_stored_root = stored_records.all().any(|(path, _)| path.is_root());
+        let stored_stack = StoredStack {
+            records: apply_journal_changes(&key, &stored_records, journal.changes),
             has_stored_root,
             revision,
-            has_stored_revision: source.is_stored(),
+            has_stored_revision: revision_source.is_stored(),
             begun,
             open_calls: journal.open.into_iter().map(|open| open.intent.address).collect(),
         };
-        Ok((inputs, found))
+        Ok((inputs, stored_stack))
     }
 
     /// Reads a stack that is to be destroyed, including resources that are only in the journal of a dead run. With
@@ -92,49 +92,56 @@ impl Reader {
     }
 
     /// Reads the records as the next steps will find them, with the changes in the journal of an earlier run.
-    /// `hint` is where the journal ended after the step before ([`StackRef::journal`]).
-    pub async fn records(&self, run: &Run, key: &RecordKey, hint: Option<u64>) -> Result<FoundRecords> {
-        let (stored, journal) = Box::pin(self.stored_records(run, key, hint)).await?;
-        Ok(with_changes(key, &stored, journal.changes))
+    /// `journal_end_hint` is where the journal ended after the step before ([`StackRef::journal`]).
+    pub async fn records(
+        &self,
+        run: &Run,
+        key: &RecordKey,
+        journal_end_hint: Option<u64>,
+    ) -> Result<FoundRecords> {
+        let (stored, journal) = Box::pin(self.stored_records_and_journal(run, key, journal_end_hint)).await?;
+        Ok(apply_journal_changes(key, &stored, journal.changes))
     }
 
     /// Reads the records as they are stored, and the journal. The changes are not applied. `tree` gets them only to find the
     /// records of further nested stacks.
-    async fn stored_records(
+    async fn stored_records_and_journal(
         &self,
         run: &Run,
         key: &RecordKey,
-        hint: Option<u64>,
+        journal_end_hint: Option<u64>,
     ) -> Result<(RecordTree, Journal)> {
-        let records = self.invocation.state.records();
-        if run.dry_run && hint == Some(NO_JOURNAL) {
-            return Ok((records.tree(key, &[]).await?, Journal::default()));
+        let record_store = self.invocation.state.records();
+        if run.dry_run && journal_end_hint == Some(NO_JOURNAL) {
+            return Ok((record_store.tree(key, &[]).await?, Journal::default()));
         }
 
         // Without a hint, the journal is read first. A run that ends in between moves its changes from there into the records.
-        if hint.is_none() && !run.dry_run {
+        if journal_end_hint.is_none() && !run.dry_run {
             let journal = read_journal(&self.invocation, key).await?;
-            return Ok((records.tree(key, &journal.changes).await?, journal));
+            return Ok((record_store.tree(key, &journal.changes).await?, journal));
         }
 
-        // If the journal still ends at the hint, nobody has worked on the stack since, so the two reads can run
-        // concurrently. So they do in a dry run: it holds no lock, and reading one after the other would not make it consistent.
+        // The two reads run concurrently. In a real run, that is safe if the journal still ends at the hint, because then nobody has
+        // worked on the stack since. A dry run holds no lock, so its reads may be inconsistent in any order.
         // The records are read again if the journal has changes, or if a real run finds that it has moved past the hint.
-        let (journal, stored) =
-            futures::join!(read_journal_with_hint(&self.invocation, key, hint), records.tree(key, &[]));
+        let (journal, stored) = futures::join!(
+            read_journal_with_hint(&self.invocation, key, journal_end_hint),
+            record_store.tree(key, &[])
+        );
         let journal = journal?;
-        let is_undisturbed = run.dry_run || hint == Some(journal.next);
+        let is_undisturbed = run.dry_run || journal_end_hint == Some(journal.next);
         if is_undisturbed && journal.changes.is_empty() {
             return Ok((stored?, journal));
         }
 
-        Ok((records.tree(key, &journal.changes).await?, journal))
+        Ok((record_store.tree(key, &journal.changes).await?, journal))
     }
 
     /// Reads the records, and applies `changes` to them. Unlike `records`, this does not read the journal.
     pub(super) async fn records_with(&self, key: &RecordKey, changes: Vec<Change>) -> Result<FoundRecords> {
         let stored = self.invocation.state.records().tree(key, &changes).await?;
-        Ok(with_changes(key, &stored, changes))
+        Ok(apply_journal_changes(key, &stored, changes))
     }
 
     /// Does the same as [`Self::records_with`], and also returns the construct paths of the last deploy.
@@ -146,7 +153,7 @@ impl Reader {
         let stored = self.invocation.state.records().tree(key, &changes).await?;
         let revisions = self.invocation.state.revisions(key);
         let paths = revisions.construct_paths(&revisions.source(stored.all())).await;
-        Ok((with_changes(key, &stored, changes), paths))
+        Ok((apply_journal_changes(key, &stored, changes), paths))
     }
 
     /// Returns the keys of the nested stacks that have records below a stack.
@@ -168,7 +175,7 @@ impl Reader {
 }
 
 /// Applies the changes of a journal to a copy of the stored records.
-fn with_changes(key: &RecordKey, stored: &RecordTree, changes: Vec<Change>) -> FoundRecords {
+fn apply_journal_changes(key: &RecordKey, stored: &RecordTree, changes: Vec<Change>) -> FoundRecords {
     let mut root = stored.merged();
     for change in changes {
         change.apply(root.get_or_insert_with(|| Record::new(key)));

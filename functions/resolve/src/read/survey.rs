@@ -81,10 +81,10 @@ impl Reader {
 
         // A stack that is handed over to CloudFormation must have been imported there.
         let cloudformation = &self.invocation.cloudformation;
-        let answers =
+        let are_imported =
             each(&required.handed_over, |key| cloudformation.has_resources(&key.region, key.stack.as_str()))
                 .await;
-        for (key, is_imported) in required.handed_over.iter().zip(Error::collect(answers)?) {
+        for (key, is_imported) in required.handed_over.iter().zip(Error::collect(are_imported)?) {
             if !is_imported {
                 survey.not_imported.push(key.clone());
             }
@@ -112,29 +112,30 @@ impl Reader {
         // Find the CloudFormation stacks that import the exports.
         for (key, exports) in required.proxied {
             let importers =
-                raise_if_retryable(self.invocation.cloudformation.importers(&key, exports).await)?;
+                propagate_if_retryable(self.invocation.cloudformation.importers(&key, exports).await)?;
             survey.importers.insert(key, importers);
         }
 
         // Partners are stacks outside the run with which a resource move is unfinished.
         for key in required.partners {
-            let found = self.records_with(&key, Vec::new()).await?;
-            survey.partners.extend(found.root.map(|record| (key, record)));
+            let partner_records = self.records_with(&key, Vec::new()).await?;
+            survey.partners.extend(partner_records.root.map(|record| (key, record)));
         }
 
         let producers = Vec::from_iter(required.producers);
-        let found = each(&producers, |key| self.records_and_paths(key, Vec::new())).await;
+        let producer_reads = each(&producers, |key| self.records_and_paths(key, Vec::new())).await;
         // If a producer cannot be read, the plan shows its ids as they are.
-        for (records, paths) in found.into_iter().flatten() {
+        for (records, paths) in producer_reads.into_iter().flatten() {
             survey.producers.extend(records.root.map(|record| (record, paths)));
         }
 
         // The plan must not delete resources that CloudFormation manages too.
         let to_delete = Vec::from_iter(required.doomed);
-        let answers = each(&to_delete, |(key, resources)| self.in_cloudformation(key, resources)).await;
+        let answers =
+            each(&to_delete, |(key, resources)| self.first_owned_by_cloudformation(key, resources)).await;
         for ((key, _), answer) in to_delete.iter().zip(answers) {
             // Without the permission to ask, cdkd acts as if there were no CloudFormation.
-            if let Ok(Some(resource)) = raise_if_retryable(answer)? {
+            if let Ok(Some(resource)) = propagate_if_retryable(answer)? {
                 survey.in_cloudformation.insert(key.clone(), resource);
             }
         }
@@ -153,8 +154,9 @@ impl Reader {
             survey.hotfixes = Box::pin(self.hotfixes(plan, required.updates)).await;
         }
         if let Some(triggers) = &plan.guards.triggers {
-            survey.alarm = raise_if_retryable(alarms::first_problem(&self.invocation, triggers, None).await)?
-                .transpose();
+            survey.alarm =
+                propagate_if_retryable(alarms::first_problem(&self.invocation, triggers, None).await)?
+                    .transpose();
         }
         Ok(survey)
     }
@@ -167,7 +169,7 @@ impl Reader {
     /// Returns the first of the resources that a CloudFormation stack owns. A data store may have been imported into
     /// any stack. Other resources are checked only if CloudFormation has a stack of the same name, as after an
     /// interrupted release or adoption.
-    async fn in_cloudformation(
+    async fn first_owned_by_cloudformation(
         &self,
         key: &RecordKey,
         resources: &[DoomedResource],
@@ -193,7 +195,7 @@ impl Reader {
 
 /// Returns a retryable error as the outer error, so that the step is retried. Any other error stays in the inner
 /// result, for the core to report.
-fn raise_if_retryable<T>(answer: Result<T>) -> Result<Result<T>> {
+fn propagate_if_retryable<T>(answer: Result<T>) -> Result<Result<T>> {
     match answer {
         Err(error) if error.kind() == Kind::Retryable => Err(error),
         answer => Ok(answer),

@@ -23,24 +23,24 @@ use cdkd_core::{Code, Kind, Result};
 use super::stack;
 use crate::read::Reader;
 
-/// Finds the moves, and gives the stacks the state records that they will have afterwards. `allowed` names the
+/// Finds the moves, and gives the stacks the state records that they will have afterwards. `allowed_data_loss` names the
 /// resources whose data may be lost, each as `Stack.LogicalId`.
 pub(super) async fn search(
     reader: &Reader,
     run: &Run,
     view: &View<'_>,
     task: &DeployTask,
-    allowed: &[String],
+    allowed_data_loss: &[String],
     stacks: &mut [UnplannedStack],
 ) -> Result<Moves> {
     if !needs_search(run, task, stacks) {
         return Ok(Moves::default());
     }
-    let wanted = &task.requests.moves;
+    let move_requests = &task.requests.moves;
 
     let mut mover = Mover::new(stacks)?;
     let account = &reader.settings().account;
-    mover.take_input(wanted, account)?;
+    mover.take_input(move_requests, account)?;
     // Partners are stacks outside the run that take part in a move.
     for key in mover.partners() {
         if let Some(record) = reader.records(run, &key, None).await?.root {
@@ -49,7 +49,7 @@ pub(super) async fn search(
     }
 
     mover.move_listed()?;
-    move_equal(reader, view, stacks, &mut mover).await?;
+    move_equal_in_rounds(reader, view, stacks, &mut mover).await?;
 
     // `unmade` are the listed moves that were not made. One that looks like a mistake is an error.
     let unmade = mover.account_for_entries(account)?;
@@ -57,29 +57,35 @@ pub(super) async fn search(
     // If automatic moves are off, find the moves that they would make, to suggest them to the user.
     let mut offered = Vec::new();
     let mut ambiguities = mover.ambiguities.clone();
-    if makes_offers(run, task) && !wanted.auto {
+    if makes_offers(run, task) && !move_requests.auto {
         // The search runs on a copy, because offered moves must not change the plan.
-        let mut trial = mover.clone();
-        trial.is_auto = true;
+        let mut trial_mover = mover.clone();
+        trial_mover.is_auto = true;
 
         // The plan reports what is wrong with a stack.
-        if let Err(error) = move_equal(reader, view, stacks, &mut trial).await
+        if let Err(error) = move_equal_in_rounds(reader, view, stacks, &mut trial_mover).await
             && error.kind() == Kind::Retryable
         {
             return Err(error);
         }
-        offered = worth_offering(trial.moves.split_off(mover.moves.len()));
-        ambiguities = trial.ambiguities;
+        offered = worth_offering(trial_mover.moves.split_off(mover.moves.len()));
+        ambiguities = trial_mover.ambiguities;
     }
 
     // Give the stacks their records as they are after the moves.
     take_records(stacks, &mover);
-    Ok(Moves { refusals: mover.refusals(allowed), decided: mover.moves, offered, ambiguities, unmade })
+    Ok(Moves {
+        refusals: mover.refusals(allowed_data_loss),
+        decided: mover.moves,
+        offered,
+        ambiguities,
+        unmade,
+    })
 }
 
 /// Moves equal resources in rounds, because a resource can be compared only after the resources that it refers to have
 /// moved.
-async fn move_equal(
+async fn move_equal_in_rounds(
     reader: &Reader,
     view: &View<'_>,
     stacks: &mut [UnplannedStack],
@@ -107,7 +113,7 @@ async fn move_equal(
 
 /// Looks up the values that a stack reads from other stacks. Returns `None` for a follower (a stack that is redeployed
 /// only to get new values) if an output that it reads is gone, because the plan skips that stack.
-async fn import(
+async fn import_unless_skipped(
     view: &View<'_>,
     stack: &UnplannedStack,
     planned_stacks: &PlannedStacks,
@@ -132,10 +138,12 @@ async fn find_newcomers(
     let dropped = dropped_during_search(&planned_stacks);
     let mut newcomers = Vec::new();
     for stack in stacks {
-        let Some(imported) = import(view, stack, &planned_stacks, &dropped).await? else { continue };
+        let Some(imported) = import_unless_skipped(view, stack, &planned_stacks, &dropped).await? else {
+            continue;
+        };
         let evaluate = || mover.evaluate(stack, &imported);
-        let (new, listings) = reader.with_lookups(stack, evaluate).await?;
-        newcomers.extend(new);
+        let (newcomers_of_stack, listings) = reader.with_lookups(stack, evaluate).await?;
+        newcomers.extend(newcomers_of_stack);
 
         for (key, listing) in &listings {
             planned_stacks.plan(key, listing);
@@ -150,7 +158,9 @@ async fn trial_plans(reader: &Reader, view: &View<'_>, stacks: &[UnplannedStack]
     let dropped = dropped_during_search(&planned_stacks);
     let mut plans = Vec::new();
     for stack in stacks {
-        let Some(imported) = import(view, stack, &planned_stacks, &dropped).await? else { continue };
+        let Some(imported) = import_unless_skipped(view, stack, &planned_stacks, &dropped).await? else {
+            continue;
+        };
         match stack::plan(reader, stack, &imported).await {
             Ok(planned) => {
                 for (path, part) in &planned.parts {
