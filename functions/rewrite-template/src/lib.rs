@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// How many stacks are worked on at once.
-const IN_FLIGHT: usize = 16;
+const STACKS_AT_ONCE: usize = 16;
 
 #[derive(Deserialize)]
 struct Payload {
@@ -59,10 +59,10 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
     // Most regions have a marker, so the first templates are read at the same time as the markers.
     let stacks = stacks_to_redirect(&assembly, &settings.account);
     let first_templates =
-        stacks.iter().take(IN_FLIGHT).map(|key| documents.read_templates_ahead(&assembly.config, key));
+        stacks.iter().take(STACKS_AT_ONCE).map(|key| documents.read_templates_ahead(&assembly.config, key));
     let (markers, _) = futures::join!(
         read_markers(&invocation, &assembly, &stacks),
-        concurrently(IN_FLIGHT, first_templates)
+        concurrently(STACKS_AT_ONCE, first_templates)
     );
     let markers = markers?;
 
@@ -72,11 +72,11 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
 
     // Writing the documents is harmless, so it need not wait for the check. If both fail, the check's error is
     // reported.
-    let (checked, response) = futures::join!(
+    let (storage_check, response) = futures::join!(
         check_storages(&invocation, &assembly, &markers),
         Box::pin(rewrite_and_write(&invocation, &run, &assembly, &storages))
     );
-    checked?;
+    storage_check?;
     respond(&response?)
 }
 
@@ -126,7 +126,7 @@ async fn rewrite_and_write(
     }
 
     let to_publish: &[RewrittenStack] = if run.dry_run { &[] } else { &stacks };
-    let (run, publish, refused, ()) = futures::try_join!(
+    let (run, publish, refused_stacks, ()) = futures::try_join!(
         documents.write(&config),
         write_assets(invocation, run, assembly, to_publish),
         write_refusals(invocation, run, &stacks),
@@ -136,7 +136,7 @@ async fn rewrite_and_write(
     Ok(Response {
         run,
         publish,
-        stacks: refused,
+        stacks: refused_stacks,
         notices: first_items(&config.notices),
         warnings: first_items(&config.warnings),
     })
@@ -164,7 +164,7 @@ async fn cdk_gc_notices(
 async fn adoption_notices(invocation: &Invocation, run: &Run, config: &RunConfig) -> Result<Vec<String>> {
     let adopted = config.deploy()?.stacks.iter().filter(|stack| stack.adopted.is_some());
 
-    let notices = adopted.map(|stack| async move {
+    let notice_reads = adopted.map(|stack| async move {
         let key = stack.key();
         let inputs = invocation.runs.documents(run).inputs(config, &key).await?;
         let templates = inputs.documents().map(|(_, template)| template);
@@ -173,7 +173,7 @@ async fn adoption_notices(invocation: &Invocation, run: &Run, config: &RunConfig
         let has_own_storage = invocation.assets.read_marker(&key.region).await?.is_some();
         Ok::<_, Error>(has_own_storage.then_some(notice))
     });
-    Ok(try_concurrently(IN_FLIGHT, notices).await?.into_iter().flatten().collect())
+    Ok(try_concurrently(STACKS_AT_ONCE, notice_reads).await?.into_iter().flatten().collect())
 }
 
 /// Reads the markers of the regions that may have storage of cdkd's own.
@@ -182,7 +182,7 @@ async fn read_markers(
     assembly: &AssemblyDocument,
     stacks: &[RecordKey],
 ) -> Result<BTreeMap<Region, Option<Storage>>> {
-    let read = |region: Region| async move {
+    let read_storage_of = |region: Region| async move {
         let marker = match invocation.assets.read_marker(&region).await {
             // An account in which cdkd only publishes assets has no state bucket, and so no markers.
             Err(error) if assembly.publish_only && error.code() == Code::BucketUnavailable => None,
@@ -192,7 +192,7 @@ async fn read_markers(
     };
 
     let regions: BTreeSet<Region> = stacks.iter().map(|key| key.region.clone()).collect();
-    Ok(try_concurrently(UNLIMITED, regions.into_iter().map(read)).await?.into_iter().collect())
+    Ok(try_concurrently(UNLIMITED, regions.into_iter().map(read_storage_of)).await?.into_iter().collect())
 }
 
 /// A stack whose asset destinations are decided.
@@ -215,8 +215,9 @@ async fn rewrite_all(
     storages: &AssetStorages<'_>,
 ) -> Result<Vec<RewrittenStack>> {
     let stacks = &assembly.config.deploy()?.stacks;
-    let work = stacks.iter().map(|stack| rewrite_stack(invocation, run, assembly, storages, stack.clone()));
-    Error::collect(concurrently(IN_FLIGHT, work).await)
+    let rewrites =
+        stacks.iter().map(|stack| rewrite_stack(invocation, run, assembly, storages, stack.clone()));
+    Error::collect(concurrently(STACKS_AT_ONCE, rewrites).await)
 }
 
 /// Finds out where the assets of a stack go, and redirects the references to them in its templates.
@@ -240,7 +241,7 @@ async fn rewrite_stack(
     // If an asset is refused, the other stacks of a deploy can still be deployed.
     let deploys_others = !run.dry_run && !assembly.publish_only && assembly.config.stacks().len() > 1;
     let (redirections, assets) = match storages.assets_of(&key) {
-        Ok(found) => found,
+        Ok(redirections_and_assets) => redirections_and_assets,
         Err(error) if deploys_others => return Ok(RewrittenStack { refused: Some(error), ..stack }),
         Err(error) => return Err(error),
     };
@@ -259,10 +260,14 @@ async fn rewrite_stack(
 
     // Give the parameters their values. `evaluate` then repeats the rewrite until it has all values that it looks
     // up.
-    let bound = invocation.lookups.bind(inputs, &record, &stack_id, lookups).await?;
+    let with_parameter_values = invocation.lookups.bind(inputs, &record, &stack_id, lookups).await?;
 
-    let rewritten =
-        invocation.lookups.evaluate(&key.region, &bound.lookups, || rewrite(&bound, &redirections)).await?;
+    let rewritten = invocation
+        .lookups
+        .evaluate(&key.region, &with_parameter_values.lookups, || {
+            rewrite(&with_parameter_values, &redirections)
+        })
+        .await?;
     stack.warnings = rewritten.warnings;
     stack.config.templates.assets = rewritten.redirections;
     stack.templates = stack.config.set_templates(run, rewritten.documents);
@@ -302,5 +307,5 @@ async fn write_assets(
         };
         invocation.runs.documents(run).write_of(&StackRef::from(&stack.key), &assets).await
     });
-    try_concurrently(IN_FLIGHT, writes).await
+    try_concurrently(STACKS_AT_ONCE, writes).await
 }

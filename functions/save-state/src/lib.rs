@@ -56,7 +56,7 @@ use crate::scheduled::sweep;
 /// How many stacks are worked on at once. Each reads and writes a few documents.
 const AT_ONCE: usize = 40;
 /// The hint for a payload that cannot be read.
-const ACTIONS: &str = "start the state machine `cdkd-deploy`, which invokes this function. `action` is one of reservePlace, joinLine, \
+const USAGE_HINT: &str = "start the state machine `cdkd-deploy`, which invokes this function. `action` is one of reservePlace, joinLine, \
     begin, move, wave, wait, signal, awaitConsumers, signalProducers, \
     publish, stage, watch, moveBack, publishStaged, commit, abort, release, finish, convert, unlock, restore, sweep, notify";
 
@@ -130,7 +130,7 @@ async fn step(payload: Value, invocation: Invocation) -> Result<Value> {
         Some(_) => Vec::new(),
     };
 
-    let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(ACTIONS))?;
+    let payload: Payload = parse_payload(payload, "save-state").map_err(|error| error.hint(USAGE_HINT))?;
     let response = carry_out(payload, &invocation).await?;
     Ok(with_warnings(response, &warnings))
 }

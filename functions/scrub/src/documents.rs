@@ -31,9 +31,9 @@ use zeroize::Zeroizing;
 use crate::repair::repair_exposed_credentials;
 
 /// How many objects of one stack are read at the same time.
-const OBJECTS: usize = 16;
+const OBJECTS_AT_ONCE: usize = 16;
 /// How many bytes of producers' documents are cached when a consumer reads them before the producers are examined.
-const BYTES_AHEAD: u64 = 8_000_000;
+const MAX_BYTES_READ_AHEAD: u64 = 8_000_000;
 
 /// An object with its content.
 pub(crate) type Body = (StoredObject, Vec<u8>);
@@ -54,7 +54,7 @@ impl Mentions {
     ///
     /// Fails with `InvalidState` if a record cannot be parsed, because nobody knows which secrets it has.
     pub fn add(&mut self, object: &StoredObject, body: &[u8], prefix: &str, region: &Region) -> Result<bool> {
-        let before = self.count();
+        let count_before = self.count();
 
         match Kind::classify(&object.key, prefix) {
             Some(Kind::Record(key)) => {
@@ -66,7 +66,7 @@ impl Mentions {
             Some(_) if template::may_have_secrets(body) => self.secrets.extend(template::references(body)),
             _ => {}
         }
-        Ok(self.count() > before)
+        Ok(self.count() > count_before)
     }
 
     fn add_record(&mut self, fields: &Map<String, Value>, region: &Region) {
@@ -91,9 +91,9 @@ impl Mentions {
 
     /// Whether an earlier search has looked for all of these secrets. `region` is that of the stack.
     pub fn are_among(&self, searched: &[SecretVersions], region: &Region) -> bool {
-        let searched: BTreeSet<Secret> = searched.iter().map(SecretVersions::secret).collect();
+        let searched_secrets: BTreeSet<Secret> = searched.iter().map(SecretVersions::secret).collect();
 
-        self.secrets.iter().all(|secret| searched.contains(&with_region(secret, region)))
+        self.secrets.iter().all(|secret| searched_secrets.contains(&with_region(secret, region)))
     }
 }
 
@@ -111,16 +111,16 @@ pub(crate) struct Documents<'d> {
     invocation: &'d Invocation,
     run: &'d Run,
     /// The units of the batch by their stacks.
-    units: BTreeMap<&'d RecordKey, &'d Unit>,
+    units_by_stack: BTreeMap<&'d RecordKey, &'d Unit>,
     /// What has been read of each stack. The cell lets concurrent readers share one read.
-    stacks: RefCell<BTreeMap<RecordKey, Rc<OnceCell<Rc<ReadStack>>>>>,
-    /// How many bytes of producers have been cached so far. See `BYTES_AHEAD`.
+    read_cache: RefCell<BTreeMap<RecordKey, Rc<OnceCell<Rc<ReadStack>>>>>,
+    /// How many bytes of producers have been cached so far. See `MAX_BYTES_READ_AHEAD`.
     bytes_ahead: Cell<u64>,
 }
 
 impl<'d> Documents<'d> {
     pub fn new(invocation: &'d Invocation, run: &'d Run, units: &'d [Unit]) -> Self {
-        let stack = |unit: &'d Unit| match &unit.owner {
+        let keyed_by_stack = |unit: &'d Unit| match &unit.owner {
             Owner::Stack(key) => Some((key, unit)),
             Owner::Run { .. } => None,
         };
@@ -128,8 +128,8 @@ impl<'d> Documents<'d> {
         Self {
             invocation,
             run,
-            units: units.iter().filter_map(stack).collect(),
-            stacks: RefCell::default(),
+            units_by_stack: units.iter().filter_map(keyed_by_stack).collect(),
+            read_cache: RefCell::default(),
             bytes_ahead: Cell::new(0),
         }
     }
@@ -171,7 +171,7 @@ impl<'d> Documents<'d> {
             mentions.producers.extend(stacks.iter().cloned());
         }
 
-        let bodies = self.read_mentions(&new_and_recent(unit), &mut mentions, region).await?;
+        let bodies = self.read_mentions(&recent_objects_not_known(unit), &mut mentions, region).await?;
         Ok((bodies, mentions))
     }
 
@@ -195,7 +195,7 @@ impl<'d> Documents<'d> {
         let store = &self.invocation.aws.store;
         let settings = &self.invocation.settings;
 
-        let read = async |object: &StoredObject| {
+        let read_body = async |object: &StoredObject| {
             // Only the objects of the state bucket have versions.
             let found = match &object.version {
                 Some(version) => store.get_listed(&settings.state_bucket, &object.key, version).await?,
@@ -204,8 +204,11 @@ impl<'d> Documents<'d> {
             Ok::<_, Error>(found.map(|found| (object.clone(), found.body)))
         };
 
-        let bodies: Vec<Option<Body>> =
-            futures::stream::iter(objects.iter().copied()).map(read).buffered(OBJECTS).try_collect().await?;
+        let bodies: Vec<Option<Body>> = futures::stream::iter(objects.iter().copied())
+            .map(read_body)
+            .buffered(OBJECTS_AT_ONCE)
+            .try_collect()
+            .await?;
         Ok(bodies.into_iter().flatten().collect())
     }
 
@@ -217,9 +220,9 @@ impl<'d> Documents<'d> {
 
     /// Adds the secrets that other stacks may have passed on, also through further stacks.
     pub async fn add_passed_on(&self, mentions: &mut Mentions) -> Result<()> {
-        let mut seen = BTreeSet::new();
+        let mut visited_producers = BTreeSet::new();
 
-        while let Some(key) = mentions.producers.difference(&seen).next().cloned() {
+        while let Some(key) = mentions.producers.difference(&visited_producers).next().cloned() {
             let producer = self.read_producer(&key).await.map_err(|error| {
                 let message = format!(
                     "this stack uses outputs of {key}, which may contain secrets, and {key} could not be scanned: {}",
@@ -234,7 +237,7 @@ impl<'d> Documents<'d> {
             for generated in &passed_on.generated {
                 mentions.add_generated(generated.clone());
             }
-            seen.insert(key);
+            visited_producers.insert(key);
         }
         Ok(())
     }
@@ -242,10 +245,10 @@ impl<'d> Documents<'d> {
     /// Reads a producer, at most once. If it belongs to this batch and the cache has room, it is read in full, so that
     /// its own examination can reuse the result.
     async fn read_producer(&self, key: &RecordKey) -> Result<Rc<ReadStack>> {
-        let read = || async {
-            if let Some(unit) = self.units.get(key) {
-                let size: u64 = new_and_recent(unit).iter().map(|object| object.size).sum();
-                if self.bytes_ahead.get() + size <= BYTES_AHEAD {
+        let read_for_cache = || async {
+            if let Some(unit) = self.units_by_stack.get(key) {
+                let size: u64 = recent_objects_not_known(unit).iter().map(|object| object.size).sum();
+                if self.bytes_ahead.get() + size <= MAX_BYTES_READ_AHEAD {
                     self.bytes_ahead.set(self.bytes_ahead.get() + size);
                     return self.read_stack(unit, &key.region).await;
                 }
@@ -253,11 +256,11 @@ impl<'d> Documents<'d> {
             self.read_deployed(key).await
         };
 
-        self.cache_cell(key).get_or_try_init(read).await.cloned()
+        self.cache_cell(key).get_or_try_init(read_for_cache).await.cloned()
     }
 
     fn cache_cell(&self, key: &RecordKey) -> Rc<OnceCell<Rc<ReadStack>>> {
-        Rc::clone(self.stacks.borrow_mut().entry(key.clone()).or_default())
+        Rc::clone(self.read_cache.borrow_mut().entry(key.clone()).or_default())
     }
 
     /// Reads the current records, revisions and templates of a stack, and keeps only what they mention.
@@ -271,13 +274,13 @@ impl<'d> Documents<'d> {
         let mut exists = false;
         for key in keys {
             let templates = store.list(&settings.state_bucket, &key.templates(&settings.prefix)).await?;
-            let earlier = objects_of_earlier_deploys(
+            let keys_of_earlier_deploys = objects_of_earlier_deploys(
                 templates.iter().map(|object| (object.key.as_str(), object.modified)),
             );
             let object_keys = templates
                 .into_iter()
                 .map(|object| object.key)
-                .filter(|object_key| !earlier.contains(object_key));
+                .filter(|object_key| !keys_of_earlier_deploys.contains(object_key));
 
             for object_key in object_keys.chain([key.state(&settings.prefix)]) {
                 let Some(object) = store.get(&settings.state_bucket, &object_key).await? else { continue };
@@ -299,7 +302,7 @@ impl<'d> Documents<'d> {
 }
 
 /// Returns the objects that are neither known nor in the backlog of old objects.
-fn new_and_recent(unit: &Unit) -> Vec<&StoredObject> {
+fn recent_objects_not_known(unit: &Unit) -> Vec<&StoredObject> {
     let mut objects = Division::new(unit).recent;
     objects.retain(|object| !object.known);
     objects
@@ -317,6 +320,7 @@ pub(crate) fn parsed(
 ) -> Result<Map<String, Value>> {
     record.map_err(|error| {
         let key = &object.key;
+        // The current version of a record can be restored. An earlier one can only be deleted.
         let Some(version) = object.version.as_deref().filter(|_| !object.current) else {
             return Error::new(Code::InvalidState, format!("the state file `{key}` is damaged, so it could not be scanned \
                 for secrets: {error}"))

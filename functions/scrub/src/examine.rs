@@ -21,12 +21,12 @@ use tokio::sync::Semaphore;
 use crate::documents::Documents;
 use crate::unit::{Status, UnitSearch};
 
-/// How many stacks are examined at the same time. Each mostly waits for S3.
-const STACKS: usize = 256;
+/// How many units are examined at the same time. Each mostly waits for S3.
+const UNITS_AT_ONCE: usize = 256;
 /// How many kilobytes of objects are examined at the same time.
-const KILOBYTES: u32 = 25_000;
+const KILOBYTES_AT_ONCE: u32 = 25_000;
 /// An invocation starts no further work when less than this time is left.
-const MARGIN: Duration = Duration::from_secs(20);
+const TIME_MARGIN: Duration = Duration::from_secs(20);
 
 /// Examines as many of the batch's remaining units as the time allows, and stores the results.
 pub(crate) async fn examine(batch: BatchRef, invocation: &Invocation) -> Result<BatchResponse> {
@@ -55,11 +55,11 @@ pub(crate) struct Examiner<'e> {
     /// The number of the batch.
     batch: usize,
     /// The position of the first unit of this invocation.
-    first: usize,
+    first_position: usize,
     /// One permit for each kilobyte that may be in memory.
     memory: Semaphore,
     /// The keys of the documents in which earlier tries saved their findings before they removed the secrets.
-    found_before: BTreeSet<String>,
+    findings_of_earlier_tries: BTreeSet<String>,
 }
 
 impl<'e> Examiner<'e> {
@@ -67,10 +67,11 @@ impl<'e> Examiner<'e> {
         invocation: &'e Invocation,
         batch: &'e BatchRef,
         units: &'e [Unit],
-        first: usize,
+        first_position: usize,
     ) -> Result<Self> {
         let key_prefix = batch.run.document(&format!("{}-{}-", BeforeRemoval::NAME, batch.batch));
-        let found = invocation.aws.store.list(&invocation.settings.runs_bucket, &key_prefix).await?;
+        let findings_documents =
+            invocation.aws.store.list(&invocation.settings.runs_bucket, &key_prefix).await?;
 
         Ok(Self {
             invocation,
@@ -78,25 +79,26 @@ impl<'e> Examiner<'e> {
             documents: Documents::new(invocation, &batch.run, units),
             values: SecretValues::new(invocation),
             batch: batch.batch,
-            first,
-            memory: Semaphore::new(KILOBYTES as usize),
-            found_before: found.into_iter().map(|object| object.key).collect(),
+            first_position,
+            memory: Semaphore::new(KILOBYTES_AT_ONCE as usize),
+            findings_of_earlier_tries: findings_documents.into_iter().map(|object| object.key).collect(),
         })
     }
 
     pub fn has_time(&self) -> bool {
-        !self.invocation.time_left(MARGIN).is_zero()
+        !self.invocation.time_left(TIME_MARGIN).is_zero()
     }
 
     /// Whether an earlier try has begun to remove secrets from a unit. `part` is the unit's name in the scrub's
     /// documents.
     pub fn has_removed_before(&self, part: &str) -> bool {
-        self.found_before.contains(&self.run.document(&format!("{}-{part}.json", BeforeRemoval::NAME)))
+        self.findings_of_earlier_tries
+            .contains(&self.run.document(&format!("{}-{part}.json", BeforeRemoval::NAME)))
     }
 
     /// Each invocation works on at least one unit, so that the batch finishes even with a short time limit.
     fn may_begin(&self, position: usize) -> bool {
-        position == self.first || self.has_time()
+        position == self.first_position || self.has_time()
     }
 
     /// Adds the results of as many further units as the time allows.
@@ -105,13 +107,14 @@ impl<'e> Examiner<'e> {
         // they need the stacks' results.
         let stack_count = units.iter().take_while(|unit| matches!(unit.owner, Owner::Stack(_))).count();
 
-        for end in [stack_count, units.len()] {
-            let in_stacks = StackVerdicts::from_examined(&result.examined);
-            let positions: Vec<usize> = (0..end).filter(|position| !result.has(*position)).collect();
+        for end_of_pass in [stack_count, units.len()] {
+            let stack_verdicts = StackVerdicts::from_examined(&result.examined);
+            let positions: Vec<usize> = (0..end_of_pass).filter(|position| !result.has(*position)).collect();
 
-            let due = positions.iter().take_while(|position| self.may_begin(**position));
-            let searches = due.map(|&position| self.examine_unit(position, &units[position], &in_stacks));
-            let outcomes = concurrently(STACKS, searches).await;
+            let positions_to_begin = positions.iter().take_while(|position| self.may_begin(**position));
+            let searches = positions_to_begin
+                .map(|&position| self.examine_unit(position, &units[position], &stack_verdicts));
+            let outcomes = concurrently(UNITS_AT_ONCE, searches).await;
 
             let mut errors = Vec::new();
             for (position, outcome) in positions.into_iter().zip(outcomes) {
@@ -122,7 +125,7 @@ impl<'e> Examiner<'e> {
                 }
             }
 
-            if result.examined.len() < end {
+            if result.examined.len() < end_of_pass {
                 return Error::first(errors);
             }
         }
@@ -138,16 +141,16 @@ impl<'e> Examiner<'e> {
         &self,
         position: usize,
         unit: &Unit,
-        in_stacks: &StackVerdicts,
+        stack_verdicts: &StackVerdicts,
     ) -> Result<Option<Examined>> {
         let kilobytes = u32::try_from(Division::new(unit).bytes_at_once() / 1000).unwrap_or(u32::MAX);
-        let _memory = self.memory.acquire_many(kilobytes.clamp(1, KILOBYTES)).await;
+        let _memory = self.memory.acquire_many(kilobytes.clamp(1, KILOBYTES_AT_ONCE)).await;
         if !self.may_begin(position) {
             return Ok(None);
         }
 
         let mut search =
-            Box::new(UnitSearch::new(self, unit, format!("{}-{position}", self.batch), in_stacks));
+            Box::new(UnitSearch::new(self, unit, format!("{}-{position}", self.batch), stack_verdicts));
         match Box::pin(search.run()).await {
             Ok(Status::Finished) => Ok(Some(search.into_result())),
             Ok(Status::OutOfTime) => Ok(None),

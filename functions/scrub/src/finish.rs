@@ -42,10 +42,11 @@ pub(crate) async fn finish(run: &Run, invocation: &Invocation) -> Result<Value> 
         );
     }
 
-    let [document, text] = ["report.json", "report.txt"].map(|name| run.document(&format!("scrub/{name}")));
-    invocation.runs.write_json(&document, &report.document(&run.execution)).await?;
-    invocation.runs.write_text(&text, report.text()).await?;
-    Ok(match report.respond(plan.fail, &document, &text) {
+    let [json_key, text_key] =
+        ["report.json", "report.txt"].map(|name| run.document(&format!("scrub/{name}")));
+    invocation.runs.write_json(&json_key, &report.document(&run.execution)).await?;
+    invocation.runs.write_text(&text_key, report.text()).await?;
+    Ok(match report.respond(plan.fail, &json_key, &text_key) {
         Ok(response) => json!({ "answer": response }),
         Err(error) => json!({ "error": error.code().name(), "cause": error.cause().to_string() }),
     })
@@ -82,14 +83,14 @@ async fn correct_indexes(
 ) -> BTreeSet<Region> {
     let mut uncorrected = BTreeSet::new();
     // With `Left`, a secret was found and had to stay. `plan.indexes` are the regions that `list` has already chosen for this.
-    let cleaned =
+    let with_findings =
         examined.iter().filter(|examined| matches!(examined.outcome, Outcome::Cleaned | Outcome::Left));
-    let regions = cleaned.filter_map(|examined| match &examined.owner {
+    let regions_with_findings = with_findings.filter_map(|examined| match &examined.owner {
         Owner::Stack(key) => Some(&key.region),
         Owner::Run { .. } => None,
     });
 
-    let regions: BTreeSet<&Region> = plan.indexes.iter().chain(regions).collect();
+    let regions: BTreeSet<&Region> = plan.indexes.iter().chain(regions_with_findings).collect();
     for region in regions {
         if let Err(error) = invocation.index.correct(region).await {
             warnings.push(format!(
@@ -125,19 +126,19 @@ async fn remember_clean_stacks(
     // `runs_until` is the time before which all documents of runs were searched. It is stored for the installation's own region,
     // and advances only after a scrub of all stacks in which every result is final. A result is not final if a document was
     // skipped because a run is using it (`postponed`), or a value stayed only because the app deploys it (`depends_on_app`).
-    let is_settled = |result: &Examined| {
+    let is_final = |result: &Examined| {
         result.outcome != Outcome::NotExamined && !result.postponed && !result.depends_on_app
     };
 
-    let all_examined = plan.all && examined.iter().all(is_settled);
-    let home = &invocation.settings.region;
-    if all_examined {
-        by_region.entry(home).or_default();
+    let all_results_are_final = plan.all && examined.iter().all(is_final);
+    let own_region = &invocation.settings.region;
+    if all_results_are_final {
+        by_region.entry(own_region).or_default();
     }
 
     for (region, examined) in by_region {
         // Remember the versions of the index that are clean. An uncorrected index has none.
-        let index = if uncorrected.contains(region) {
+        let clean_index_versions = if uncorrected.contains(region) {
             BTreeSet::new()
         } else {
             index_versions(invocation, region).await?
@@ -148,19 +149,19 @@ async fn remember_clean_stacks(
             .state
             .change_derived(&object_key, async |body| {
                 let stored = body.and_then(|body| CleanStacks::parse(body, region));
-                let mut clean = stored.clone().unwrap_or_default();
+                let mut clean_stacks = stored.clone().unwrap_or_default();
                 for result in &examined {
                     let Owner::Stack(key) = &result.owner else { continue };
                     match &result.clean {
-                        Some(stack) => drop(clean.stacks.insert(key.stack.clone(), stack.clone())),
-                        None => drop(clean.stacks.remove(&key.stack)),
+                        Some(stack) => drop(clean_stacks.stacks.insert(key.stack.clone(), stack.clone())),
+                        None => drop(clean_stacks.stacks.remove(&key.stack)),
                     }
                 }
-                clean.index.clone_from(&index);
-                if all_examined && region == home {
-                    clean.runs_until = plan.began;
+                clean_stacks.index.clone_from(&clean_index_versions);
+                if all_results_are_final && region == own_region {
+                    clean_stacks.runs_until = plan.began;
                 }
-                Ok((stored.as_ref() != Some(&clean)).then(|| clean.to_bytes(region)))
+                Ok((stored.as_ref() != Some(&clean_stacks)).then(|| clean_stacks.to_bytes(region)))
             })
             .await?;
     }

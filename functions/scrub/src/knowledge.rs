@@ -56,8 +56,9 @@ impl Knowledge {
                 wanted.insert(key.clone(), evaluated);
 
                 // A deploy that failed may have sent secrets that the deployed template does not have.
-                let attempted = key.attempted_template(&settings.prefix);
-                let attempted = bodies.iter().find(|(object, _)| object.current && object.key == attempted);
+                let attempted_key = key.attempted_template(&settings.prefix);
+                let attempted =
+                    bodies.iter().find(|(object, _)| object.current && object.key == attempted_key);
                 if let Some((_, body)) = attempted
                     && let Ok(evaluated) = template::wanted(body, record, key, account, &lookups)
                 {
@@ -66,8 +67,8 @@ impl Knowledge {
             }
 
             // The evaluation has noted the lookups that it could not answer. A `Token` among them is a dynamic reference to `ssm`.
-            let asked = lookups.take_asked();
-            for lookup in &asked {
+            let unanswered_lookups = lookups.take_asked();
+            for lookup in &unanswered_lookups {
                 if let Lookup::Token(token) = lookup {
                     secrets.insert(Secret::own(token));
                 }
@@ -76,11 +77,11 @@ impl Knowledge {
             // This read only fills the cache from which `looked_up` answers.
             values.read_all(&secrets, region, &[]).await?;
 
-            let found = values.looked_up(&asked, region);
-            if found.is_empty() {
+            let answers = values.looked_up(&unanswered_lookups, region);
+            if answers.is_empty() {
                 break;
             }
-            lookups.extend(found);
+            lookups.extend(answers);
         }
 
         let secrets = values.read_all(&secrets, region, &mentions.generated).await?;
@@ -110,15 +111,20 @@ impl Knowledge {
         let SearchedSecrets { redactor, lost, .. } = &self.secrets;
         match kind {
             Kind::Record(_) | Kind::OldRecord(_) => {
-                let nothing = Wanted::default();
+                let no_template_values = Wanted::default();
                 let wanted = if let Kind::Record(key) = kind { self.wanted.get(key) } else { None };
                 let fields = parsed(object, serde_json::from_slice(body))?;
-                let (found, mut cleaned) =
-                    record::clean(&fields, wanted.unwrap_or(&nothing), redactor, lost, &self.evidence);
+                let (findings, mut cleaned) = record::clean(
+                    &fields,
+                    wanted.unwrap_or(&no_template_values),
+                    redactor,
+                    lost,
+                    &self.evidence,
+                );
                 if let (Kind::Record(key), Some(cleaned)) = (kind, &mut cleaned) {
                     revision::renew_checksum(key, body, cleaned);
                 }
-                Ok((found, cleaned.map(|fields| serde_json::to_vec_pretty(&fields).unwrap_or_default())))
+                Ok((findings, cleaned.map(|fields| serde_json::to_vec_pretty(&fields).unwrap_or_default())))
             }
             _ => Ok(document::clean(body, redactor, lost, &self.evidence)),
         }
@@ -128,41 +134,43 @@ impl Knowledge {
 /// Returns the current records whose templates may refer to secrets, each with its template.
 fn current_records(bodies: &[Body], prefix: &str) -> BTreeMap<RecordKey, (Record, Vec<u8>)> {
     // Iterates over the current versions of the objects, each with its kind and content.
-    let current = || {
-        let current = bodies.iter().filter(|(object, _)| object.current);
-        current.filter_map(|(object, body)| {
+    let current_objects = || {
+        let of_current_version = bodies.iter().filter(|(object, _)| object.current);
+        of_current_version.filter_map(|(object, body)| {
             Some((object, Kind::classify(&object.key, prefix)?, body.as_slice()))
         })
     };
 
-    if !current().any(|(_, _, body)| template::may_have_secrets(body)) {
+    if !current_objects().any(|(_, _, body)| template::may_have_secrets(body)) {
         return BTreeMap::new();
     }
     // Choose the revision (the stored templates) that the record names, or else the newest. Plaintext comes from other
     // tools, and a record that they have rewritten may no longer name its revision.
-    let revisions = current().filter(|(_, kind, _)| matches!(kind, Kind::Revision(_)));
+    let revisions = current_objects().filter(|(_, kind, _)| matches!(kind, Kind::Revision(_)));
     let has_several_revisions = revisions.clone().nth(1).is_some();
-    let named_revision = current().find_map(|(_, kind, body)| match kind {
+    let named_revision = current_objects().find_map(|(_, kind, body)| match kind {
         Kind::Record(key) if has_several_revisions => {
             Some(key.revision(prefix, &Record::parse(body, &key).ok()?.deploy()?.revision?))
         }
         _ => None,
     });
 
-    let newest =
+    let chosen_object =
         revisions.max_by_key(|(object, ..)| (Some(&object.key) == named_revision.as_ref(), object.modified));
-    let revision = newest.and_then(|(_, _, body)| format::read::<Revision>(body).ok()).unwrap_or_default();
+    let revision =
+        chosen_object.and_then(|(_, _, body)| format::read::<Revision>(body).ok()).unwrap_or_default();
     let mut records = BTreeMap::new();
-    for (_, kind, body) in current() {
+    for (_, kind, body) in current_objects() {
         let Kind::Record(key) = kind else { continue };
-        let kept_template = current().find(|(object, ..)| object.key == key.kept_template(prefix));
+        let kept_template = current_objects().find(|(object, ..)| object.key == key.kept_template(prefix));
 
         // Versions of cdkd without revisions stored the deployed template as `template.json`. This *kept template* takes
         // precedence over the one in the revision.
-        let of_revision =
+        let template_in_revision =
             || revision.templates.get(&StackPath::below(&root_stack_of(&key), &key).unwrap_or_default());
         let template = kept_template.map(|(_, _, template)| template.to_vec());
-        let Some(template) = template.or_else(|| Some(of_revision()?.to_string().into_bytes())) else {
+        let Some(template) = template.or_else(|| Some(template_in_revision()?.to_string().into_bytes()))
+        else {
             continue;
         };
 

@@ -18,7 +18,7 @@ use cdkd_core::scrub::inventory::{self, Inventory, StoredObject};
 use cdkd_core::scrub::steps::{Batch, SearchPlan};
 
 /// How many secrets are asked for new versions at the same time.
-const AT_ONCE: usize = 16;
+const SECRETS_AT_ONCE: usize = 16;
 
 /// Writes a document for each batch and the plan of the scrub, and returns the batches for the state machine.
 pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Result<Listed> {
@@ -26,12 +26,13 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
     let run =
         Run { dry_run: input.dry_run, ..Run::new(payload.execution, payload.name, RunOperation::Scrub) };
     let began = settings::now();
-    let inventory = inventory(invocation).await?;
+    let inventory = list_stored_objects(invocation).await?;
     input.selection.check_names(inventory.stacks())?;
-    let clean = clean_stacks(invocation, inventory.regions()).await?;
-    let rotated = rotated(invocation, &clean).await;
-    let indexes = inventory.changed_indexes(&input.selection, &clean);
-    let (units, unchanged) = inventory.changed(&input.selection, &clean, |secret| rotated.contains(secret));
+    let clean_by_region = read_clean_stacks(invocation, inventory.regions()).await?;
+    let rotated = rotated_secrets(invocation, &clean_by_region).await;
+    let indexes = inventory.changed_indexes(&input.selection, &clean_by_region);
+    let (units, unchanged) =
+        inventory.changed(&input.selection, &clean_by_region, |secret| rotated.contains(secret));
 
     let documents = invocation.runs.documents(&run);
     let mut batches = Vec::new();
@@ -60,16 +61,16 @@ pub(crate) async fn list(payload: ListPayload, invocation: &Invocation) -> Resul
 }
 
 /// Lists everything that is stored for stacks: records, templates and journals in all versions, and the documents of runs.
-async fn inventory(invocation: &Invocation) -> Result<Inventory> {
+async fn list_stored_objects(invocation: &Invocation) -> Result<Inventory> {
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
     let bucket = &settings.state_bucket;
     let prefix = &settings.prefix;
     let mut inventory = Inventory::default();
-    for folder in ["", "cdkd-templates/", "cdkd-journal/", "cdkd-drift/"] {
-        let folder = format!("{folder}{prefix}/");
-        let add = |object: StoredObject| inventory.add(object, prefix, &settings.region);
-        store.all_versions(bucket, &folder, add).await?;
+    for top_folder in ["", "cdkd-templates/", "cdkd-journal/", "cdkd-drift/"] {
+        let folder = format!("{top_folder}{prefix}/");
+        let add_to_inventory = |object: StoredObject| inventory.add(object, prefix, &settings.region);
+        store.all_versions(bucket, &folder, add_to_inventory).await?;
     }
 
     for object in store.list(&settings.runs_bucket, "runs/").await? {
@@ -88,29 +89,32 @@ async fn inventory(invocation: &Invocation) -> Result<Inventory> {
 }
 
 /// Reads which stacks earlier scrubs have found clean, by region.
-async fn clean_stacks(
+async fn read_clean_stacks(
     invocation: &Invocation,
     regions: BTreeSet<Region>,
 ) -> Result<BTreeMap<Region, CleanStacks>> {
     let settings = &invocation.settings;
-    let mut clean = BTreeMap::new();
+    let mut clean_by_region = BTreeMap::new();
     for region in regions {
         let object_key = clean::object_key(&settings.prefix, &region);
         let found = invocation.aws.store.get(&settings.state_bucket, &object_key).await?;
         let stacks = found.and_then(|object| CleanStacks::parse(&object.body, &region));
-        clean.insert(region, stacks.unwrap_or_default());
+        clean_by_region.insert(region, stacks.unwrap_or_default());
     }
-    Ok(clean)
+    Ok(clean_by_region)
 }
 
 /// Returns the secrets that have a new value since the last scrub. Objects that were clean then may contain the new
 /// value.
-async fn rotated(invocation: &Invocation, clean: &BTreeMap<Region, CleanStacks>) -> BTreeSet<SecretVersions> {
-    let stacks = clean.values().flat_map(|clean| clean.stacks.values());
+async fn rotated_secrets(
+    invocation: &Invocation,
+    clean_by_region: &BTreeMap<Region, CleanStacks>,
+) -> BTreeSet<SecretVersions> {
+    let stacks = clean_by_region.values().flat_map(|clean| clean.stacks.values());
     let secrets: BTreeSet<&SecretVersions> = stacks.flat_map(|stack| &stack.secrets).collect();
     let values = &SecretValues::new(invocation);
     let checks = secrets
         .into_iter()
         .map(|secret| async move { values.has_new_version(secret).await.then_some(secret) });
-    concurrently(AT_ONCE, checks).await.into_iter().flatten().cloned().collect()
+    concurrently(SECRETS_AT_ONCE, checks).await.into_iter().flatten().cloned().collect()
 }

@@ -98,8 +98,9 @@ async fn rewrite_locked(
             }
 
             // The version that was listed may be an older one by now.
-            let written = rewrite(invocation, &invocation.settings.state_bucket, object, knowledge).await?;
-            replaced.extend(written.map(|version| (object.key.clone(), version)));
+            let replaced_version =
+                rewrite(invocation, &invocation.settings.state_bucket, object, knowledge).await?;
+            replaced.extend(replaced_version.map(|version| (object.key.clone(), version)));
             replaced.extend(key_and_version(object));
         }
         Ok(replaced)
@@ -149,16 +150,17 @@ async fn remove_revision(
     revisions.delete(revisions.list().await?.iter().filter(|listed| listed.key == object.key)).await
 }
 
-/// Replaces the object `read`, unless it has changed since. Returns the id of the replaced version, if it has one.
+/// Replaces the object `object_as_read`, unless it has changed since. Returns the id of the replaced version, if it has one.
 async fn overwrite(
     invocation: &Invocation,
     bucket: &str,
     object_key: &str,
-    read: Object,
+    object_as_read: Object,
     body: Vec<u8>,
 ) -> Result<Option<String>> {
-    match invocation.aws.store.put(bucket, object_key, body, Condition::Matches(&read.etag)).await? {
-        Written::Yes(_) => Ok(read.version),
+    match invocation.aws.store.put(bucket, object_key, body, Condition::Matches(&object_as_read.etag)).await?
+    {
+        Written::Yes(_) => Ok(object_as_read.version),
         Written::Lost | Written::Gone => Err(Error::new(
             Code::StateConflict,
             format!(
@@ -170,17 +172,17 @@ async fn overwrite(
     }
 }
 
-/// Whether a deploy or a destroy with this name is running. Their ARNs are derived from that of the `scrub`.
-async fn is_in_progress(invocation: &Invocation, scrub: &Run, name: &str) -> Result<bool> {
+/// Whether a deploy or a destroy with this name is running. Their ARNs are derived from that of `scrub_run`.
+async fn is_in_progress(invocation: &Invocation, scrub_run: &Run, name: &str) -> Result<bool> {
     // A name with `~` belongs to a dry run and not to an execution. Nothing is lost if rewriting its documents makes it
     // fail.
     if name.contains('~') {
         return Ok(false);
     }
 
-    let Some((machine, _)) = scrub.execution.rsplit_once(":cdkd-") else { return Ok(false) };
+    let Some((arn_prefix, _)) = scrub_run.execution.rsplit_once(":cdkd-") else { return Ok(false) };
     for operation in ["deploy", "destroy"] {
-        let execution = format!("{machine}:cdkd-{operation}:{name}");
+        let execution = format!("{arn_prefix}:cdkd-{operation}:{name}");
         if invocation.aws.executions.liveness(&execution).await? == Liveness::Running {
             return Ok(true);
         }

@@ -41,7 +41,7 @@ pub(crate) async fn repair_exposed_credentials(
     let reader = SecretReader::new(invocation, run, &key.region, &Record::new(key));
 
     // Check without the lock first, because few stacks need the repair.
-    let mut has_to_change = false;
+    let mut needs_repair = false;
     for (object, body) in bodies.iter().filter(|(object, body)| object.current && has_custom_resources(body))
     {
         // Only records that this cdkd has deployed are repaired. Another tool would send a reference in an attribute as
@@ -50,23 +50,23 @@ pub(crate) async fn repair_exposed_credentials(
             && let Ok(record) = Record::parse(body, &key)
             && record.deploy().is_some()
         {
-            has_to_change |= !exposing_resources(&key, &record, &reader).await?.is_empty();
+            needs_repair |= !exposing_resources(&key, &record, &reader).await?.is_empty();
         }
     }
 
-    if !has_to_change {
+    if !needs_repair {
         return Ok(Vec::new());
     }
 
     Box::pin(Session::alone_when_free(invocation, run, key, async |session| {
-        move_locked(session, &reader).await
+        move_credentials_under_lock(session, &reader).await
     }))
     .await
 }
 
 /// Describes which secrets can have reached a custom resource. Its handler may echo any credential of its stack.
 /// `shown` are the values that the app has in its outputs, and `visible` is what the record has in plain text anyway.
-fn flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
+fn secret_flow(key: &RecordKey, record: &Record, state: &ResourceState) -> SecretFlow {
     let mut flow =
         SecretFlow { reads_secrets: true, shown: declared_outputs(key, record), ..SecretFlow::default() };
     record.resource_states().for_each(|(_, other)| flow.visible.add(other.id()));
@@ -80,7 +80,7 @@ async fn exposing_resources(
     record: &Record,
     reader: &SecretReader,
 ) -> Result<Vec<ResourceAddress>> {
-    let mut found = Vec::new();
+    let mut addresses = Vec::new();
     for (address, state) in record
         .resource_states()
         .filter(|(_, state)| is_custom(state.type_name()) && !state.attributes().is_empty())
@@ -92,37 +92,41 @@ async fn exposing_resources(
 
         // The attributes repeat a secret if masking changes them.
         let attributes = state.attributes().into();
-        let repeats = reader.redactor_for(&flow(key, record, state)).value(&attributes, None) != attributes;
-        if repeats || !state.exposed_credentials().is_empty() {
-            found.push(address.clone());
+        let repeats_secret =
+            reader.redactor_for(&secret_flow(key, record, state)).value(&attributes, None) != attributes;
+        if repeats_secret || !state.exposed_credentials().is_empty() {
+            addresses.push(address.clone());
         }
     }
-    Ok(found)
+    Ok(addresses)
 }
 
 /// Moves the credentials, and saves the record. The caller holds the stack's lock.
-async fn move_locked(session: &Session, reader: &SecretReader) -> Result<Vec<Secret>> {
+async fn move_credentials_under_lock(session: &Session, reader: &SecretReader) -> Result<Vec<Secret>> {
     let Session { run, key, .. } = session;
     let mut records = session.record().await?;
 
-    let mut moved = Vec::new();
+    let mut new_references = Vec::new();
     for address in exposing_resources(key, &records.record, reader).await? {
         let Some(state) = records.record.resource(&address) else { continue };
 
         // The references to the store replace the credentials, in this resource and in those that use them.
-        let new_store =
+        let new_store_name =
             attribute_store::name(&format!("{key} {} {}", state.id(), state.response().unwrap_or(&address)));
         let response = Response {
             state: &state,
             used: &uses_of_exposed(&records.record, &state),
-            kept_response: KeptResponse { call: "", store: state.attribute_store().unwrap_or(&new_store) },
+            kept_response: KeptResponse {
+                call: "",
+                store: state.attribute_store().unwrap_or(&new_store_name),
+            },
             execution: &run.execution,
         };
 
         let concealed = reader
-            .conceal_data(state.attributes().into(), &flow(key, &records.record, &state), &response)
+            .conceal_data(state.attributes().into(), &secret_flow(key, &records.record, &state), &response)
             .await?;
-        moved.extend(references(concealed.to_string().as_bytes()));
+        new_references.extend(references(concealed.to_string().as_bytes()));
 
         let attributes = concealed.as_object().cloned().unwrap_or_default();
         let changes = with_concealed_attributes(&records.record, &address, attributes);
@@ -130,5 +134,5 @@ async fn move_locked(session: &Session, reader: &SecretReader) -> Result<Vec<Sec
     }
 
     records.save().await?;
-    Ok(moved)
+    Ok(new_references)
 }

@@ -41,7 +41,7 @@ pub(crate) struct UnitSearch<'s> {
     /// The name of the unit in the documents of the search.
     part: String,
     /// What the search of the stacks has found. It is evidence for the documents of a run.
-    in_stacks: &'s StackVerdicts,
+    stack_verdicts: &'s StackVerdicts,
     mentions: Mentions,
     /// How far the backlog has been read and searched, and the findings so far.
     progress: BacklogProgress,
@@ -52,7 +52,7 @@ impl<'s> UnitSearch<'s> {
         examiner: &'s Examiner<'s>,
         unit: &'s Unit,
         part: String,
-        in_stacks: &'s StackVerdicts,
+        stack_verdicts: &'s StackVerdicts,
     ) -> Self {
         let region = match &unit.owner {
             Owner::Stack(key) => key.region.clone(),
@@ -67,7 +67,7 @@ impl<'s> UnitSearch<'s> {
             division: Division::new(unit),
             region,
             part,
-            in_stacks,
+            stack_verdicts,
             mentions: Mentions::default(),
             progress,
         }
@@ -151,9 +151,11 @@ impl<'s> UnitSearch<'s> {
             positions.filter_map(|position| self.division.backlog.get(*position).copied()).collect();
         bodies.extend(documents.read_mentions(&informative, &mut self.mentions, &self.region).await?);
 
+        // The pattern matches a slice that is not empty. `progress.read` is the position up to which the backlog has been read.
         while let slice @ [_, ..] = self.division.slice(self.progress.read) {
-            let new: Vec<&StoredObject> = slice.iter().copied().filter(|object| !object.known).collect();
-            for (object, body) in documents.read(&new).await? {
+            let not_known: Vec<&StoredObject> =
+                slice.iter().copied().filter(|object| !object.known).collect();
+            for (object, body) in documents.read(&not_known).await? {
                 if self.mentions.add(&object, &body, prefix, &self.region)? {
                     let offset = slice.iter().position(|listed| **listed == object);
                     self.progress.informative.extend(offset.map(|offset| self.progress.read + offset));
@@ -162,7 +164,7 @@ impl<'s> UnitSearch<'s> {
             }
 
             self.progress.read += slice.len();
-            if new.is_empty() {
+            if not_known.is_empty() {
                 continue;
             }
 
@@ -211,16 +213,16 @@ impl<'s> UnitSearch<'s> {
     /// Searches some objects, adds the findings to the result, and removes the secrets unless this is a dry run.
     async fn search_and_remove(&mut self, bodies: Vec<Body>, knowledge: &mut Knowledge) -> Result<Findings> {
         let Examiner { invocation, run, .. } = self.examiner;
-        let mut stacks: BTreeSet<RecordKey> = self.mentions.producers.clone();
+        let mut own_and_producer_stacks: BTreeSet<RecordKey> = self.mentions.producers.clone();
 
         knowledge.evidence = Evidence::new(&invocation.settings.account, &self.region);
         match &self.unit.owner {
-            Owner::Stack(key) => drop(stacks.insert(key.clone())),
-            Owner::Run { .. } => knowledge.evidence.in_stacks.clone_from(self.in_stacks),
+            Owner::Stack(key) => drop(own_and_producer_stacks.insert(key.clone())),
+            Owner::Run { .. } => knowledge.evidence.in_stacks.clone_from(self.stack_verdicts),
         }
 
         let Matches { findings, with_secrets } =
-            find_matches(invocation, &bodies, &stacks, &self.region, knowledge).await?;
+            find_matches(invocation, &bodies, &own_and_producer_stacks, &self.region, knowledge).await?;
         drop(bodies);
 
         let examined = &mut self.progress.examined;
@@ -237,8 +239,9 @@ impl<'s> UnitSearch<'s> {
         }
 
         if !run.dry_run && !findings.is_empty() {
-            let before = BeforeRemoval { execution: run.execution.clone(), examined: examined.clone() };
-            documents.write_part(&self.part, &before).await?;
+            let before_removal =
+                BeforeRemoval { execution: run.execution.clone(), examined: examined.clone() };
+            documents.write_part(&self.part, &before_removal).await?;
             remove(invocation, run, &with_secrets, knowledge, examined).await?;
         }
         Ok(findings)

@@ -28,23 +28,24 @@ pub(crate) async fn scan(
 ) -> Result<Value> {
     let view = View::new(invocation);
     let importers = view.consumers(producer, exports).await?;
+    // The empty list stands for the changes of a journal: none are considered.
     let tree = invocation.state.other_records().tree(producer, &[]).await?;
-    let root = tree.merged();
-    let records: Vec<&Record> = root.iter().chain(tree.nested().map(|(_, record)| record)).collect();
+    let merged_root = tree.merged();
+    let records: Vec<&Record> = merged_root.iter().chain(tree.nested().map(|(_, record)| record)).collect();
 
     check_importers(invocation, producer, exports, &importers, &records).await?;
     let mut warnings = warnings_of_unknown_names(producer, exports, &records);
     warnings.extend(importers.warning(producer));
 
     let is_whole_stack = exports.is_none();
-    if is_whole_stack && let Some(root) = &root {
-        check_holders(&view, producer, root, &tree).await?;
-        warnings.extend(warning_of_proxy_readers(producer, root));
+    if is_whole_stack && let Some(merged_root) = &merged_root {
+        check_holders(&view, producer, merged_root, &tree).await?;
+        warnings.extend(warning_of_proxy_readers(producer, merged_root));
     }
 
     // A stack that reads an output with `Fn::GetStackOutput` blocks nothing, and is only listed.
-    let regions = view.all_extracts().await?;
-    let all_stacks: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    let extracts_by_region = view.all_extracts().await?;
+    let all_stacks: Vec<Extract<'_>> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
     let readers = if is_whole_stack { readers::for_producer(producer, &all_stacks) } else { Vec::new() };
     for reader in readers.iter().filter(|reader| reader.new_owner.is_some()) {
         warnings.push(format!(
@@ -67,18 +68,18 @@ async fn check_importers(
     invocation: &Invocation,
     producer: &RecordKey,
     exports: Option<&[ExportName]>,
-    in_cdkd: &Scan,
+    cdkd_importers: &Scan,
     records: &[&Record],
 ) -> Result<()> {
-    let mut proxied = proxy::exports_of(records.iter().copied());
-    proxied.retain(|name| exports.is_none_or(|asked| asked.contains(name)));
-    let in_cloudformation = invocation.cloudformation.importers(producer, proxied).await?;
+    let mut proxied_exports = proxy::exports_of(records.iter().copied());
+    proxied_exports.retain(|name| exports.is_none_or(|asked| asked.contains(name)));
+    let cloudformation_importers = invocation.cloudformation.importers(producer, proxied_exports).await?;
 
     // The list of withdrawn exports is empty, because this is only a query and no deploy removes any.
     let intent = if exports.is_some() { Intent::Withdraw(&[]) } else { Intent::Destroy };
     let mut errors = Vec::new();
-    errors.extend(refuse(producer, in_cdkd, intent).err());
-    errors.extend(proxy::refuse(producer, &in_cloudformation).err());
+    errors.extend(refuse(producer, cdkd_importers, intent).err());
+    errors.extend(proxy::refuse(producer, &cloudformation_importers).err());
     together(errors)
 }
 

@@ -68,11 +68,12 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
     }
 
     let view = View::new(invocation);
-    let regions = view.all_extracts().await?;
-    let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
-    let mut stacks = config.stacks();
-    stacks.retain(|stack| prepared.as_ref().is_none_or(|prepared| !prepared.for_stack(stack).unchanged));
-    let is_changed_in_run = |reader: &RecordKey| stacks.contains(reader);
+    let extracts_by_region = view.all_extracts().await?;
+    let records: Vec<Extract<'_>> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
+    let mut changed_stacks = config.stacks();
+    changed_stacks
+        .retain(|stack| prepared.as_ref().is_none_or(|prepared| !prepared.for_stack(stack).unchanged));
+    let is_changed_in_run = |reader: &RecordKey| changed_stacks.contains(reader);
     let downstream = Downstream::new(key, &records, is_changed_in_run);
     downstream.check(&view.outputs(downstream.sources()).await?)
 }
@@ -81,15 +82,15 @@ async fn check_readers(invocation: &Invocation, run: &Run, key: &RecordKey) -> R
 /// `prepare` has listed the resources that have to be updated first (the *users*).
 async fn check_users(invocation: &Invocation, run: &Run, plan: &Plan) -> Result<()> {
     let prepared = invocation.runs.documents(run).read_if_written::<Prepared>().await?;
-    let all_users = prepared.map(|prepared| prepared.for_stack(&plan.key).users).unwrap_or_default();
-    if all_users.is_empty() {
+    let users_per_stack = prepared.map(|prepared| prepared.for_stack(&plan.key).users).unwrap_or_default();
+    if users_per_stack.is_empty() {
         return Ok(());
     }
 
     let records = invocation.state.records();
     let Some(producer_record) = records.tree(&plan.key, &[]).await?.merged() else { return Ok(()) };
     let deleted = all_deletes(plan, &producer_record);
-    for users in all_users {
+    for users in users_per_stack {
         if let Some(record) = records.tree(&users.key, &[]).await?.merged() {
             users.check(&record, &plan.key, &deleted)?;
         }
@@ -113,27 +114,28 @@ async fn check_holders(invocation: &Invocation, run: &Run, plan: &Plan) -> Resul
     else {
         return Ok(());
     };
+    // This lets the scan skip the locks that the step `prepare` has already read.
     documents.recall_locks().await;
-    let mut found = View::new(invocation).dependents(key, &deleted).await?;
-    if run.operation == RunOperation::Destroy && !found.dependents.is_empty() {
-        // Consumers that this run destroys too are removed from `found`. They are left only if they hold each other's resources in
+    let mut holders = View::new(invocation).dependents(key, &deleted).await?;
+    if run.operation == RunOperation::Destroy && !holders.dependents.is_empty() {
+        // Consumers that this run destroys too are removed from `holders`. They are left only if they hold each other's resources in
         // a cycle, which must not block the destroy.
         let destroyed = documents.read::<RunConfig>().await?.stacks();
-        found.take(|dependent| destroyed.contains(&root_stack_of(&dependent.consumer.key)));
+        holders.take(|dependent| destroyed.contains(&root_stack_of(&dependent.consumer.key)));
     }
 
-    let Err(error) = found.refuse(key) else { return Ok(()) };
+    let Err(error) = holders.refuse(key) else { return Ok(()) };
     if run.operation == RunOperation::Deploy {
-        return Err(with_hint_of_leftovers(invocation, error, &found).await);
+        return Err(with_hint_of_leftovers(invocation, error, &holders).await);
     }
     Err(error)
 }
 
 /// Adds a hint if a consumer has a resource that it failed to delete. The run has deployed its consumers by now, so
 /// that resource may be the only one with the old value.
-async fn with_hint_of_leftovers(invocation: &Invocation, error: Error, found: &Dependents) -> Error {
-    let Some(first) = found.dependents.first() else { return error };
-    let consumer = root_stack_of(&first.consumer.key);
+async fn with_hint_of_leftovers(invocation: &Invocation, error: Error, holders: &Dependents) -> Error {
+    let Some(first_holder) = holders.dependents.first() else { return error };
+    let consumer = root_stack_of(&first_holder.consumer.key);
     let Ok(tree) = invocation.state.records().tree(&consumer, &[]).await else { return error };
     let Some(record) = tree.merged() else { return error };
 

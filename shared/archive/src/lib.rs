@@ -76,15 +76,15 @@ impl Archive {
     }
 
     fn read_zip(zip: &[u8]) -> std::result::Result<Self, Box<dyn std::error::Error>> {
-        let archive = rawzip::ZipArchive::from_slice(zip)?;
-        let mut files = Self::default();
-        let mut entries = archive.entries();
+        let zip_reader = rawzip::ZipArchive::from_slice(zip)?;
+        let mut archive = Self::default();
+        let mut entries = zip_reader.entries();
         while let Some(entry) = entries.next_entry()? {
             if entry.is_dir() {
                 continue;
             }
 
-            let stored = archive.get_entry(entry.wayfinder())?;
+            let stored = zip_reader.get_entry(entry.wayfinder())?;
             let mut content = Vec::new();
             let mut reader: Box<dyn io::Read> = if entry.compression_method() == CompressionMethod::DEFLATE {
                 Box::new(stored.verifying_reader(flate2::bufread::DeflateDecoder::new(stored.data())))
@@ -93,10 +93,11 @@ impl Archive {
             };
             reader.read_to_end(&mut content)?;
 
+            // A file that anybody may run (`0o111`) becomes executable for all. Other permissions are dropped.
             let mode = if entry.mode().value() & 0o111 == 0 { 0o644 } else { 0o755 };
-            files.add(entry.file_path().try_normalize()?.as_ref(), mode, content);
+            archive.add(entry.file_path().try_normalize()?.as_ref(), mode, content);
         }
-        Ok(files)
+        Ok(archive)
     }
 
     /// Adds a file with a Unix mode, such as `0o755`.
@@ -140,54 +141,58 @@ pub fn zip_at<'n, T>(
     entries: impl Iterator<Item = (&'n str, u32, T)>,
     mut write: impl FnMut(T, &mut dyn io::Write) -> io::Result<()>,
 ) -> Result<()> {
-    let failed = |error: &dyn fmt::Display| Error(format!("zip: {error}"));
-    let time = UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| failed(&"no such time"))?;
+    let zip_error = |error: &dyn fmt::Display| Error(format!("zip: {error}"));
+    let fixed_date =
+        UtcDateTime::from_components(1980, 1, 1, 0, 0, 0, 0).ok_or_else(|| zip_error(&"no such time"))?;
     let mut zip = ZipArchiveWriter::builder().with_offset(offset).build(out);
 
-    for (name, mode, content) in entries {
+    for (name, mode, source) in entries {
         // The library would treat everything up to a colon as a drive letter and drop it, and would turn a backslash into a slash.
         let path =
             if name.contains([':', '\\']) { EntryPath::verbatim(name.as_bytes()) } else { name.into() };
         if mode == FOLDER {
-            let folder = zip.new_dir(path).last_modified(time).unix_permissions(mode);
-            folder.create().map_err(|error| failed(&error))?;
+            let folder = zip.new_dir(path).last_modified(fixed_date).unix_permissions(mode);
+            folder.create().map_err(|error| zip_error(&error))?;
             continue;
         }
 
         let file = zip.new_file(path).compression_method(CompressionMethod::DEFLATE);
-        let (mut entry, config) =
-            file.last_modified(time).unix_permissions(mode).start().map_err(|error| failed(&error))?;
+        let (mut entry, config) = file
+            .last_modified(fixed_date)
+            .unix_permissions(mode)
+            .start()
+            .map_err(|error| zip_error(&error))?;
         let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::new(level)));
-        write(content, &mut writer).map_err(with_path(Path::new(name)))?;
-        let (encoder, written) = writer.finish().map_err(|error| failed(&error))?;
-        encoder.finish().map_err(|error| failed(&error))?;
-        entry.finish(written).map_err(|error| failed(&error))?;
+        write(source, &mut writer).map_err(with_path(Path::new(name)))?;
+        let (encoder, data_descriptor) = writer.finish().map_err(|error| zip_error(&error))?;
+        encoder.finish().map_err(|error| zip_error(&error))?;
+        entry.finish(data_descriptor).map_err(|error| zip_error(&error))?;
     }
-    zip.finish().map_err(|error| failed(&error))?.flush().map_err(|error| failed(&error))
+    zip.finish().map_err(|error| zip_error(&error))?.flush().map_err(|error| zip_error(&error))
 }
 
 /// Reads all files below a folder. The keys are their paths relative to the folder.
 pub fn files_under(folder: &Path) -> Result<BTreeMap<String, Vec<u8>>> {
-    let read = |(name, path): (String, PathBuf)| Ok((name, fs::read(&path).map_err(with_path(&path))?));
-    paths_under(folder)?.into_iter().map(read).collect()
+    let read_file = |(name, path): (String, PathBuf)| Ok((name, fs::read(&path).map_err(with_path(&path))?));
+    paths_under(folder)?.into_iter().map(read_file).collect()
 }
 
 /// Whether a path in a cloud assembly is one of CDK's lock files. They come and go, and are not part of the assembly's content.
 pub fn is_assembly_lock(path: &str) -> bool {
     let Some(name) = path.strip_suffix(".lock") else { return false };
-    let is_reader = name
+    let is_read_lock = name
         .strip_prefix("read.")
         .is_some_and(|numbers| numbers.split('.').all(|number| number.parse::<u32>().is_ok()));
-    is_reader || name == "synth"
+    is_read_lock || name == "synth"
 }
 
 /// Returns the paths of all files below a folder, without [locks](is_assembly_lock). The keys are the relative paths, with `/`.
 pub fn paths_under(folder: &Path) -> Result<BTreeMap<String, PathBuf>> {
     let mut paths = BTreeMap::new();
     let mut folders = vec![(String::new(), folder.to_path_buf())];
-    while let Some((prefix, next)) = folders.pop() {
-        for entry in fs::read_dir(&next).map_err(with_path(&next))? {
-            let entry = entry.map_err(with_path(&next))?;
+    while let Some((prefix, current_folder)) = folders.pop() {
+        for entry in fs::read_dir(&current_folder).map_err(with_path(&current_folder))? {
+            let entry = entry.map_err(with_path(&current_folder))?;
             let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
             let path = entry.path();
             if path.is_dir() {

@@ -65,16 +65,16 @@ async fn plan_in_rounds<'c>(
     let mut feedback = PlanFeedback::default();
     let mut round = 1;
     loop {
-        let planned: Vec<&StackRef> =
+        let stacks_to_plan: Vec<&StackRef> =
             stacks.iter().filter(|stack| !feedback.leaves_out(&stack.key())).collect();
-        let read = each(&planned, |stack| {
+        let reads = each(&stacks_to_plan, |stack| {
             stack::unplanned(reader, run, stack, config, feedback.lookups(config, &stack.key()))
         });
 
-        let mut unplanned = Error::collect(read.await)?;
+        let mut unplanned = Error::collect(reads.await)?;
         for stack in &mut unplanned {
-            let found = existing.get(stack.key()).cloned().unwrap_or_default();
-            stack.existing.extend(found);
+            let to_import = existing.get(stack.key()).cloned().unwrap_or_default();
+            stack.existing.extend(to_import);
         }
 
         let mut plan = Box::pin(plan_stacks(reader, view, run, config, unplanned)).await?;
@@ -95,26 +95,26 @@ async fn plan_stacks<'c>(
     mut stacks: Vec<UnplannedStack>,
 ) -> Result<RunPlan<'c>> {
     let task = config.deploy()?;
-    let mut digests = BTreeMap::new();
+    let mut record_digests = BTreeMap::new();
 
     // A saved plan is valid only for these records, so take their digests before the moves change them.
     if task.guards.approved.is_some() || task.to_save.is_some() {
-        digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
+        record_digests.extend(stacks.iter().map(|stack| (stack.key().clone(), stack.digest_of_records())));
     }
 
     // Before planning, resolve the construct paths by which the input names resources, and apply resource moves to the
     // records.
     let needs_paths = run.dry_run || task.needs_preparing();
     let paths = if needs_paths { construct_paths(reader, run, &stacks).await? } else { Vec::new() };
-    let allowed = qualified_names(&task.guards.data.allowed, &stacks, &paths);
-    let moves = Box::pin(moves::search(reader, run, view, task, &allowed, &mut stacks)).await?;
+    let allowed_data_loss = qualified_names(&task.guards.data.allowed, &stacks, &paths);
+    let moves = Box::pin(moves::search(reader, run, view, task, &allowed_data_loss, &mut stacks)).await?;
     // A new stack inherits the expiry date of the stacks from which its resources move.
     expiring_stacks::inherit(&mut stacks, &moves.decided);
     mark_recreated(&task.requests.recreate, &mut stacks, &paths)?;
     // The input may allow the delete of a leftover. One that stays keeps the resources of other stacks whose values it has imported.
     mark_allowed_leftovers(&task.guards.data.allowed, &mut stacks, &paths);
     mark_held_by_leftovers(&mut stacks);
-    let paths = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
+    let paths_by_stack = stacks.iter().map(|stack| stack.key().clone()).zip(paths).collect();
 
     let planned_stacks = planned_stacks(&stacks)?;
     let retired = Box::pin(find_retired_exports(reader, view, task, &planned_stacks, &mut stacks)).await?;
@@ -140,7 +140,7 @@ async fn plan_stacks<'c>(
             planner.former_producers.insert(key, record);
         }
     }
-    planner.finish(paths, &digests)
+    planner.finish(paths_by_stack, &record_digests)
 }
 
 /// Finds the *retired* exports: those that have left their templates, but stay because other stacks still import them.
@@ -151,13 +151,13 @@ async fn find_retired_exports(
     planned_stacks: &PlannedStacks,
     stacks: &mut [UnplannedStack],
 ) -> Result<DroppedExports> {
-    let exports = exports_that_may_stay(stacks, planned_stacks, task.retires());
+    let export_names_per_stack = exports_that_may_stay(stacks, planned_stacks, task.retires());
 
-    let mut candidates = Vec::new();
-    for (stack, names) in stacks.iter().zip(exports) {
-        candidates.push(reader.importers(view, stack, names).await?);
+    let mut importers_per_stack = Vec::new();
+    for (stack, names) in stacks.iter().zip(export_names_per_stack) {
+        importers_per_stack.push(reader.importers(view, stack, names).await?);
     }
-    Ok(retire_exports(stacks, planned_stacks, &candidates))
+    Ok(retire_exports(stacks, planned_stacks, &importers_per_stack))
 }
 
 /// Returns the construct paths for each stack. A resource that has left the app keeps its path from the last deploy.
@@ -196,6 +196,6 @@ pub(crate) async fn destroy<'c>(reader: &Reader, config: &'c RunConfig) -> Resul
     let needs_paths = config.run.dry_run
         || settings.rules.apply_to(&keys)
         || !config.destroy()?.conditions.allow_data_loss.is_empty();
-    let found = each(&keys, |key| reader.stack_to_destroy(key, needs_paths)).await;
-    RunPlan::for_destroy(config, &settings.rules, &settings.account, Error::collect(found)?)
+    let stacks_to_destroy = each(&keys, |key| reader.stack_to_destroy(key, needs_paths)).await;
+    RunPlan::for_destroy(config, &settings.rules, &settings.account, Error::collect(stacks_to_destroy)?)
 }

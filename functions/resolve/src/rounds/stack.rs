@@ -37,7 +37,7 @@ pub(super) async fn unplanned(
     stored.check(&inputs)?;
 
     // If the record's parameter values need a repair, take the original ones from the revision.
-    let repaired = match (&stored.records.root, &stored.revision) {
+    let repaired_record = match (&stored.records.root, &stored.revision) {
         (Some(record), Some(revision)) => with_original_parameters(record, revision, &inputs)?,
         _ => None,
     };
@@ -51,10 +51,11 @@ pub(super) async fn unplanned(
     // Second, give the parameters their values. The record has the values of the last deploy.
     let task = config.deploy()?;
     lookups.extend(task.stack(&key)?.adopted.iter().flat_map(AdoptedStack::lookups));
-    let empty = Record::new(&key);
-    let previous = repaired.as_ref().or(baseline.record()).unwrap_or(&empty);
-    let bound = reader.bind(inputs, previous, &baseline.stack_id, lookups).await?;
-    let mut stack = baseline.into_unplanned(bound, run, task, settings.routing(&key, Some(config)))?;
+    let empty_record = Record::new(&key);
+    let previous_record = repaired_record.as_ref().or(baseline.record()).unwrap_or(&empty_record);
+    let with_parameter_values = reader.bind(inputs, previous_record, &baseline.stack_id, lookups).await?;
+    let mut stack =
+        baseline.into_unplanned(with_parameter_values, run, task, settings.routing(&key, Some(config)))?;
 
     // Attributes that the record has only masked are read from AWS again.
     let models = Box::pin(reader.models_of_masked(&key.region, &stack.record)).await?;
@@ -63,8 +64,13 @@ pub(super) async fn unplanned(
     // Last, check the templates. Their `Rules` sections may need lookups in the account.
     stack.own_reads = reader.with_lookups(&stack, || stack.check()).await?;
     if stack.new_nested().next().is_some() {
-        let on_record = reader.nested_records(&key).await?;
-        check_nested_names_are_free(&stack, on_record, &settings.state_bucket, &settings.prefix)?;
+        let recorded_nested_stacks = reader.nested_records(&key).await?;
+        check_nested_names_are_free(
+            &stack,
+            recorded_nested_stacks,
+            &settings.state_bucket,
+            &settings.prefix,
+        )?;
     }
     Ok(stack)
 }

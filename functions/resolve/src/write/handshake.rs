@@ -61,18 +61,20 @@ impl Writer {
         let mut intent = deploy.planned.intent();
         // The records of these producers do not have the new values yet, and this run holds their locks.
         intent.sources.retain(|source| !staged.has(&source.key));
-        let result = Session::work_on(&self.invocation, run, stack, async |session| {
+        let session_work = Session::work_on(&self.invocation, run, stack, async |session| {
             let participant = Participant::open(session, stack, Some(deploy)).await?;
             let effects = HandshakeEffects::new(&self.invocation, vec![participant]);
-            let result = drive(&effects, Handshake::new(vec![intent], stacks_of_run, dropped)).await;
+            let handshake_result =
+                drive(&effects, Handshake::new(vec![intent], stacks_of_run, dropped)).await;
 
             // The outer result tells the session whether the records are complete. A refusal has restored them, so it
             // goes into the inner result. A failed save goes into the outer one, because then only the journal leads to
             // the records of new nested stacks.
-            if effects.has_failed_save.get() { result.map(Ok) } else { Ok(result) }
+            if effects.has_failed_save.get() { handshake_result.map(Ok) } else { Ok(handshake_result) }
         });
-        let (result, journal) = result.await?;
-        Ok((result?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
+        let (handshake_result, journal) = session_work.await?;
+        // The handshake has a result for each intent, and there is only one.
+        Ok((handshake_result?.into_iter().next().unwrap_or_default(), stack.clone().with_journal(journal)))
     }
 
     /// Withdraws the exports of all stacks of a destroy, and scans for consumers outside of the run. A refusal leaves every record as
@@ -84,9 +86,9 @@ impl Writer {
         task: &DestroyTask,
     ) -> Result<Vec<HandshakeResult>> {
         Session::work_on_all(&self.invocation, run, stacks, async |sessions| {
-            let entered: Vec<_> = sessions.iter().zip(stacks).collect();
+            let sessions_with_stacks: Vec<_> = sessions.iter().zip(stacks).collect();
             let participants = Error::collect(
-                each(&entered, |(session, stack)| Participant::open(session, stack, None)).await,
+                each(&sessions_with_stacks, |(session, stack)| Participant::open(session, stack, None)).await,
             )?;
             let mut intents: Vec<_> =
                 participants.iter().map(|participant| participant.destroy_intent(&task.retained())).collect();
@@ -111,7 +113,7 @@ struct Participant<'a> {
     stack: &'a StackRef,
     records: Mutex<StackRecordStore>,
     /// The records of the stack and its nested stacks before the handshake.
-    found: BTreeMap<StackPath, Record>,
+    records_before: BTreeMap<StackPath, Record>,
     /// This is `None` if the stack is destroyed.
     deploy: Option<DeployIntent<'a>>,
 }
@@ -124,23 +126,23 @@ impl<'a> Participant<'a> {
         deploy: Option<DeployIntent<'a>>,
     ) -> Result<Self> {
         let records = session.record().await?;
-        let found = records.all_stored().clone();
-        Ok(Self { session, stack, found, records: Mutex::new(records), deploy })
+        let records_before = records.all_stored().clone();
+        Ok(Self { session, stack, records_before, records: Mutex::new(records), deploy })
     }
 
     /// Returns the intent of a stack that is destroyed.
     fn destroy_intent(&self, retained: &Retained<'_>) -> StackIntent {
-        destroy_intent(&self.session.key, &self.found, retained)
+        destroy_intent(&self.session.key, &self.records_before, retained)
     }
 
     /// Writes the intent into the records.
     async fn write_intent(&self) -> Result<Reply> {
         let mut records = self.records.lock().await;
         if let Some(DeployIntent { planned, config }) = self.deploy {
-            let nested = begin_nested(planned.plan(), &records.record);
-            self.session.change(&mut records, nested).await?;
+            let nested_changes = begin_nested(planned.plan(), &records.record);
+            self.session.change(&mut records, nested_changes).await?;
             planned.write_intent(&mut records, &self.session.stack_id);
-            if self.found.is_empty() {
+            if self.records_before.is_empty() {
                 note_first_ownership(&mut records, config, &self.session.stack_id);
             }
         } else {
@@ -157,9 +159,9 @@ impl<'a> Participant<'a> {
         let documents = self.session.invocation.runs.documents(&self.session.run);
         let begun = documents.read_of::<Begun>(self.stack).await?;
         let mut records = self.records.lock().await;
-        let nested = remove_empty_nested(&records.record, &self.found);
-        self.session.change(&mut records, nested).await?;
-        let changed = match roll_back(&mut records, &self.found, &begun) {
+        let nested_changes = remove_empty_nested(&records.record, &self.records_before);
+        self.session.change(&mut records, nested_changes).await?;
+        let changed = match roll_back(&mut records, &self.records_before, &begun) {
             RecordAction::Delete => {
                 records.delete().await?;
                 true
@@ -172,24 +174,28 @@ impl<'a> Participant<'a> {
     /// Updates the index of exports.
     async fn update_index(&self) {
         // A stack that this run has created is not in the index yet.
-        if !self.found.is_empty() {
+        if !self.records_before.is_empty() {
             self.records.lock().await.index().await;
         }
     }
 }
 
 /// Carries out the effects of a handshake. It writes the participants' records itself, and passes reads of other stacks
-/// to `others`.
+/// to `other_stacks`.
 struct HandshakeEffects<'a> {
     participants: Vec<Participant<'a>>,
-    others: CatalogEffects<'a>,
+    other_stacks: CatalogEffects<'a>,
     /// Whether writing a participant's records has failed.
     has_failed_save: Cell<bool>,
 }
 
 impl<'a> HandshakeEffects<'a> {
     fn new(invocation: &'a Invocation, participants: Vec<Participant<'a>>) -> Self {
-        Self { participants, others: CatalogEffects::new(invocation), has_failed_save: Cell::new(false) }
+        Self {
+            participants,
+            other_stacks: CatalogEffects::new(invocation),
+            has_failed_save: Cell::new(false),
+        }
     }
 
     fn participant(&self, key: &RecordKey) -> Result<&Participant<'a>> {
@@ -213,6 +219,7 @@ impl EffectHandler for HandshakeEffects<'_> {
                     let participant = self.participant(&key)?;
                     let saved = match draft {
                         Draft::Intent => participant.write_intent().await,
+                        // `Found` stands for the records as they were before the handshake.
                         Draft::Found => participant.roll_back().await,
                     };
                     saved.inspect_err(|_| self.has_failed_save.set(true))
@@ -221,7 +228,7 @@ impl EffectHandler for HandshakeEffects<'_> {
                     self.participant(&key)?.update_index().await;
                     Ok(Reply::Done)
                 }
-                other => self.others.carry_out(other).await,
+                other_effect => self.other_stacks.carry_out(other_effect).await,
             }
         })
     }

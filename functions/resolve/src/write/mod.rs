@@ -55,10 +55,10 @@ impl Writer {
             preparation;
 
         // Update the histories: add an entry for each stack with moves, and clear the marks of failed deploys.
-        let written = each(entries_of_moves, |moved| {
+        let entry_writes = each(entries_of_moves, |moved| {
             state.revisions(&moved.stack).write_entry(&moved.key, &moved.entry)
         });
-        Error::collect(written.await)?;
+        Error::collect(entry_writes.await)?;
         for key in &*failures_to_clear {
             state.revisions(key).clear_failure().await?;
         }
@@ -66,9 +66,10 @@ impl Writer {
         // Later steps read the exports of CloudFormation from the documents of the run.
         let run_with_exports = view.keep_foreign_exports(run.clone()).await?;
         let documents = self.invocation.runs.documents(&run_with_exports);
+        // These are the `ETag`s of the locks that are known to be cdkd's own. A later scan for consumers need not read them again.
         prepared.locks = documents.known_locks();
 
-        let with_unchanged = async {
+        let write_unchanged = async {
             if unchanged.stacks.is_empty() {
                 Ok(run_with_exports.clone())
             } else {
@@ -76,11 +77,11 @@ impl Writer {
             }
         };
 
-        let logged = state.log_deploy(summary.as_ref());
-        let (mut run, with_unchanged, ()) =
-            futures::try_join!(documents.write(&*prepared), with_unchanged, logged)?;
+        let write_log = state.log_deploy(summary.as_ref());
+        let (mut run, run_with_unchanged, ()) =
+            futures::try_join!(documents.write(&*prepared), write_unchanged, write_log)?;
         // Each of the two writes has added only its own digest to the run.
-        run.documents.extend(with_unchanged.documents);
+        run.documents.extend(run_with_unchanged.documents);
         Ok(run)
     }
 
@@ -108,6 +109,7 @@ impl Writer {
         stack: &StackRef,
         document: PlanDocument,
     ) -> Result<Resolved> {
+        // The `false` tells `write_once` that the stored plan is unchanged, and need not be written again.
         let keep_earlier = |earlier: PlanDocument, _| (earlier, false);
         let (document, stack) = self
             .invocation

@@ -73,6 +73,7 @@ pub(crate) struct AbortResponse {
 impl AbortResponse {
     /// Creates the response for a whole run, with the summaries of its stacks.
     pub fn new(error: &Error, summaries: &[StackSummary]) -> Self {
+        // `CAUSE` is the maximum length of the text.
         let cause = finish::cause(error, summaries, finish::CAUSE);
         Self { error: error.code().name(), cause, outcome: None, stack: None }
     }
@@ -91,10 +92,10 @@ pub(crate) async fn abort(payload: Payload, invocation: &Invocation) -> Result<A
 
     // The run also leaves the queue of runs that wait for locks.
     let error = invocation.runs.documents(run).locate(error).await;
-    let dequeued = line::remove_execution(invocation, &run.execution);
-    let (config, dequeued) = futures::join!(config(invocation, run), dequeued);
+    let leave_queue = line::remove_execution(invocation, &run.execution);
+    let (config, left_queue) = futures::join!(config(invocation, run), leave_queue);
     let config = config?;
-    dequeued?;
+    left_queue?;
 
     let stacks = match &config {
         // If the `begin` of a destroy failed, it could not return the stacks that it had found.
@@ -176,8 +177,8 @@ pub(crate) async fn abort_all(
     // The core decides the outcome of each stack, and what its record keeps of this run.
     let (summaries, keep): (Vec<StackSummary>, Vec<Keep>) =
         abort::abort_all(&progress, error).into_iter().unzip();
-    let work: Vec<(&StackRef, Keep)> = stacks.iter().zip(keep).collect();
-    all_of(each(&work, |(stack, keep)| close_unfinished(invocation, run, stack, *keep)).await)?;
+    let stacks_with_keep: Vec<(&StackRef, Keep)> = stacks.iter().zip(keep).collect();
+    all_of(each(&stacks_with_keep, |(stack, keep)| close_unfinished(invocation, run, stack, *keep)).await)?;
 
     if !summaries.is_empty() {
         let stacks = summaries.iter().cloned().zip(reports).collect();
@@ -201,15 +202,16 @@ async fn read_progress(
 ) -> Result<(StackProgress, Option<StackReport>)> {
     let documents = invocation.runs.documents(run);
     let key = stack.key();
-    let ended = ignore_if_changed(documents.read_own_for_stack::<Ended>(&key).await)?.flatten();
-    let ended =
-        ended.map(|ended| (ended.summary, ended.report)).or_else(|| unchanged.result_for(&key).cloned());
+    let ended_document = ignore_if_changed(documents.read_own_for_stack::<Ended>(&key).await)?.flatten();
+    let summary_and_report = ended_document
+        .map(|ended| (ended.summary, ended.report))
+        .or_else(|| unchanged.result_for(&key).cloned());
 
-    let started = ended.is_some()
+    let started = summary_and_report.is_some()
         || ignore_if_changed(documents.read_own_for_stack::<PlanDocument>(&key).await)?.flatten().is_some()
         || ignore_if_changed(documents.has_started_early(&key).await)? == Some(true);
 
-    let (summary, report) = ended.unzip();
+    let (summary, report) = summary_and_report.unzip();
     Ok((StackProgress { key, ended: summary, started }, report))
 }
 
@@ -244,8 +246,8 @@ pub(crate) async fn close_unfinished(
     };
 
     // The nonce comes from the lock itself, because the payload has none if `begin` has failed.
-    let held = StackRef { nonce: Some(nonce.clone()), ..stack.clone() };
-    let kept = Session::work_and_close(invocation, run, &held, async |session| {
+    let locked_stack = StackRef { nonce: Some(nonce.clone()), ..stack.clone() };
+    let kept = Session::work_and_close(invocation, run, &locked_stack, async |session| {
         save_actual_state(session, stack, keep).await
     });
     match kept.await {

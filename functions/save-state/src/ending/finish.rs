@@ -57,24 +57,26 @@ pub(crate) async fn finish(payload: Payload, invocation: &Invocation) -> Result<
     let Payload { run, stacks, summaries, error } = payload;
     let documents = invocation.runs.documents(&run);
 
-    let ends = read_ends(invocation, &run, &stacks, &summaries);
-    let read = futures::try_join!(documents.read::<RunConfig>(), Box::pin(ends));
+    let reading_ends = read_ends(invocation, &run, &stacks, &summaries);
+    let config_and_ends = futures::try_join!(documents.read::<RunConfig>(), Box::pin(reading_ends));
     // The responses of handlers are deleted even if the documents could not be read.
-    let may_have_called_handlers =
-        read.as_ref().map_or(true, |(_, ends)| ends.iter().any(|end| end.may_have_called_handlers));
+    let may_have_called_handlers = config_and_ends
+        .as_ref()
+        .map_or(true, |(_, ends)| ends.iter().any(|end| end.may_have_called_handlers));
     let keys: Vec<_> = summaries.iter().map(StackSummary::key).collect();
 
     // Three independent tasks run concurrently: deleting those responses, writing the result, and updating the log.
-    let tidied =
+    let delete_responses =
         async { if may_have_called_handlers { tidy(invocation, &run, &keys).await } else { Ok(()) } };
-    let concluded = async {
-        let (config, ends) = read?;
+    let write_conclusion = async {
+        let (config, ends) = config_and_ends?;
         conclude(invocation, &run, &config, &summaries, ends, error).await
     };
 
-    let noted = note_completion(invocation, &run, &summaries);
-    let (response, tidied, ()) = futures::join!(Box::pin(concluded), tidied, Box::pin(noted));
-    tidied.and(response)
+    let update_log = note_completion(invocation, &run, &summaries);
+    let (response, responses_deleted, ()) =
+        futures::join!(Box::pin(write_conclusion), delete_responses, Box::pin(update_log));
+    responses_deleted.and(response)
 }
 
 /// Returns how the run has ended in each stack, in the order of `summaries`.
@@ -127,7 +129,7 @@ pub(crate) async fn write_result(
 ) -> Result<()> {
     let documents = invocation.runs.documents(run);
     let levels = config.map(|config| config.levels.as_slice()).unwrap_or_default();
-    let page = async {
+    let write_timeline = async {
         if result.timeline.is_none() {
             return Ok(());
         }
@@ -136,7 +138,7 @@ pub(crate) async fn write_result(
         let Some(page) = timeline::page(&constructs.with_paths(result), levels) else { return Ok(()) };
         invocation.runs.write_text(&run.document(cdkd_core::run::steps::finish::TIMELINE), page).await
     };
-    futures::try_join!(Box::pin(documents.write(result)), Box::pin(page)).map(drop)
+    futures::try_join!(Box::pin(documents.write(result)), Box::pin(write_timeline)).map(drop)
 }
 
 /// Returns how the run ended in one stack. If aborting the stack has failed too, the report has only the steps that

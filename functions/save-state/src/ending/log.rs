@@ -69,9 +69,9 @@ pub(crate) async fn with_way_back(
         return error;
     }
 
-    let found = read_attempts(invocation, run).await.unwrap_or_else(|unread| {
+    let in_log = read_attempts(invocation, run).await.unwrap_or_else(|read_error| {
         tracing::warn!(
-            error = unread.message(),
+            error = read_error.message(),
             "the history of deploys could not be read, so the error does not mention earlier unfinished \
              deploys, if there are any; nothing has to be done about this warning"
         );
@@ -79,7 +79,7 @@ pub(crate) async fn with_way_back(
     });
 
     let mut clauses = Vec::from_iter(error.hint_text().map(str::to_owned));
-    if let Some(name) = found.incomplete_run {
+    if let Some(name) = in_log.incomplete_run {
         clauses.push(format!(
             "the earlier deploy `{name}` did not finish, and some of its changes are still live"
         ));
@@ -91,7 +91,7 @@ pub(crate) async fn with_way_back(
     }
 
     let before = run.name.clone();
-    let way_back = found
+    let way_back = in_log
         .way_back
         .unwrap_or(WayBack::Rollback { stacks: finished_before_cancel.into_iter().collect(), before });
     clauses.push(way_back.advice());

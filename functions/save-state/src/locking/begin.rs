@@ -4,8 +4,8 @@
 //! If other runs hold the locks, the response tells the state machine how long to wait before it tries again. The dry
 //! run of a destroy only finds its stacks, and locks nothing.
 //!
-//! `begin` leads to `begin_deploy` or `begin_destroy`. Both call `begin_all`, which takes the locks and then
-//! `load`s each stack. The *line* is the queue of runs that wait for locks.
+//! `begin` leads to `begin_deploy` or `begin_destroy`. Both call `lock_and_load_all`, which takes the locks and then
+//! loads each stack. The *line* is the queue of runs that wait for locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,13 +94,13 @@ struct StackResponse {
 
 /// Locks the stacks of a run, and meanwhile reads the account's Lambda concurrency quota if it may matter.
 pub(crate) async fn begin(payload: Payload, invocation: &Invocation) -> Result<BeginResponse> {
-    let count = match &payload {
+    let stack_count = match &payload {
         Payload::Deploy { stacks, .. } => stacks.len(),
         Payload::Destroy { input, .. } => input["stacks"].as_array().map_or(0, Vec::len),
     };
-    let quota =
-        async { if may_exceed_quota(count) { unreserved_concurrency(invocation).await } else { None } };
-    let (response, quota) = futures::join!(Box::pin(lock_stacks(payload, invocation)), quota);
+    let read_quota =
+        async { if may_exceed_quota(stack_count) { unreserved_concurrency(invocation).await } else { None } };
+    let (response, quota) = futures::join!(Box::pin(lock_stacks(payload, invocation)), read_quota);
     Ok(BeginResponse { capacity: quota.and_then(stacks_at_once), ..response? })
 }
 
@@ -135,21 +135,23 @@ async fn begin_deploy(
     let task = config.deploy()?;
     let configs = task.stacks.iter().map(|stack| (stack.key(), stack)).collect();
     let keys = stacks.iter().map(StackRef::key).collect();
-    let locked = match begin_all(invocation, &run, keys, &configs, task.options.lock_timeout, &line).await? {
-        Attempt::Locked(locked) => locked,
-        Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
-        Attempt::SelectsAgain => {
-            return Ok(BeginResponse {
-                selects_again: true,
-                ..BeginResponse::unlocked(run, stacks, None, 0)
-            });
-        }
-    };
+    let locked =
+        match lock_and_load_all(invocation, &run, keys, &configs, task.options.lock_timeout, &line).await? {
+            Attempt::Locked(locked) => locked,
+            Attempt::Waits { seconds } => return Ok(BeginResponse::unlocked(run, stacks, None, seconds)),
+            Attempt::SelectsAgain => {
+                return Ok(BeginResponse {
+                    selects_again: true,
+                    ..BeginResponse::unlocked(run, stacks, None, 0)
+                });
+            }
+        };
 
     // The clean-up of a stack comes after that of the stacks which use it. `and` adds two more kinds of dependencies to the
     // imports: those of removed stacks that may move resources to another stack (`emptied_stacks`), and indirect ones.
-    let order = imports_among_stacks(invocation, &locked).await.and(task.emptied_stacks(config.order()));
-    let order = order.and(shortcuts(&View::new(invocation), &task.leaving_stacks()).await);
+    let clean_up_order =
+        imports_among_stacks(invocation, &locked).await.and(task.emptied_stacks(config.order()));
+    let clean_up_order = clean_up_order.and(shortcuts(&View::new(invocation), &task.leaving_stacks()).await);
 
     let recover = locked.iter().any(|stack| stack.recover);
     let concerns_others = |stack: &LockedStack| {
@@ -166,7 +168,7 @@ async fn begin_deploy(
         let key = stack.key();
         stack.documents.extend(earlier_documents.remove(&key).unwrap_or_default());
 
-        let (users, rank) = order.users_and_rank(&key);
+        let (users, rank) = clean_up_order.users_and_rank(&key);
         let users = users.into_iter().map(id_in_run).collect();
         stacks.push(StackResponse { r#ref: stack, rank: Some(rank), users: Some(users) });
     }
@@ -201,23 +203,24 @@ async fn begin_destroy(
     // A destroy that waits in line may name stacks which a deploy before it is going to create.
     let timeout = LockTimeout { lock_wait_seconds: input.lock_wait_seconds, supersede: false };
     let line = Line::read(invocation, Position { started, execution: run.execution.clone() }).await?;
-    let awaited = if input.lock_wait_seconds > 0 { line.awaited_stacks() } else { Vec::new() };
-    let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &awaited)).await?;
+    let awaited_stacks = if input.lock_wait_seconds > 0 { line.awaited_stacks() } else { Vec::new() };
+    let (run, config) = Box::pin(write_run_documents(invocation, &run, input, &awaited_stacks)).await?;
 
     let keys = config.stacks();
-    let locked = match begin_all(invocation, &run, keys.clone(), &BTreeMap::new(), timeout, &line).await? {
-        Attempt::Locked(locked) => locked,
-        Attempt::Waits { seconds } => {
-            let stacks = keys.iter().map(StackRef::from).collect();
-            return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), seconds));
-        }
-        Attempt::SelectsAgain => {
-            return Err(Error::new(
-                Code::InternalError,
-                "cdkd tried to select the stacks of this destroy a second time",
-            ));
-        }
-    };
+    let locked =
+        match lock_and_load_all(invocation, &run, keys.clone(), &BTreeMap::new(), timeout, &line).await? {
+            Attempt::Locked(locked) => locked,
+            Attempt::Waits { seconds } => {
+                let stacks = keys.iter().map(StackRef::from).collect();
+                return Ok(BeginResponse::unlocked(run, stacks, Some(config.levels), seconds));
+            }
+            Attempt::SelectsAgain => {
+                return Err(Error::new(
+                    Code::InternalError,
+                    "cdkd tried to select the stacks of this destroy a second time",
+                ));
+            }
+        };
 
     let recover = locked.iter().any(|stack| stack.recover);
     let stacks = locked.into_iter().map(|locked| StackResponse::new(locked.stack)).collect();
@@ -267,7 +270,7 @@ struct LockedStack {
 
 /// Locks all stacks if it is the run's turn, and then reads their records. Only a deploy has `configs`. A failure unlocks the stacks,
 /// unless it only means that an earlier invocation is still alive.
-async fn begin_all(
+async fn lock_and_load_all(
     invocation: &Invocation,
     run: &Run,
     mut keys: Vec<RecordKey>,
@@ -278,8 +281,8 @@ async fn begin_all(
     // All runs take their locks in the same order, so that two cannot block each other.
     keys.sort();
     keys.dedup();
-    let held = match line.take_turn(invocation, run, keys, timeout).await? {
-        Attempt::Locked(held) => held,
+    let taken_locks = match line.take_turn(invocation, run, keys, timeout).await? {
+        Attempt::Locked(taken_locks) => taken_locks,
         Attempt::Waits { seconds } => return Ok(Attempt::Waits { seconds }),
         Attempt::SelectsAgain => return Ok(Attempt::SelectsAgain),
     };
@@ -287,15 +290,16 @@ async fn begin_all(
     // Each stack is loaded completely, even if another one fails. If one stopped half way, the next
     // invocation would have to wait for it.
     let begun_at = settings::now();
-    let loads =
-        each(&held, |(key, taken)| load(invocation, run, key, taken, begun_at, configs.get(key).copied()))
-            .await;
+    let loads = each(&taken_locks, |(key, taken)| {
+        load_stack(invocation, run, key, taken, begun_at, configs.get(key).copied())
+    })
+    .await;
 
     let mut locked = Vec::new();
     let mut earlier_invocation_error = None;
     let mut first_error = None;
-    for load in loads {
-        match load {
+    for loaded in loads {
+        match loaded {
             Ok(stack) => locked.push(stack),
             Err(error) if error.code() == Code::EarlierInvocationAlive => {
                 earlier_invocation_error = earlier_invocation_error.or(Some(error));
@@ -305,10 +309,12 @@ async fn begin_all(
     }
 
     if let Some(error) = first_error {
-        // `load` has written the changes in these journals to the records. A journal stays if its stack still needs recovery.
-        let on_record: Vec<&LockedStack> = locked.iter().filter(|loaded| !loaded.recover).collect();
-        let _cleared = each(&on_record, |loaded| remove_journal(invocation, loaded.stack.key())).await;
-        give_back(invocation, run, &held).await;
+        // `load_stack` has written the changes in these journals to the records. A journal stays if its stack still needs recovery.
+        let with_obsolete_journal: Vec<&LockedStack> =
+            locked.iter().filter(|loaded| !loaded.recover).collect();
+        let _cleared =
+            each(&with_obsolete_journal, |loaded| remove_journal(invocation, loaded.stack.key())).await;
+        give_back(invocation, run, &taken_locks).await;
         return Err(error);
     }
 
@@ -324,6 +330,7 @@ async fn begin_all(
 /// Removes a journal that nobody needs any more.
 async fn remove_journal(invocation: &Invocation, key: RecordKey) -> Result<()> {
     let settings = &invocation.settings;
+    // The `false` makes `purge` remove the current versions too.
     invocation.aws.store.purge(&settings.state_bucket, &key.journal(&settings.prefix), false).await
 }
 
@@ -331,22 +338,22 @@ async fn remove_journal(invocation: &Invocation, key: RecordKey) -> Result<()> {
 /// earlier run.
 ///
 /// `taken` is the lock that the run has just taken. `config` is `None` in a destroy. This also writes `Begun`, the
-/// document in which later steps find the stack's state at the time `at`.
-async fn load(
+/// document in which later steps find the stack's state at the time `begun_at`.
+async fn load_stack(
     invocation: &Invocation,
     run: &Run,
     key: &RecordKey,
     taken: &Taken,
-    at: Timestamp,
+    begun_at: Timestamp,
     config: Option<&StackConfig>,
 ) -> Result<LockedStack> {
     // The id is used only if the stack has none yet.
-    let new_id = match config.and_then(|config| config.adopted.as_ref()) {
+    let id_if_new = match config.and_then(|config| config.adopted.as_ref()) {
         Some(adopted) => adopted.stack_id.clone(),
         None => new_stack_id(&invocation.settings.account, key, settings::random()?),
     };
     let (locked, journal) =
-        Session::take_over(invocation, run, key, taken, &new_id, async |session, mut records| {
+        Session::take_over(invocation, run, key, taken, &id_if_new, async |session, mut records| {
             // `session.found` is the journal as this invocation found it, and `open` are its open calls.
             let recover = !session.found.open.is_empty() || needs_recovery(&records.record);
 
@@ -367,7 +374,7 @@ async fn load(
             let begun = Begun {
                 recovers: recover,
                 has_failed_deploy: records.has_failed_deploy,
-                at,
+                at: begun_at,
                 earlier_expiry,
                 ..Begun::new(&run.execution, &records, &session.stack_id)
             };
@@ -401,12 +408,12 @@ async fn imports_among_stacks(invocation: &Invocation, locked: &[LockedStack]) -
         |stack: &LockedStack| stack.record.resource_states().any(|(_, state)| state.type_name() == NESTED);
     let parents: Vec<&RecordKey> =
         keys.iter().zip(locked).filter(|(_, stack)| has_nested(stack)).map(|(key, _)| key).collect();
-    let nested =
+    let nested_keys =
         each(&parents, |key| invocation.state.records().nested(key)).await.into_iter().flatten().flatten();
-    let nested = invocation.state.records().read_all(nested.collect()).await;
+    let nested_reads = invocation.state.records().read_all(nested_keys.collect()).await;
 
     let roots = keys.iter().zip(locked).map(|(key, stack)| (key, &stack.record));
-    let nested = nested.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
+    let nested = nested_reads.iter().filter_map(|(key, record)| Some((key, record.as_ref().ok()?)));
     Uses::on_record(keys.iter().cloned(), roots.chain(nested), RunOperation::Deploy)
 }
 
@@ -416,7 +423,7 @@ pub(super) async fn shortcuts(view: &View<'_>, leaving: &[RecordKey]) -> Vec<Edg
     if leaving.len() < 2 {
         return Vec::new();
     }
-    let regions = Box::pin(view.all_extracts()).await.unwrap_or_default();
-    let records: Vec<Extract<'_>> = regions.iter().flat_map(|region| region.iter()).collect();
+    let extracts_by_region = Box::pin(view.all_extracts()).await.unwrap_or_default();
+    let records: Vec<Extract<'_>> = extracts_by_region.iter().flat_map(|region| region.iter()).collect();
     Edges::on_record(&records).shortcuts(leaving)
 }

@@ -41,7 +41,7 @@ pub(super) async fn write_run_documents(
     // If an earlier try of this step holds locks, continue with the stacks that it found, even if some have been
     // deleted since. A queued run holds no locks, and others may change the stacks, so it looks them up again.
     if let Ok(Some(earlier)) = documents.read_own::<RunConfig>().await
-        && is_asked_for(&earlier, &input)
+        && matches_input(&earlier, &input)
         && holds_any(invocation, run, &earlier.stacks()).await?
     {
         return Ok((documents.write(&earlier).await?, earlier));
@@ -50,7 +50,7 @@ pub(super) async fn write_run_documents(
     let catalog = invocation.catalog.list().await?;
     let (keys, notices) = find_stacks(invocation, &catalog, &input, awaited).await?;
     let records = read_records(invocation, &catalog, &keys).await;
-    check_retain(invocation, &keys, &records, &input.retain).await?;
+    check_resources_to_retain(invocation, &keys, &records, &input.retain).await?;
 
     let mut refusals = Vec::new();
     let mut warnings = input.warnings.clone();
@@ -62,15 +62,15 @@ pub(super) async fn write_run_documents(
 
     // A dry run takes no locks, so it reports the locks that a real destroy would meet.
     if run.dry_run {
-        let locks = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
-        for locked in locks.into_iter().flatten() {
-            let locked = with_person(invocation, locked).await;
+        let lock_refusals = Error::collect(each(&keys, |key| lock_refusal(invocation, run, key)).await)?;
+        for refusal in lock_refusals.into_iter().flatten() {
+            let refusal = with_person(invocation, refusal).await;
             if input.lock_wait_seconds == 0 {
-                refusals.push(Cause::from(&locked));
+                refusals.push(Cause::from(&refusal));
             } else {
                 warnings.push(format!(
                     "a real destroy would first wait for another cdkd command to finish: {}",
-                    locked.message()
+                    refusal.message()
                 ));
             }
         }
@@ -81,7 +81,7 @@ pub(super) async fn write_run_documents(
     let uses = Uses::on_record(keys.iter().cloned(), readable, RunOperation::Destroy);
     let uses = uses.and(shortcuts(&view, &keys).await);
 
-    let level = |level: Vec<Needs<'_>>| {
+    let describe_level = |level: Vec<Needs<'_>>| {
         level.into_iter().map(|(key, needs)| StackOfLevel::new(key, needs)).collect::<Vec<_>>()
     };
     let config = RunConfig {
@@ -94,7 +94,7 @@ pub(super) async fn write_run_documents(
             claims: input.claims,
             refusals,
         }),
-        levels: uses.levels().into_iter().map(level).collect(),
+        levels: uses.levels().into_iter().map(describe_level).collect(),
         notices,
         warnings,
     };
@@ -103,7 +103,7 @@ pub(super) async fn write_run_documents(
 
 /// Whether a stored configuration contains only what the input asks for (requirement U1). Only then can it come from an
 /// earlier try.
-fn is_asked_for(earlier: &RunConfig, input: &DestroyInput) -> bool {
+fn matches_input(earlier: &RunConfig, input: &DestroyInput) -> bool {
     let is_named = |key: &RecordKey| {
         input.stacks.contains(&key.stack) && input.region.as_ref().is_none_or(|region| *region == key.region)
     };
@@ -124,18 +124,19 @@ async fn find_stacks(
     awaited: &[RecordKey],
 ) -> Result<(Vec<RecordKey>, Vec<String>)> {
     let names: Vec<&StackName> = input.stacks.iter().collect::<BTreeSet<_>>().into_iter().collect();
-    let found = each(&names, |name| find_stack(invocation, catalog, name, input.region.as_ref())).await;
+    let search_results =
+        each(&names, |name| find_stack(invocation, catalog, name, input.region.as_ref())).await;
 
     let mut keys = Vec::new();
-    let mut missing = Vec::new();
+    let mut not_found_errors = Vec::new();
     let mut errors = Vec::new();
-    for (name, result) in names.into_iter().zip(found) {
+    for (name, result) in names.into_iter().zip(search_results) {
         match result {
             Ok(key) => keys.push(key),
             Err(error) if error.code() == Code::StackNotFound => {
                 match find_awaited(awaited, name, input.region.as_ref()) {
                     Some(key) => keys.push(key.clone()),
-                    None => missing.push((name, error)),
+                    None => not_found_errors.push((name, error)),
                 }
             }
             Err(error) => errors.push(error),
@@ -143,7 +144,7 @@ async fn find_stacks(
     }
 
     let mut notices = Vec::new();
-    for (name, error) in missing {
+    for (name, error) in not_found_errors {
         // If none of the stacks is left, the names may be wrong, even if such stacks once existed.
         if !keys.is_empty() && was_destroyed(invocation, name, input.region.as_ref()).await? {
             notices.push(format!(
@@ -163,13 +164,17 @@ async fn find_stacks(
 
 /// Whether a stack was ever on record. The bucket keeps old versions of its record, whereas a mistyped name
 /// never had one.
-async fn was_destroyed(invocation: &Invocation, name: &StackName, asked: Option<&Region>) -> Result<bool> {
+async fn was_destroyed(
+    invocation: &Invocation,
+    name: &StackName,
+    asked_region: Option<&Region>,
+) -> Result<bool> {
     let settings = &invocation.settings;
-    let folder = match asked {
+    let key_prefix = match asked_region {
         Some(region) => RecordKey::new(name.clone(), region.clone()).state(&settings.prefix),
         None => format!("{}/{name}/", settings.prefix),
     };
-    let deleted = invocation.aws.store.list_deleted(&settings.state_bucket, &folder).await?;
+    let deleted = invocation.aws.store.list_deleted(&settings.state_bucket, &key_prefix).await?;
     Ok(deleted.iter().any(|key| key.ends_with("/state.json")))
 }
 
@@ -188,8 +193,8 @@ async fn find_stack(
         .hint(format!("destroy `{}`; its nested stacks are destroyed with it", name.root())));
     }
 
-    let of_name = catalog.records.iter().filter(|(key, _)| key.stack == *name);
-    let mut regions: Vec<Region> = of_name.map(|(key, _)| key.region.clone()).collect();
+    let records_with_name = catalog.records.iter().filter(|(key, _)| key.stack == *name);
+    let mut regions: Vec<Region> = records_with_name.map(|(key, _)| key.region.clone()).collect();
     // The catalog lacks stacks whose first deploy died before it saved a record. What such a deploy created is
     // in its journal.
     let likely_region = asked_region.unwrap_or(&invocation.settings.region);
@@ -228,13 +233,13 @@ async fn find_stack(
         [region] => Ok(RecordKey::new(name.clone(), region.clone())),
         [] => Err(not_found(catalog, name, asked_region)),
         several => {
-            let names: Vec<&str> = several.iter().map(Region::as_str).collect();
+            let region_names: Vec<&str> = several.iter().map(Region::as_str).collect();
             Err(Error::new(
                 Code::AmbiguousStack,
-                format!("stack `{name}` is deployed in {}", names.join(" and ")),
+                format!("stack `{name}` is deployed in {}", region_names.join(" and ")),
             )
             .hint("specify the region with `--region`")
-            .detail("regions", names))
+            .detail("regions", region_names))
         }
     }
 }
@@ -243,9 +248,9 @@ async fn find_stack(
 fn find_awaited<'k>(
     awaited: &'k [RecordKey],
     name: &StackName,
-    asked: Option<&Region>,
+    asked_region: Option<&Region>,
 ) -> Option<&'k RecordKey> {
-    awaited.iter().find(|key| key.stack == *name && asked.is_none_or(|region| *region == key.region))
+    awaited.iter().find(|key| key.stack == *name && asked_region.is_none_or(|region| *region == key.region))
 }
 
 fn not_found(catalog: &StackCatalog, name: &StackName, region: Option<&Region>) -> Error {
@@ -264,10 +269,10 @@ async fn read_records(
     catalog: &StackCatalog,
     keys: &[RecordKey],
 ) -> BTreeMap<RecordKey, Result<Record>> {
-    let listed =
+    let listed_keys =
         catalog.records.iter().map(|(key, _)| key).filter(|key| keys.contains(&root_stack_of(key))).cloned();
-    let all: BTreeSet<RecordKey> = listed.chain(keys.iter().cloned()).collect();
-    invocation.state.records().read_all(all.into_iter().collect()).await.into_iter().collect()
+    let all_keys: BTreeSet<RecordKey> = listed_keys.chain(keys.iter().cloned()).collect();
+    invocation.state.records().read_all(all_keys.into_iter().collect()).await.into_iter().collect()
 }
 
 /// Fails if stacks outside the run import from these stacks. Returns warnings about stacks that only read their
@@ -287,10 +292,10 @@ async fn check_other_stacks(
         let producers = intents_of_producers(keys, records, &retained)?;
         let has_outputs = records.values().flatten().any(|record| !record.outputs().is_empty());
         let locks = if producers.is_empty() { Vec::new() } else { view.locks().await? };
-        let regions =
+        let extracts_by_region =
             if has_outputs || !producers.is_empty() { view.all_extracts().await? } else { Vec::new() };
         let external = ExternalState {
-            records: regions.iter().flat_map(|region| region.iter()).collect(),
+            records: extracts_by_region.iter().flat_map(|region| region.iter()).collect(),
             locks,
             now: settings::now(),
             ..ExternalState::default()
@@ -301,7 +306,7 @@ async fn check_other_stacks(
 
     // With `retain_all`, cdkd only forgets the stack, and leaves its proxy stack alone.
     if !input.retain_all {
-        refuse_for_importers(invocation, keys, records).await?;
+        refuse_if_proxies_are_imported(invocation, keys, records).await?;
         let roots = keys.iter().filter_map(|key| Some((key, records.get(key)?.as_ref().ok()?)));
         warnings.extend(roots.filter_map(|(key, record)| warning_of_proxy_readers(key, record)));
     }
@@ -339,18 +344,19 @@ fn intents_of_producers(
 }
 
 /// Fails if CloudFormation stacks import from the proxy stacks.
-async fn refuse_for_importers(
+async fn refuse_if_proxies_are_imported(
     invocation: &Invocation,
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,
 ) -> Result<()> {
     let mut refusals = Vec::new();
     for key in keys {
-        let tree = records
+        let records_with_nested = records
             .iter()
             .filter(|(record_key, _)| root_stack_of(record_key) == *key)
             .filter_map(|(_, record)| record.as_ref().ok());
-        let importers = invocation.cloudformation.importers(key, proxy::exports_of(tree)).await?;
+        let importers =
+            invocation.cloudformation.importers(key, proxy::exports_of(records_with_nested)).await?;
         refusals
             .extend(proxy::refuse(key, &importers.without(|importer| keys.contains(&importer.key))).err());
     }
@@ -358,7 +364,7 @@ async fn refuse_for_importers(
 }
 
 /// Checks that the resources to retain exist. Otherwise a mistyped name would let the intended resource be deleted.
-async fn check_retain(
+async fn check_resources_to_retain(
     invocation: &Invocation,
     keys: &[RecordKey],
     records: &BTreeMap<RecordKey, Result<Record>>,
@@ -380,7 +386,7 @@ async fn check_retain(
 
     // What a dead run has created may be only in its journal.
     for journal in each(keys, |key| cdkd_aws::store::journal::read_journal(invocation, key)).await {
-        known_ids.extend(logical_ids(&journal?));
+        known_ids.extend(addresses_in_journal(&journal?));
     }
 
     let errors = retain.iter().filter(|id| !known_ids.contains(id.as_str())).map(|id| {
@@ -395,8 +401,8 @@ async fn check_retain(
     Error::all(errors.collect())
 }
 
-/// Returns the logical ids that a journal mentions.
-fn logical_ids(journal: &Journal) -> Vec<ResourceAddress> {
+/// Returns the addresses of the resources that a journal mentions.
+fn addresses_in_journal(journal: &Journal) -> Vec<ResourceAddress> {
     let open = journal.open.iter().map(|open| open.intent.address.clone());
     let changed = journal.changes.iter().map(|change| match change {
         Change::Put { address, .. }
@@ -461,7 +467,7 @@ mod tests {
                 notices: Vec::new(),
                 warnings: Vec::new(),
             };
-            assert_eq!(is_asked_for(&earlier, &input), expected, "{stacks:?}");
+            assert_eq!(matches_input(&earlier, &input), expected, "{stacks:?}");
         }
     }
 
@@ -480,6 +486,6 @@ mod tests {
             ],
             ..Journal::default()
         };
-        assert_eq!(logical_ids(&journal), ["A", "B", "C", "D"]);
+        assert_eq!(addresses_in_journal(&journal), ["A", "B", "C", "D"]);
     }
 }

@@ -41,11 +41,11 @@ pub(crate) struct Line {
     /// The place of this run.
     position: Position,
     /// The document of this run, if it is in line.
-    own: Option<WaitingRun>,
+    own_document: Option<WaitingRun>,
     /// The `ETag` of that document.
-    own_etag: Option<String>,
+    own_document_etag: Option<String>,
     /// The documents of the runs that were started before it, with their `ETag`s.
-    before: Vec<(String, WaitingRun)>,
+    earlier_runs: Vec<(String, WaitingRun)>,
     /// Whether the run selected its stacks while other runs held them or were ahead in line, so that the selection may
     /// be outdated.
     pub has_stale_selection: bool,
@@ -59,21 +59,26 @@ impl Line {
         let mut positions = list_positions(invocation).await?;
         // Runs that were started later cannot delay this one, so their documents are not read.
         positions.retain(|other| *other <= position);
-        let read = each(&positions, |other| async move {
+        let reads = each(&positions, |other| async move {
             store.get(&settings.state_bucket, &other.key(&settings.prefix)).await
         });
 
-        let mut line =
-            Self { position, own: None, own_etag: None, before: Vec::new(), has_stale_selection: false };
-        for object in read.await {
+        let mut line = Self {
+            position,
+            own_document: None,
+            own_document_etag: None,
+            earlier_runs: Vec::new(),
+            has_stale_selection: false,
+        };
+        for object in reads.await {
             let Some(object) = object? else { continue };
             // A document that cannot be read may be one of a newer version. It only costs that run its place.
-            let Ok(run) = format::read::<WaitingRun>(&object.body) else { continue };
-            if run.position == line.position {
-                line.own = Some(run);
-                line.own_etag = Some(object.etag);
+            let Ok(waiting_run) = format::read::<WaitingRun>(&object.body) else { continue };
+            if waiting_run.position == line.position {
+                line.own_document = Some(waiting_run);
+                line.own_document_etag = Some(object.etag);
             } else {
-                line.before.push((object.etag, run));
+                line.earlier_runs.push((object.etag, waiting_run));
             }
         }
         Ok(line)
@@ -84,11 +89,11 @@ impl Line {
     pub async fn join(&self, invocation: &Invocation, run: &Run, stacks: Vec<RecordKey>) -> Result<bool> {
         let now = settings::now();
         let this_run = WaitingRun::while_publishing(self.position.clone(), stacks, now);
-        if self.own.as_ref().is_none_or(WaitingRun::is_reading) {
+        if self.own_document.as_ref().is_none_or(WaitingRun::is_reading) {
             write_waiting_run(invocation, &this_run, Condition::Always).await?;
         }
 
-        if self.before.iter().any(|(_, other)| this_run.is_behind(other, now)) {
+        if self.earlier_runs.iter().any(|(_, other)| this_run.is_behind(other, now)) {
             return Ok(true);
         }
         Ok(first_lock_refusal(invocation, run, &this_run.stacks).await?.is_some())
@@ -96,7 +101,7 @@ impl Line {
 
     /// Returns the stacks that the deploys before this run are going to create or to change.
     pub fn awaited_stacks(&self) -> Vec<RecordKey> {
-        let deploys = self.before.iter().filter(|(_, other)| other.operation == RunOperation::Deploy);
+        let deploys = self.earlier_runs.iter().filter(|(_, other)| other.operation == RunOperation::Deploy);
         deploys.flat_map(|(_, other)| other.stacks.clone()).collect()
     }
 
@@ -112,25 +117,27 @@ impl Line {
         stacks: Vec<RecordKey>,
         timeout: LockTimeout,
     ) -> Result<Attempt<Held>> {
-        let new = WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, settings::now());
-        let this_run = match &self.own {
-            Some(earlier) => new.continuing(earlier),
-            None => new,
+        let fresh_entry =
+            WaitingRun::new(self.position.clone(), run.operation, stacks, timeout, settings::now());
+        let this_run = match &self.own_document {
+            Some(earlier) => fresh_entry.continuing(earlier),
+            None => fresh_entry,
         };
 
-        let mut before: Vec<WaitingRun> = self.before.iter().map(|(_, other)| other.clone()).collect();
+        let mut earlier_runs: Vec<WaitingRun> =
+            self.earlier_runs.iter().map(|(_, other)| other.clone()).collect();
         let mut liveness_by_run = BTreeMap::new();
         let mut refusal = None;
 
         // `decide` makes no requests, so each round fetches the one fact that it asks for: whether an earlier run in the line is
         // still alive (`Ask`), or whether the locks are free (`TakeLocks`). If they are not, `refusal` has the `StackLocked` error.
         loop {
-            match decide(&this_run, &before, &liveness_by_run, refusal.as_ref(), settings::now()) {
+            match decide(&this_run, &earlier_runs, &liveness_by_run, refusal.as_ref(), settings::now()) {
                 Turn::Ask(_)
                     if liveness_by_run.is_empty() && holds_any(invocation, run, &this_run.stacks).await? =>
                 {
                     // An earlier try of this step has taken the locks, so the run has had its turn.
-                    before.clear();
+                    earlier_runs.clear();
                 }
                 Turn::Ask(other) => {
                     let liveness = invocation.aws.executions.liveness(&other.execution).await?;
@@ -178,9 +185,9 @@ impl Line {
     ) -> Result<()> {
         this_run.waits_for = holder(&reason).map(str::to_owned);
 
-        if self.own.as_ref() != Some(&this_run) {
+        if self.own_document.as_ref() != Some(&this_run) {
             // A newer run may just have noted in the document that it replaces this one. That must not be overwritten.
-            let condition = self.own_etag.as_deref().map_or(Condition::Always, Condition::Matches);
+            let condition = self.own_document_etag.as_deref().map_or(Condition::Always, Condition::Matches);
             write_waiting_run(invocation, &this_run, condition).await?;
 
             let reason = with_person(invocation, reason).await.message().to_owned();
@@ -196,7 +203,8 @@ impl Line {
     /// Marks the waiting runs that this run supersedes. The mark goes into their own documents, because this run may
     /// have finished before they poll again.
     async fn supersede(&self, invocation: &Invocation, this_run: &WaitingRun) -> Result<()> {
-        let replaced: Vec<_> = self.before.iter().filter(|(_, other)| this_run.replaces(other)).collect();
+        let replaced: Vec<_> =
+            self.earlier_runs.iter().filter(|(_, other)| this_run.replaces(other)).collect();
         let writes = each(&replaced, |(etag, other)| {
             mark_superseded(invocation, other.clone(), etag.clone(), &this_run.position)
         });
@@ -205,7 +213,7 @@ impl Line {
 
     /// Removes this run from the line, if it is there.
     pub async fn leave(&self, invocation: &Invocation) -> Result<()> {
-        if self.own.is_some() { remove_position(invocation, &self.position).await } else { Ok(()) }
+        if self.own_document.is_some() { remove_position(invocation, &self.position).await } else { Ok(()) }
     }
 }
 
@@ -221,7 +229,7 @@ async fn mark_superseded(
     invocation: &Invocation,
     mut waiting: WaitingRun,
     mut etag: String,
-    by: &Position,
+    newer_run: &Position,
 ) -> Result<()> {
     let settings = &invocation.settings;
     let store = &invocation.aws.store;
@@ -229,12 +237,12 @@ async fn mark_superseded(
 
     // The run may have written its document anew, so the mark counts only once it has been read back.
     while waiting.superseded_by.is_none() {
-        waiting.superseded_by = Some(by.execution.clone());
+        waiting.superseded_by = Some(newer_run.execution.clone());
         write_waiting_run(invocation, &waiting, Condition::Matches(&etag)).await?;
 
         let Some(object) = store.get(&settings.state_bucket, &key).await? else { break };
-        let Ok(found) = format::read(&object.body) else { break };
-        waiting = found;
+        let Ok(read_back) = format::read(&object.body) else { break };
+        waiting = read_back;
         etag = object.etag;
     }
     Ok(())
@@ -283,31 +291,32 @@ pub(crate) async fn remove_ended(invocation: &Invocation) -> Result<()> {
 
 async fn remove_position(invocation: &Invocation, position: &Position) -> Result<()> {
     let settings = &invocation.settings;
+    // The `false` makes `purge` remove the current version too.
     invocation.aws.store.purge(&settings.state_bucket, &position.key(&settings.prefix), false).await
 }
 
 async fn write_waiting_run(
     invocation: &Invocation,
-    run: &WaitingRun,
+    waiting_run: &WaitingRun,
     condition: Condition<'_>,
 ) -> Result<()> {
     let settings = &invocation.settings;
-    let body = format::write(run);
-    let key = run.position.key(&settings.prefix);
+    let body = format::write(waiting_run);
+    let key = waiting_run.position.key(&settings.prefix);
     invocation.aws.store.put(&settings.state_bucket, &key, body, condition).await.map(drop)
 }
 
 /// Whether the run holds the lock of any of these stacks.
 pub(crate) async fn holds_any(invocation: &Invocation, run: &Run, stacks: &[RecordKey]) -> Result<bool> {
-    let held = each(stacks, |key| held_by(invocation, run, key)).await;
-    Ok(held.into_iter().collect::<Result<Vec<_>>>()?.iter().any(Option::is_some))
+    let nonces = each(stacks, |key| held_by(invocation, run, key)).await;
+    Ok(nonces.into_iter().collect::<Result<Vec<_>>>()?.iter().any(Option::is_some))
 }
 
 /// Returns the nonce of the lock if the run holds it.
 pub(crate) async fn held_by(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Option<String>> {
     let lock = invocation.state.records().read_lock(key).await?;
-    let own = lock.filter(|lock| lock.execution() == Some(run.execution.as_str()));
-    Ok(own.map(|lock| lock.nonce().unwrap_or_default().to_owned()))
+    let own_lock = lock.filter(|lock| lock.execution() == Some(run.execution.as_str()));
+    Ok(own_lock.map(|lock| lock.nonce().unwrap_or_default().to_owned()))
 }
 
 /// Returns the error with which the lock of a stack would be refused now, without trying to take it.
@@ -316,12 +325,12 @@ pub(crate) async fn lock_refusal(
     run: &Run,
     key: &RecordKey,
 ) -> Result<Option<Error>> {
-    let Some(found) = invocation.state.records().read_lock(key).await? else { return Ok(None) };
-    let asked = match found.execution() {
+    let Some(current_lock) = invocation.state.records().read_lock(key).await? else { return Ok(None) };
+    let holder_liveness = match current_lock.execution() {
         Some(execution) => Some((execution, invocation.aws.executions.liveness(execution).await?)),
         None => None,
     };
-    Ok(match lock::decide(Some(&found), &lock_owner(run)?, key, settings::now(), asked) {
+    Ok(match lock::decide(Some(&current_lock), &lock_owner(run)?, key, settings::now(), holder_liveness) {
         Decision::Refuse(error) if !is_soon_free(&error) => Some(error),
         _ => None,
     })
@@ -351,9 +360,12 @@ fn is_soon_free(refused: &Error) -> bool {
 /// and the refusal names the first locked stack.
 async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> Result<Held> {
     if keys.len() > 1 {
-        let tried = each(&keys, |key| lock(invocation, run, key)).await;
-        let held: Held =
-            keys.iter().zip(tried).filter_map(|(key, tried)| Some((key.clone(), tried.ok()?))).collect();
+        let attempts = each(&keys, |key| lock_one(invocation, run, key)).await;
+        let held: Held = keys
+            .iter()
+            .zip(attempts)
+            .filter_map(|(key, attempt)| Some((key.clone(), attempt.ok()?)))
+            .collect();
         if held.len() == keys.len() {
             return Ok(held);
         }
@@ -362,7 +374,7 @@ async fn lock_all(invocation: &Invocation, run: &Run, keys: Vec<RecordKey>) -> R
 
     let mut held = Vec::new();
     for key in keys {
-        match lock(invocation, run, &key).await {
+        match lock_one(invocation, run, &key).await {
             Ok(taken) => held.push((key, taken)),
             Err(error) => {
                 give_back(invocation, run, &held).await;
@@ -382,7 +394,7 @@ pub(crate) async fn give_back(invocation: &Invocation, run: &Run, held: &[(Recor
 
 /// Takes the lock of a stack. A scrub or a drift check holds a lock only briefly, so this waits for them as long as the
 /// invocation lasts.
-async fn lock(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Taken> {
+async fn lock_one(invocation: &Invocation, run: &Run, key: &RecordKey) -> Result<Taken> {
     let owner = lock_owner(run)?;
     loop {
         let refused = match take_lock(invocation, key, &owner).await {

@@ -47,7 +47,7 @@ pub(crate) async fn wait(payload: WaitPayload, invocation: &Invocation) -> Resul
     let WaitPayload { run, stack, phase, after, token } = payload;
     let waiter = Waiter { execution: run.execution.clone(), token, after };
     invocation.runs.documents(&run).write_named(&stack, &phase.name::<Waiter>(), &waiter).await?;
-    wake(invocation, &run, phase, &waiter, None).await
+    resume_if_wait_is_over(invocation, &run, phase, &waiter, None).await
 }
 
 pub(crate) async fn signal(payload: &SignalPayload, invocation: &Invocation) -> Result<()> {
@@ -67,22 +67,25 @@ impl Turn {
             return Ok(());
         }
         let documents = invocation.runs.documents(run);
-        let own = &id_in_run(&stack.key());
+        let own_id = &id_in_run(&stack.key());
         let signal = Signal { execution: run.execution.clone(), succeeded };
         documents.write_named(stack, &self.phase.name::<Signal>(), &signal).await?;
-        let woken = each(&self.followers, |follower| async move {
-            match read::<Waiter>(documents, follower, self.phase).await? {
-                Some(waiter) => wake(invocation, run, self.phase, &waiter, Some((own, succeeded))).await,
+        let wake_ups = each(&self.followers, |follower| async move {
+            match read_waiter_or_signal::<Waiter>(documents, follower, self.phase).await? {
+                Some(waiter) => {
+                    resume_if_wait_is_over(invocation, run, self.phase, &waiter, Some((own_id, succeeded)))
+                        .await
+                }
                 None => Ok(()),
             }
         });
-        all_of(woken.await)
+        all_of(wake_ups.await)
     }
 }
 
 /// Returns the task token to Step Functions if the wait is over. `just_signalled` is the id and success of a stack
 /// whose signal need not be read.
-async fn wake(
+async fn resume_if_wait_is_over(
     invocation: &Invocation,
     run: &Run,
     phase: Phase,
@@ -92,7 +95,7 @@ async fn wake(
     let signals = each(&waiter.after, |id| async move {
         match just_signalled {
             Some((signalled_id, succeeded)) if signalled_id == id => Ok(Some(succeeded)),
-            _ => Ok(read::<Signal>(invocation.runs.documents(run), id, phase)
+            _ => Ok(read_waiter_or_signal::<Signal>(invocation.runs.documents(run), id, phase)
                 .await?
                 .map(|signal| signal.succeeded)),
         }
@@ -106,7 +109,11 @@ async fn wake(
 }
 
 /// Reads the waiter or the signal of the stack with this id, which has the form `STACK/REGION`.
-async fn read<D: Document>(documents: RunDocuments<'_>, id: &str, phase: Phase) -> Result<Option<D>> {
+async fn read_waiter_or_signal<D: Document>(
+    documents: RunDocuments<'_>,
+    id: &str,
+    phase: Phase,
+) -> Result<Option<D>> {
     let (stack, region) = id.split_once('/').unwrap_or((id, ""));
     documents.read_own_named(&RecordKey::parse(stack, region)?, &phase.name::<D>()).await
 }

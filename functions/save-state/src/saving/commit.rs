@@ -152,10 +152,10 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
     let (record_saved, on_record_saved) = oneshot::channel();
 
     // The revisions are listed while the lock and the record are read.
-    let listing = revisions.list().shared();
+    let revision_listing = revisions.list().shared();
     let start_listing = async {
         if run.operation == RunOperation::Deploy {
-            let _awaited_later = listing.clone().await;
+            let _awaited_later = revision_listing.clone().await;
         }
     };
 
@@ -172,7 +172,8 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
         let (ended, obsolete) = if run.operation == RunOperation::Destroy {
             (Box::pin(commit_destroy(session, documents, &stack, records)).await?, Vec::new())
         } else {
-            Box::pin(commit_deploy(session, documents, &stack, records, cleaned, listing.clone())).await?
+            Box::pin(commit_deploy(session, documents, &stack, records, cleaned, revision_listing.clone()))
+                .await?
         };
         let _sent = record_saved.send(());
 
@@ -197,10 +198,10 @@ pub(crate) async fn commit(payload: Payload, invocation: &Invocation) -> Result<
 
     // The documents of the stack are prefetched during the commit, except for that of its assets.
     let is_needed = |document: &str| document != StackAssets::NAME;
-    let committed = documents.while_reading_ahead(&stack, is_needed, Box::pin(save_and_unlock));
+    let commit_with_prefetch = documents.while_reading_ahead(&stack, is_needed, Box::pin(save_and_unlock));
 
     // The three futures above run only now, side by side.
-    let (committed, (), ()) = futures::join!(committed, wake_waiting_stacks, start_listing);
+    let (committed, (), ()) = futures::join!(commit_with_prefetch, wake_waiting_stacks, start_listing);
 
     let (ended, stack) = match committed {
         Err(error) if error.code() == Code::LockLostError => {
@@ -226,7 +227,7 @@ async fn cause_of_rollback(invocation: &Invocation, run: &Run, stack: &StackRef)
 }
 
 /// Saves the records after a deploy. Returns how the stack has ended, and the revisions and templates that it no longer needs.
-/// `listing` gives those that are stored for the stack itself, without its nested stacks.
+/// `revision_listing` gives those that are stored for the stack itself, without its nested stacks.
 ///
 /// `cleaned` says whether the clean-up has taken place or was not needed.
 async fn commit_deploy(
@@ -235,7 +236,7 @@ async fn commit_deploy(
     stack: &StackRef,
     mut records: StackRecordStore,
     cleaned: bool,
-    listing: impl Future<Output = Result<Vec<StoredObject>>>,
+    revision_listing: impl Future<Output = Result<Vec<StoredObject>>>,
 ) -> Result<(Ended, Vec<StoredObject>)> {
     let key = &session.key;
     let execution = session.run.execution.clone();
@@ -250,14 +251,14 @@ async fn commit_deploy(
     let plan = &planned.plan;
     let mut warnings = commit::warnings(plan, &planned.stack, &evaluation, &records.record, &steps);
 
-    // `left_over` says whether resources still wait to be deleted.
-    let left_over = commit::commit(&mut records, plan, &evaluation, cleaned);
+    // `has_pending_deletes` says whether resources still wait to be deleted.
+    let has_pending_deletes = commit::commit(&mut records, plan, &evaluation, cleaned);
     // The handlers meant here are those of custom resources.
     let without_handlers = !begun.may_call_handlers(plan);
 
     // A stack that is pruned, or whose resources have all moved away, ends once nothing is left to delete.
     let leaves_app = planned.stack.inputs.config.reason.leaves();
-    if leaves_app && cleaned && !left_over {
+    if leaves_app && cleaned && !has_pending_deletes {
         warnings.extend(delete_records(session, &mut records).await?);
 
         let counts = Some(plan.counts_after(&records.record, &steps));
@@ -273,7 +274,7 @@ async fn commit_deploy(
         if let Some(revision) = evaluation.revision_to_write(plan, &records, begun.revision.as_ref()) {
             revisions.write(revision).await?;
         }
-        save(session, &mut records, migrated.is_some(), &mut warnings).await
+        save_and_index(session, &mut records, migrated.is_some(), &mut warnings).await
     };
 
     // Nested stacks have templates of their own only from earlier versions of cdkd and from deploys that have failed.
@@ -281,12 +282,14 @@ async fn commit_deploy(
         begun.nested().next().is_some() && (plan.stored_templates.is_empty() || !plan.deletes.is_empty());
     let listing_of_nested =
         async { if lists_nested { revisions.list_nested().await } else { Ok(Vec::new()) } };
-    let (changed, root_objects, nested) = futures::join!(saving, listing, listing_of_nested);
+    let (changed, root_objects, nested_objects) = futures::join!(saving, revision_listing, listing_of_nested);
     let changed = changed?;
-    let obsolete = revisions.obsolete_after_success([root_objects?, nested?].concat(), &records).await?;
+    let obsolete =
+        revisions.obsolete_after_success([root_objects?, nested_objects?].concat(), &records).await?;
 
     let summary =
-        Committed { plan, steps: &steps, cleaned, left_over, changed, migrated }.summary(&records.record);
+        Committed { plan, steps: &steps, cleaned, left_over: has_pending_deletes, changed, migrated }
+            .summary(&records.record);
     let outputs = Some(records.record.outputs_of_template());
     let settling = stabilizing_resources(&records.record).into_iter().map(String::from).collect();
     let report = StackReport { warnings, outputs, settling, steps, ..StackReport::default() };
@@ -297,14 +300,14 @@ async fn commit_deploy(
 /// the provenance (where values came from).
 ///
 /// `is_migrated` says that the run found the record in an older format.
-async fn save(
+async fn save_and_index(
     session: &Session,
     records: &mut StackRecordStore,
     is_migrated: bool,
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
     let exports_before = importable(records);
-    let found = records.all_stored().clone();
+    let records_before = records.all_stored().clone();
 
     // Note the resources that have not stabilized yet, for the scheduled check. This comes before the save, because a
     // retry after the save would find no change.
@@ -320,7 +323,7 @@ async fn save(
     if concerns_index && (changed || is_migrated) {
         warnings.extend(records.index().await);
     }
-    Ok(changed && records.differs_besides_revision(&found))
+    Ok(changed && records.differs_besides_revision(&records_before))
 }
 
 /// Deletes the records after a destroy. If resources are left in them, it saves them and fails.

@@ -23,38 +23,39 @@ use crate::locking::line::held_by;
 /// Makes the moves that `prepare` has decided. A retry continues where this try has stopped.
 pub(crate) async fn make(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
-    carry_out(invocation, run, &prepared, &involved_stacks(stacks, &prepared.moves), &prepared.moves).await
+    depart_and_arrive(invocation, run, &prepared, &involved_stacks(stacks, &prepared.moves), &prepared.moves)
+        .await
 }
 
 /// Takes the moves of the run back if each of their stacks is rolled back or was never started. Otherwise the
 /// moves stay unfinished.
 pub(crate) async fn move_back(invocation: &Invocation, run: &Run, stacks: &[StackRef]) -> Result<()> {
     let prepared = invocation.runs.documents(run).read::<Prepared>().await?;
-    let moves: &Vec<Move> = &prepared.moves.iter().map(Move::reversed).collect();
-    let involved = involved_stacks(stacks, moves);
+    let reversed_moves: &Vec<Move> = &prepared.moves.iter().map(Move::reversed).collect();
+    let involved = involved_stacks(stacks, reversed_moves);
 
     let may_move = Error::collect(each(&involved, |stack| may_move_back(invocation, run, stack)).await)?;
     if may_move.contains(&false) {
         return Ok(());
     }
-    Box::pin(carry_out(invocation, run, &prepared, &involved, moves)).await?;
+    Box::pin(depart_and_arrive(invocation, run, &prepared, &involved, reversed_moves)).await?;
 
     // Finish the reversed moves in each record, and remove the nested stacks that only the moves have added.
-    let returns = each(&involved, |stack| {
+    let finish_in_records = each(&involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
-            let returns = changes::returns(&session.key, &records.record, moves);
-            session.change(&mut records, returns).await?;
+            let finishing_changes = changes::returns(&session.key, &records.record, reversed_moves);
+            session.change(&mut records, finishing_changes).await?;
             let begun = invocation.runs.documents(run).read_of::<Begun>(stack).await?;
-            let nested = changes::abandoned_stacks(&records.record, &begun);
-            session.change(&mut records, nested).await?;
+            let nested_stack_removals = changes::abandoned_stacks(&records.record, &begun);
+            session.change(&mut records, nested_stack_removals).await?;
 
             // A stack that has a record only because of the moves gets no `abort`, so its record is deleted here.
             let is_gone = !is_started(stack) && records.record.is_empty() && !records.record.was_deployed();
             if is_gone { records.delete().await } else { save(session, &mut records).await }
         })
     });
-    Error::collect(returns.await).map(drop)
+    Error::collect(finish_in_records.await).map(drop)
 }
 
 /// Whether the stack's deploy has been planned in this run.
@@ -80,14 +81,14 @@ fn involved_stacks<'s>(stacks: &'s [StackRef], moves: &[Move]) -> Vec<&'s StackR
 }
 
 /// Saves all departures, and then all arrivals.
-async fn carry_out(
+async fn depart_and_arrive(
     invocation: &Invocation,
     run: &Run,
     prepared: &Prepared,
     involved: &[&StackRef],
     moves: &[Move],
 ) -> Result<()> {
-    let departures = each(involved, |stack| {
+    let save_departures = each(involved, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
             let departures = changes::departures(&session.key, &records.record, moves);
@@ -99,12 +100,14 @@ async fn carry_out(
 
     // All departures are saved before the first arrival, so two stacks never own one resource, wherever the
     // run dies.
-    let in_transit =
-        &Error::collect(departures.await)?.into_iter().flat_map(|(states, _)| states).collect::<Vec<_>>();
+    let in_transit = &Error::collect(save_departures.await)?
+        .into_iter()
+        .flat_map(|(states, _)| states)
+        .collect::<Vec<_>>();
     // Only moves from another stack need an arrival. `changes::departures` has already completed those within one stack.
     let is_target = |key: &RecordKey| moves.iter().any(|moved| moved.enters(key) && !moved.leaves(key));
     let targets: Vec<&StackRef> = involved.iter().copied().filter(|stack| is_target(&stack.key())).collect();
-    let arrivals = each(&targets, |stack| {
+    let save_arrivals = each(&targets, |stack| {
         Session::work_on(invocation, run, stack, async |session| {
             let mut records = session.record().await?;
 
@@ -129,7 +132,7 @@ async fn carry_out(
             save(session, &mut records).await
         })
     });
-    Error::collect(arrivals.await).map(drop)
+    Error::collect(save_arrivals.await).map(drop)
 }
 
 /// Saves the records. A stack that has a record only because of a move gets its stack id first.

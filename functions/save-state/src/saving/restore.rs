@@ -16,7 +16,7 @@ use cdkd_core::{Code, Error, NextCommand, Result, schema};
 use serde::{Deserialize, Serialize};
 
 /// How many records of other stacks are in memory at once.
-const IN_MEMORY: usize = 128;
+const RECORDS_IN_MEMORY: usize = 128;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -42,7 +42,10 @@ pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result
     let key = find_stack(invocation, &payload.stack.root(), payload.region).await?;
     if payload.dry_run {
         let planned = plan_restore(invocation, &key, payload.accept).await?;
-        return Ok(Restored { key, records: planned.into_iter().map(|(_, new)| new.report).collect() });
+        return Ok(Restored {
+            key,
+            records: planned.into_iter().map(|(_, restored_record)| restored_record.report).collect(),
+        });
     }
 
     // A journal of an earlier run stays as it is. The next run applies it to the restored records.
@@ -55,18 +58,22 @@ pub(crate) async fn restore(payload: Payload, invocation: &Invocation) -> Result
 }
 
 /// Finds the region of a stack. If its record is gone, the revisions and history entries of its deploys (*traces*) show the region.
-async fn find_stack(invocation: &Invocation, name: &StackName, asked: Option<Region>) -> Result<RecordKey> {
+async fn find_stack(
+    invocation: &Invocation,
+    name: &StackName,
+    asked_region: Option<Region>,
+) -> Result<RecordKey> {
     let (mut regions, catalog) = futures::try_join!(
         invocation.state.lost_records().regions_with_traces(name),
         invocation.catalog.list()
     )?;
     regions.extend(catalog.into_keys().filter(|key| key.stack == *name).map(|key| key.region));
-    regions.retain(|region| asked.as_ref().is_none_or(|asked| asked == region));
+    regions.retain(|region| asked_region.as_ref().is_none_or(|asked| asked == region));
 
     match Vec::from_iter(regions).as_slice() {
         [region] => Ok(RecordKey::new(name.clone(), region.clone())),
         [] => {
-            let place = asked.map(|region| format!(" in {region}")).unwrap_or_default();
+            let place = asked_region.map(|region| format!(" in {region}")).unwrap_or_default();
             let message =
                 format!("there is no state to restore, because cdkd knows no stack `{name}`{place}");
             Err(Error::new(Code::StackNotFound, message).hint(format!(
@@ -75,11 +82,11 @@ async fn find_stack(invocation: &Invocation, name: &StackName, asked: Option<Reg
             )))
         }
         several => {
-            let names: Vec<&str> = several.iter().map(Region::as_str).collect();
-            let message = format!("stack `{name}` exists in {}", names.join(" and "));
+            let region_names: Vec<&str> = several.iter().map(Region::as_str).collect();
+            let message = format!("stack `{name}` exists in {}", region_names.join(" and "));
             Err(Error::new(Code::AmbiguousStack, message)
                 .hint("specify the region with `--region`")
-                .detail("regions", names))
+                .detail("regions", region_names))
         }
     }
 }
@@ -90,18 +97,19 @@ async fn plan_restore(
     root: &RecordKey,
     accept: bool,
 ) -> Result<Vec<(LostRecord, RestoredRecord)>> {
-    let lost = invocation.state.lost_records().in_stack(root).await?;
-    let records_to_keep = lost
+    let lost_records = invocation.state.lost_records().in_stack(root).await?;
+    let records_to_keep = lost_records
         .iter()
         .filter_map(|lost| if accept { lost.current_record() } else { lost.last_written.as_ref() });
 
     // With `accept`, the other stacks are searched even if their own records are lost.
-    let shared_resources = in_other_stacks(invocation, root, records_to_keep.collect(), accept).await?;
+    let shared_resources =
+        resources_also_in_other_stacks(invocation, root, records_to_keep.collect(), accept).await?;
     let is_in_other_stack =
         |state: &ResourceState| shared_resources.iter().any(|other| is_same(other, state));
 
     let mut planned = Vec::new();
-    for lost in lost {
+    for lost in lost_records {
         let restored_record = if accept {
             RestoredRecord::from_present(&lost, is_in_other_stack)
         } else {
@@ -114,17 +122,18 @@ async fn plan_restore(
 
 /// Returns the resources in `records` that another stack of the region also has. Unless `includes_lost` is set, other
 /// stacks whose records are lost too are ignored, so that each of them can still be restored.
-async fn in_other_stacks(
+async fn resources_also_in_other_stacks(
     invocation: &Invocation,
     root: &RecordKey,
     records: Vec<&Record>,
     includes_lost: bool,
 ) -> Result<Vec<ResourceState>> {
-    let states = |record| Record::resource_states(record).chain(Record::pending_resources(record));
+    let current_and_pending_resources =
+        |record| Record::resource_states(record).chain(Record::pending_resources(record));
     // Custom resources are skipped, because handlers may give them the same physical id in several stacks.
     let own_resources: Vec<&ResourceState> = records
         .into_iter()
-        .flat_map(states)
+        .flat_map(current_and_pending_resources)
         .map(|(_, state)| state)
         .filter(|state| !schema::is_custom(state.type_name()))
         .collect();
@@ -133,11 +142,11 @@ async fn in_other_stacks(
     }
 
     let catalog = invocation.catalog.list().await?;
-    let others: Vec<RecordKey> =
+    let other_keys: Vec<RecordKey> =
         catalog.into_keys().filter(|key| key.region == root.region && root_stack_of(key) != *root).collect();
 
     let mut shared = Vec::new();
-    for keys in others.chunks(IN_MEMORY) {
+    for keys in other_keys.chunks(RECORDS_IN_MEMORY) {
         for (key, record) in invocation.state.other_records().read_all(keys.to_vec()).await {
             let record = match record {
                 Err(error)
@@ -149,13 +158,16 @@ async fn in_other_stacks(
                 record => record?,
             };
 
-            let is_in_record =
+            let is_in_other_record =
                 |state: &&ResourceState| record.resource_states().any(|(_, other)| is_same(other, state));
-            if !own_resources.iter().any(is_in_record) || !includes_lost && is_lost(invocation, &key).await? {
+            // Skip a record that shares no resource. Without `includes_lost`, also skip one that is itself lost.
+            if !own_resources.iter().any(is_in_other_record)
+                || !includes_lost && is_lost(invocation, &key).await?
+            {
                 continue;
             }
 
-            shared.extend(own_resources.iter().copied().filter(is_in_record).cloned());
+            shared.extend(own_resources.iter().copied().filter(is_in_other_record).cloned());
         }
     }
     Ok(shared)
@@ -183,11 +195,11 @@ async fn write_restored(
     // cdkd wrote last.
     loop {
         let planned = plan_restore(invocation, root, accept).await?;
-        let is_new = |(lost, _): &(LostRecord, RestoredRecord)| {
+        let is_not_yet_restored = |(lost, _): &(LostRecord, RestoredRecord)| {
             reports.iter().all(|report: &RestoreReport| report.loss.key != lost.key)
         };
 
-        let planned: Vec<_> = planned.into_iter().filter(is_new).collect();
+        let planned: Vec<_> = planned.into_iter().filter(is_not_yet_restored).collect();
         if planned.is_empty() {
             return Ok(reports);
         }

@@ -35,7 +35,7 @@ use crate::{all_of, each, ignore_if_changed};
 /// may be some seconds old (AWS Step Functions API Reference, `DescribeExecution`).
 const MAX_POLLS: u32 = 4;
 /// The pause before the second poll. Each further one is twice as long.
-const PAUSE: Duration = Duration::from_secs(1);
+const FIRST_POLL_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
 pub(crate) struct Payload {
@@ -57,10 +57,10 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
     let Some(execution) = payload.execution else { return sweep_catalog(invocation).await };
     if let Some(ended) = wait_for_end(invocation, &execution).await? {
         line::remove_execution(invocation, &execution).await?;
-        let (held, errors) = held_by_executions(invocation, Some(&execution)).await?;
+        let (stacks_by_execution, errors) = locked_stacks_by_execution(invocation, Some(&execution)).await?;
 
         // The map has at most one entry, for this execution.
-        let keys = held.into_values().next().unwrap_or_default();
+        let keys = stacks_by_execution.into_values().next().unwrap_or_default();
         let swept = match Run::from_execution(&execution) {
             Some(run) => sweep_run(invocation, &run, &ended.status, &keys).await,
             None => Ok(0),
@@ -77,7 +77,7 @@ pub(crate) async fn sweep(payload: Payload, invocation: &Invocation) -> Result<S
 pub(crate) async fn wait_for_end(invocation: &Invocation, execution: &str) -> Result<Option<EndedExecution>> {
     for poll in 0..MAX_POLLS {
         if poll > 0 {
-            system::sleep(backoff_from(PAUSE, poll - 1)).await;
+            system::sleep(backoff_from(FIRST_POLL_PAUSE, poll - 1)).await;
         }
         if let Some(ended) = invocation.aws.executions.ended(execution).await? {
             return Ok(Some(ended));
@@ -87,25 +87,25 @@ pub(crate) async fn wait_for_end(invocation: &Invocation, execution: &str) -> Re
 }
 
 /// Returns the stacks that executions of cdkd hold, by execution, and the errors of locks that could not be
-/// read. `only` limits this to one execution.
-async fn held_by_executions(
+/// read. `only_execution` limits this to one execution.
+async fn locked_stacks_by_execution(
     invocation: &Invocation,
-    only: Option<&str>,
+    only_execution: Option<&str>,
 ) -> Result<(BTreeMap<String, Vec<RecordKey>>, Vec<Error>)> {
     let keys: Vec<_> = invocation.catalog.list().await?.locks.into_iter().map(|(key, _)| key).collect();
     let locks = each(&keys, |key| invocation.state.records().read_lock(key)).await;
     let mut errors = Vec::new();
-    let mut held: BTreeMap<String, Vec<RecordKey>> = BTreeMap::new();
+    let mut stacks_by_execution: BTreeMap<String, Vec<RecordKey>> = BTreeMap::new();
     for (key, lock) in keys.into_iter().zip(locks) {
         match lock {
             Ok(lock) => {
                 let execution = lock.as_ref().and_then(|lock| lock.execution());
-                let wanted = |execution: &&str| match only {
-                    Some(only) => *execution == only,
+                let is_wanted = |execution: &&str| match only_execution {
+                    Some(wanted_execution) => *execution == wanted_execution,
                     None => is_ours(execution, invocation.settings.account.as_str()),
                 };
-                if let Some(execution) = execution.filter(wanted) {
-                    held.entry(execution.to_owned()).or_default().push(key);
+                if let Some(execution) = execution.filter(is_wanted) {
+                    stacks_by_execution.entry(execution.to_owned()).or_default().push(key);
                 }
             }
 
@@ -114,23 +114,25 @@ async fn held_by_executions(
             Err(error) => errors.push(error),
         }
     }
-    Ok((held, errors))
+    Ok((stacks_by_execution, errors))
 }
 
 /// The scheduled pass: does the periodic housekeeping, and removes all locks whose execution has ended. One failure
 /// does not stop the other work.
 async fn sweep_catalog(invocation: &Invocation) -> Result<Swept> {
-    let (held, mut errors) = held_by_executions(invocation, None).await?;
+    let (stacks_by_execution, mut errors) = locked_stacks_by_execution(invocation, None).await?;
     errors.extend(macros::sweep(invocation).await.err());
     errors.extend(line::remove_ended(invocation).await.err());
     errors.extend(stabilization::follow(invocation).await.err());
     errors.extend(Box::pin(expiry::sweep(invocation)).await.err());
     errors.extend(Box::pin(log::trim(invocation)).await.err());
-    let held: Vec<(String, Vec<RecordKey>)> = held.into_iter().collect();
+    let stacks_by_execution: Vec<(String, Vec<RecordKey>)> = stacks_by_execution.into_iter().collect();
     let mut swept = 0;
-    for outcome in each(&held, |(execution, keys)| sweep_dead(invocation, execution, keys)).await {
+    for outcome in
+        each(&stacks_by_execution, |(execution, keys)| sweep_if_ended(invocation, execution, keys)).await
+    {
         match outcome {
-            Ok(stacks) => swept += stacks,
+            Ok(unlocked_count) => swept += unlocked_count,
             Err(error) => errors.push(error),
         }
     }
@@ -139,9 +141,9 @@ async fn sweep_catalog(invocation: &Invocation) -> Result<Swept> {
 }
 
 /// Unlocks the stacks of an execution if it has ended. Returns the number of unlocked stacks.
-async fn sweep_dead(invocation: &Invocation, execution: &str, keys: &[RecordKey]) -> Result<usize> {
-    let status = invocation.aws.executions.ended(execution).await?;
-    match (status, Run::from_execution(execution)) {
+async fn sweep_if_ended(invocation: &Invocation, execution: &str, keys: &[RecordKey]) -> Result<usize> {
+    let execution_end = invocation.aws.executions.ended(execution).await?;
+    match (execution_end, Run::from_execution(execution)) {
         (Some(ended), Some(run)) => sweep_run(invocation, &run, &ended.status, keys).await,
         _ => Ok(0),
     }
@@ -149,18 +151,27 @@ async fn sweep_dead(invocation: &Invocation, execution: &str, keys: &[RecordKey]
 
 /// Unlocks the stacks that an execution has left locked, and writes a result that says how it ended, unless it has
 /// written one itself. Returns the number of unlocked stacks.
-async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[RecordKey]) -> Result<usize> {
+async fn sweep_run(
+    invocation: &Invocation,
+    run: &Run,
+    status: &str,
+    locked_stacks: &[RecordKey],
+) -> Result<usize> {
     // The run's document names all of its stacks, also those without a lock. They belong in the result, and
     // `tidy` has to delete the responses that their custom resources have left in S3.
     let config = config(invocation, run).await?;
-    if config.is_none() && held.is_empty() {
+    if config.is_none() && locked_stacks.is_empty() {
         return Ok(0);
     }
 
     let mut stacks = config.as_deref().map(RunConfig::stacks).unwrap_or_default();
-    stacks.extend(held.iter().filter(|key| !stacks.contains(key)).cloned().collect::<Vec<_>>());
+    stacks.extend(locked_stacks.iter().filter(|key| !stacks.contains(key)).cloned().collect::<Vec<_>>());
     let only_examines = run.operation.only_examines();
-    if !only_examines && !held.is_empty() && status != "SUCCEEDED" && !has_result(invocation, run).await? {
+    if !only_examines
+        && !locked_stacks.is_empty()
+        && status != "SUCCEEDED"
+        && !has_result(invocation, run).await?
+    {
         let error = Error::new(
             Code::InternalError,
             format!("the Step Functions execution ended with the status {status} before the run finished"),
@@ -175,11 +186,11 @@ async fn sweep_run(invocation: &Invocation, run: &Run, status: &str, held: &[Rec
         // No result has to be written. `close_unfinished` saves the changes in the journal, and unlocks the stack. It also gives up
         // the export names that the run has claimed, unless the run only examines stacks, as a drift check does.
         let keep = if only_examines { Keep::Journal } else { Keep::JournalWithoutClaims };
-        let held: Vec<StackRef> = held.iter().map(StackRef::from).collect();
-        all_of(each(&held, |stack| close_unfinished(invocation, run, stack, keep)).await)?;
+        let locked_stacks: Vec<StackRef> = locked_stacks.iter().map(StackRef::from).collect();
+        all_of(each(&locked_stacks, |stack| close_unfinished(invocation, run, stack, keep)).await)?;
     }
     tidy(invocation, run, &stacks).await?;
-    Ok(held.len())
+    Ok(locked_stacks.len())
 }
 
 /// Whether this very execution has written its result.

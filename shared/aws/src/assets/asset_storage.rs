@@ -83,12 +83,12 @@ impl AssetStorage {
     /// Finds out which parts cdkd has created (requirement U2). Storage with a default name was created by cdkd, or by the
     /// npm tool of the same name. Storage with another name has a tag if cdkd has created it.
     pub async fn made_storage(&self, region: &Region, storage: &Storage) -> Result<MadeStorage> {
-        let default = marker::default_storage(&self.settings.account, region);
+        let default_names = marker::default_storage(&self.settings.account, region);
         let bucket = self.bucket(&storage.bucket, region);
         let repository = Repository::new(self, &storage.repository, region);
         Ok(MadeStorage {
-            bucket: storage.bucket == default.bucket || bucket.is_tagged().await?,
-            repository: storage.repository == default.repository || repository.is_tagged().await?,
+            bucket: storage.bucket == default_names.bucket || bucket.is_tagged().await?,
+            repository: storage.repository == default_names.repository || repository.is_tagged().await?,
         })
     }
 
@@ -100,29 +100,32 @@ impl AssetStorage {
     pub async fn check_storage(&self, region: &Region, storage: &Storage, has_images: bool) -> Result<()> {
         let bucket = self.bucket(&storage.bucket, region);
         let repository = Repository::new(self, &storage.repository, region);
-        let has_repository = async { if has_images { repository.exists().await } else { Ok(true) } };
-        let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), has_repository)?;
+        let check_repository = async { if has_images { repository.exists().await } else { Ok(true) } };
+        let (has_bucket, has_repository) = futures::try_join!(bucket.exists(), check_repository)?;
 
-        let mut gone = Vec::new();
+        let mut missing_parts = Vec::new();
         if !has_bucket {
-            gone.push(format!("bucket `{}`", storage.bucket));
+            missing_parts.push(format!("bucket `{}`", storage.bucket));
         }
         if !has_repository {
-            gone.push(format!("repository `{}`", storage.repository));
+            missing_parts.push(format!("repository `{}`", storage.repository));
         }
-        if gone.is_empty() {
+        if missing_parts.is_empty() {
             return Ok(());
         }
 
         Err(Error::new(
             Code::AssetStorageMissing,
-            format!("assets of {region} are published to {}, which no longer exists", gone.join(" and ")),
+            format!(
+                "assets of {region} are published to {}, which no longer exists",
+                missing_parts.join(" and ")
+            ),
         )
         .hint(format!(
             "run {} to create the storage again; the next deploy then publishes all assets",
             NextCommand::bootstrap(Some(region.as_str()))
         ))
         .detail("region", region.as_str())
-        .detail("missing", gone))
+        .detail("missing", missing_parts))
     }
 }

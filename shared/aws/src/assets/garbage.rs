@@ -27,7 +27,7 @@ use crate::store::state::StateBucket;
 use crate::tasks::try_concurrently;
 
 /// How many documents are read at the same time.
-const IN_FLIGHT: usize = 128;
+const READS_AT_ONCE: usize = 128;
 /// How many kilobytes of documents are in memory at the same time.
 const MAX_KILOBYTES_IN_MEMORY: u32 = 32_000;
 
@@ -66,12 +66,12 @@ impl GarbageStore {
     /// the assets that are being deleted at this moment. They have to be published after the returned time, even if they
     /// seem to be there.
     pub async fn keep_published(&self, region: &Region, assets: &[String]) -> Result<PublishAgain> {
-        let mut again = PublishAgain::default();
+        let mut publish_again = PublishAgain::default();
         self.change_marks(region, |marks| {
-            again = marks.keep(assets.iter().map(String::as_str), settings::now());
+            publish_again = marks.keep(assets.iter().map(String::as_str), settings::now());
         })
         .await?;
-        Ok(again)
+        Ok(publish_again)
     }
 
     /// Reads the marks of a region.
@@ -105,10 +105,10 @@ impl GarbageStore {
         let bucket = &self.settings.state_bucket;
 
         // The listing is repeated if a run ends in the meantime.
-        let (listed, runs) = loop {
+        let (listed, run_folders) = loop {
             let listed = store.list(bucket, "").await?;
-            if let Some(runs) = self.runs_at_work(&listed).await? {
-                break (listed, runs);
+            if let Some(run_folders) = self.runs_at_work(&listed).await? {
+                break (listed, run_folders);
             }
             if time_left(self.deadline, margin).is_zero() {
                 return Ok(None);
@@ -116,8 +116,9 @@ impl GarbageStore {
         };
 
         // Read the documents of the state bucket that have changed since the cache was written.
-        let earlier = store.get(bucket, documents::READ).await?;
-        let mut cache = earlier.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
+        // `READ` is the key of that cache.
+        let stored_cache = store.get(bucket, documents::READ).await?;
+        let mut cache = stored_cache.map(|object| ReadDocuments::parse(&object.body)).unwrap_or_default();
         let is_document =
             |object: &&Listed| StateObject::from_key(&object.key) == Some(StateObject::Document);
         cache.retain(&listed.iter().filter(is_document).map(|object| object.key.as_str()).collect());
@@ -138,13 +139,16 @@ impl GarbageStore {
 
         // Add the documents of the runs in progress. They are not cached.
         let mut used = cache.hashes();
-        for RunFolder { bucket, folder } in runs {
+        for RunFolder { bucket, folder } in run_folders {
             let listed = store.list(&bucket, &folder).await?;
-            let mut read = ReadDocuments::default();
-            if !self.read_documents(&bucket, &listed.iter().collect::<Vec<_>>(), &mut read, margin).await? {
+            let mut documents_of_run = ReadDocuments::default();
+            if !self
+                .read_documents(&bucket, &listed.iter().collect::<Vec<_>>(), &mut documents_of_run, margin)
+                .await?
+            {
                 return Ok(None);
             }
-            used.extend(read.hashes());
+            used.extend(documents_of_run.hashes());
         }
         Ok(Some(used))
     }
@@ -166,7 +170,7 @@ impl GarbageStore {
         let reads = locks
             .into_iter()
             .map(|(object_key, key)| async move { self.lock_holder(object_key, &key).await });
-        for holder in try_concurrently(IN_FLIGHT, reads).await? {
+        for holder in try_concurrently(READS_AT_ONCE, reads).await? {
             match holder {
                 LockHolder::Gone => return Ok(None),
                 LockHolder::Run(run) => runs.push(run),
@@ -199,36 +203,37 @@ impl GarbageStore {
         }
     }
 
-    /// Reads documents, and adds the hashes that they contain to `read`. Returns whether there was time to read all of them.
+    /// Reads documents, and adds the hashes that they contain to `read_so_far`. Returns whether there was time to read all of them.
     ///
-    /// After an error, `read` has the documents that were read before it.
+    /// After an error, `read_so_far` has the documents that were read before it.
     async fn read_documents(
         &self,
         bucket: &str,
         listed: &[&Listed],
-        read: &mut ReadDocuments,
+        read_so_far: &mut ReadDocuments,
         margin: Duration,
     ) -> Result<bool> {
         let memory = Semaphore::new(MAX_KILOBYTES_IN_MEMORY as usize);
-        let in_time = listed.iter().take_while(|_| !time_left(self.deadline, margin).is_zero());
-        let reads = in_time.map(|object| async {
-            let size = u32::try_from(object.size.div_ceil(1 << 10)).unwrap_or(u32::MAX);
+        let while_time_is_left = listed.iter().take_while(|_| !time_left(self.deadline, margin).is_zero());
+        let reads = while_time_is_left.map(|object| async {
+            let kilobytes = u32::try_from(object.size.div_ceil(1 << 10)).unwrap_or(u32::MAX);
             // The semaphore is never closed.
-            let _memory = memory.acquire_many(size.clamp(1, MAX_KILOBYTES_IN_MEMORY)).await;
+            let _memory = memory.acquire_many(kilobytes.clamp(1, MAX_KILOBYTES_IN_MEMORY)).await;
             // A document that is gone belonged to a stack that is destroyed, or to a run that has ended.
             let found = self.aws.store.get(bucket, &object.key).await?;
-            let hashes = found.map(|found| Ok((found.etag, hashes_in_document(&object.key, &found.body)?)));
-            Ok((&object.key, hashes.transpose()?))
+            let etag_and_hashes =
+                found.map(|found| Ok((found.etag, hashes_in_document(&object.key, &found.body)?)));
+            Ok((&object.key, etag_and_hashes.transpose()?))
         });
 
-        let mut reads = std::pin::pin!(futures::stream::iter(reads).buffer_unordered(IN_FLIGHT));
-        let mut done = 0;
-        while let Some((key, hashes)) = reads.try_next().await? {
-            if let Some((etag, hashes)) = hashes {
-                read.insert(key.clone(), etag, hashes);
+        let mut reads = std::pin::pin!(futures::stream::iter(reads).buffer_unordered(READS_AT_ONCE));
+        let mut finished_reads = 0;
+        while let Some((key, etag_and_hashes)) = reads.try_next().await? {
+            if let Some((etag, hashes)) = etag_and_hashes {
+                read_so_far.insert(key.clone(), etag, hashes);
             }
-            done += 1;
+            finished_reads += 1;
         }
-        Ok(done == listed.len())
+        Ok(finished_reads == listed.len())
     }
 }

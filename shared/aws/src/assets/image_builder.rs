@@ -14,13 +14,13 @@ use serde_json::{Value, json};
 use crate::{Invocation, clients};
 
 /// The environment variables that say which image a build makes, and which execution has started it.
-const IMAGE: &str = "CDKD_IMAGE";
-const EXECUTION: &str = "CDKD_EXECUTION";
+const IMAGE_VARIABLE: &str = "CDKD_IMAGE";
+const EXECUTION_VARIABLE: &str = "CDKD_EXECUTION";
 /// How many lines of a log are read.
 const LOG_LINES: usize = 40;
 
 /// The environment of a build on an ARM processor. The project itself has one for x86.
-const ARM: [(&str, &str); 2] = [
+const ARM_OVERRIDES: [(&str, &str); 2] = [
     ("environmentTypeOverride", "ARM_CONTAINER"),
     ("imageOverride", "aws/codebuild/amazonlinux-aarch64-standard:3.0"),
 ];
@@ -98,29 +98,32 @@ impl ImageBuilder {
     pub async fn start(&self, image: &ImageToBuild<'_>) -> Result<Build> {
         let arguments = json!(image.input.arguments).to_string();
         let registries = image.registries.join(" ");
-        let variable =
+        let variable_json =
             |name: &str, kind: &str, value: &str| json!({"name": name, "type": kind, "value": value});
-        let plain = [
-            (IMAGE, image.reference),
-            (EXECUTION, image.execution),
+        let plain_variables = [
+            (IMAGE_VARIABLE, image.reference),
+            (EXECUTION_VARIABLE, image.execution),
             ("CDKD_REGISTRIES", &registries),
             ("CDKD_ARGUMENTS", &arguments),
         ];
-        let secrets =
-            image.input.secrets.iter().map(|(name, secret)| variable(name, "SECRETS_MANAGER", secret));
-        let variables = plain.iter().map(|(name, value)| variable(name, "PLAINTEXT", value)).chain(secrets);
+        let secret_variables =
+            image.input.secrets.iter().map(|(name, secret)| variable_json(name, "SECRETS_MANAGER", secret));
+        let variables = plain_variables
+            .iter()
+            .map(|(name, value)| variable_json(name, "PLAINTEXT", value))
+            .chain(secret_variables);
 
-        let token =
+        let idempotency_token =
             cdkd_core::digest::Digest::compute(format!("{} {}", image.execution, image.reference).as_bytes());
         let mut input = json!({
             "projectName": self.project,
             "sourceTypeOverride": "S3",
             "sourceLocationOverride": format!("{}/{}", image.folder.0, image.folder.1),
             "environmentVariablesOverride": variables.collect::<Vec<_>>(),
-            "idempotencyToken": token,
+            "idempotencyToken": idempotency_token,
         });
         if image.input.is_arm {
-            for (name, value) in &ARM {
+            for (name, value) in &ARM_OVERRIDES {
                 input[name] = json!(value);
             }
         }
@@ -149,11 +152,11 @@ impl ImageBuilder {
 
 impl Build {
     fn read(build: &Value) -> Self {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let text_or_empty = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let variables = build["environment"]["environmentVariables"].as_array();
-        let variable = |name: &str| {
+        let value_of_variable = |name: &str| {
             let found = variables.into_iter().flatten().find(|variable| variable["name"] == name);
-            found.map(|variable| text(&variable["value"])).unwrap_or_default()
+            found.map(|variable| text_or_empty(&variable["value"])).unwrap_or_default()
         };
 
         let status = match build["buildStatus"].as_str() {
@@ -163,19 +166,21 @@ impl Build {
                 let phases = build["phases"].as_array().into_iter().flatten();
                 let mut contexts =
                     phases.flat_map(|phase| phase["contexts"].as_array().into_iter().flatten());
-                let why = contexts
+                let failure_message = contexts
                     .find_map(|context| context["message"].as_str().filter(|message| !message.is_empty()));
-                BuildStatus::Failed(why.unwrap_or(status).to_owned())
+                BuildStatus::Failed(failure_message.unwrap_or(status).to_owned())
             }
         };
 
         let logs = &build["logs"];
         Self {
-            id: text(&build["id"]),
-            reference: variable(IMAGE),
-            execution: variable(EXECUTION),
+            id: text_or_empty(&build["id"]),
+            reference: value_of_variable(IMAGE_VARIABLE),
+            execution: value_of_variable(EXECUTION_VARIABLE),
             status,
-            log: logs["groupName"].as_str().map(|group| (group.to_owned(), text(&logs["streamName"]))),
+            log: logs["groupName"]
+                .as_str()
+                .map(|group| (group.to_owned(), text_or_empty(&logs["streamName"]))),
         }
     }
 }

@@ -36,7 +36,7 @@ const PART_SIZE: usize = 5 << 20;
 /// How many parts a layer may have.
 const MAX_PARTS: u64 = 4_200;
 /// How many images or layers one request may name.
-const PAGE: usize = 100;
+const ITEMS_PER_REQUEST: usize = 100;
 /// All media types of manifests. Unless a request accepts all of them, ECR converts manifests, which changes their digests.
 const MANIFEST_TYPES: [&str; 4] = [
     "application/vnd.oci.image.manifest.v1+json",
@@ -54,7 +54,7 @@ pub struct ImageRegistry {
     region: Region,
     account: String,
     /// The endpoint of the registry protocol, and the value of the header `Authorization`.
-    access: OnceCell<(String, String)>,
+    endpoint_and_authorization: OnceCell<(String, String)>,
     /// Whether layers can be shared between repositories. This is assumed until an attempt fails.
     shares_layers: Cell<bool>,
 }
@@ -85,7 +85,7 @@ impl ImageRegistry {
             config,
             region: region.clone(),
             account: account.to_owned(),
-            access: OnceCell::new(),
+            endpoint_and_authorization: OnceCell::new(),
             shares_layers: Cell::new(true),
         }
     }
@@ -96,9 +96,9 @@ impl ImageRegistry {
         repository: &str,
         ids: &[&str],
     ) -> Result<BTreeMap<String, StoredManifest>> {
-        let mut found = BTreeMap::new();
-        for ids in ids.chunks(PAGE) {
-            let wanted = ids.iter().map(|id| {
+        let mut manifests_by_id = BTreeMap::new();
+        for ids_of_request in ids.chunks(ITEMS_PER_REQUEST) {
+            let identifiers = ids_of_request.iter().map(|id| {
                 if id.contains(':') {
                     ImageIdentifier::builder().image_digest(*id).build()
                 } else {
@@ -110,7 +110,7 @@ impl ImageRegistry {
                 .batch_get_image()
                 .registry_id(&self.account)
                 .repository_name(repository)
-                .set_image_ids(Some(wanted.collect()))
+                .set_image_ids(Some(identifiers.collect()))
                 .set_accepted_media_types(Some(MANIFEST_TYPES.map(str::to_owned).to_vec()))
                 .send()
                 .await;
@@ -134,17 +134,17 @@ impl ImageRegistry {
                 let media_type = image.image_manifest_media_type.unwrap_or_default();
                 let manifest = StoredManifest { digest: digest.clone(), media_type, text };
                 // The response names both, and an image may have several tags.
-                found.extend(id.image_tag.map(|tag| (tag, manifest.clone())));
-                found.insert(digest, manifest);
+                manifests_by_id.extend(id.image_tag.map(|tag| (tag, manifest.clone())));
+                manifests_by_id.insert(digest, manifest);
             }
         }
-        Ok(found)
+        Ok(manifests_by_id)
     }
 
     /// Returns the digests of those layers that the repository already has.
     pub async fn existing_layers(&self, repository: &str, digests: &[&str]) -> Result<BTreeSet<String>> {
-        let mut found = BTreeSet::new();
-        for digests in digests.chunks(PAGE) {
+        let mut existing_digests = BTreeSet::new();
+        for digests in digests.chunks(ITEMS_PER_REQUEST) {
             let response = self
                 .ecr
                 .batch_check_layer_availability()
@@ -158,9 +158,9 @@ impl ImageRegistry {
             let layers = response.layers.unwrap_or_default().into_iter();
             let available =
                 layers.filter(|layer| layer.layer_availability() == Some(&LayerAvailability::Available));
-            found.extend(available.filter_map(|layer| layer.layer_digest));
+            existing_digests.extend(available.filter_map(|layer| layer.layer_digest));
         }
-        Ok(found)
+        Ok(existing_digests)
     }
 
     /// Lets a repository share a layer of another one, so that no bytes are copied. Returns false if the registry does
@@ -169,7 +169,8 @@ impl ImageRegistry {
         if !self.shares_layers.get() {
             return Ok(false);
         }
-        let (endpoint, authorization) = self.access.get_or_try_init(|| self.log_in()).await?;
+        let (endpoint, authorization) =
+            self.endpoint_and_authorization.get_or_try_init(|| self.log_in()).await?;
         let query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("mount", digest), ("from", from)])
             .finish();
@@ -229,7 +230,7 @@ impl ImageRegistry {
             part_size: min_part_size.max(PART_SIZE),
             buffer: Vec::new(),
             in_flight: None,
-            digest: Sha256::new(),
+            hasher: Sha256::new(),
             size: 0,
         })
     }
@@ -245,7 +246,7 @@ impl ImageRegistry {
         media_type: &str,
         manifest: &str,
     ) -> Result<String> {
-        let put = self
+        let response = self
             .ecr
             .put_image()
             .registry_id(&self.account)
@@ -256,7 +257,7 @@ impl ImageRegistry {
             .send()
             .await;
         let own_digest = || digest(manifest.as_bytes());
-        match put {
+        match response {
             Ok(_) => Ok(own_digest()),
             Err(error) => match (error.as_service_error(), tag) {
                 (Some(PutImageError::ImageAlreadyExistsException(_)), _) => Ok(own_digest()),
@@ -300,7 +301,7 @@ pub struct LayerUpload<'a> {
     buffer: Vec<u8>,
     /// The part that is being uploaded while the next one is filled. ECR takes the parts of a layer only in order.
     in_flight: Option<JoinHandle<Result<()>>>,
-    digest: Sha256,
+    hasher: Sha256,
     /// How many bytes have been written.
     size: u64,
 }
@@ -308,7 +309,7 @@ pub struct LayerUpload<'a> {
 impl LayerUpload<'_> {
     /// Adds bytes to the layer. Each full part is uploaded in the background.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
-        self.digest.update(bytes);
+        self.hasher.update(bytes);
         while !bytes.is_empty() {
             let (fitting, rest) = bytes.split_at(bytes.len().min(self.part_size - self.buffer.len()));
             self.buffer.extend_from_slice(fitting);
@@ -327,7 +328,7 @@ impl LayerUpload<'_> {
             self.send_buffer().await?;
         }
         self.wait_for_part().await?;
-        let digest = format!("sha256:{}", Digest::from(self.digest));
+        let digest = format!("sha256:{}", Digest::from(self.hasher));
         let completed = self
             .registry
             .ecr
@@ -339,7 +340,7 @@ impl LayerUpload<'_> {
             .send()
             .await;
         match completed.map_err(|error| Failure::from_sdk(&error)) {
-            // Another publisher has uploaded it, or the response to an earlier attempt was lost.
+            // If the layer exists already, another publisher has uploaded it, or the response to an earlier attempt was lost.
             Err(failure) if failure.code != "LayerAlreadyExistsException" => {
                 Err(refusal(failure, "ecr:CompleteLayerUpload", "upload a layer to", self.repository))
             }
@@ -350,9 +351,9 @@ impl LayerUpload<'_> {
     /// Waits for the previous part, and starts to upload the buffer in the background.
     async fn send_buffer(&mut self) -> Result<()> {
         self.wait_for_part().await?;
-        let full = std::mem::take(&mut self.buffer);
-        let last = i64::try_from(self.size).unwrap_or(i64::MAX) - 1;
-        let first = last + 1 - i64::try_from(full.len()).unwrap_or(0);
+        let part = std::mem::take(&mut self.buffer);
+        let last_byte = i64::try_from(self.size).unwrap_or(i64::MAX) - 1;
+        let first_byte = last_byte + 1 - i64::try_from(part.len()).unwrap_or(0);
         let request = self
             .registry
             .ecr
@@ -360,15 +361,16 @@ impl LayerUpload<'_> {
             .registry_id(&self.registry.account)
             .repository_name(self.repository)
             .upload_id(&self.id)
-            .part_first_byte(first)
-            .part_last_byte(last)
-            .layer_part_blob(Blob::new(full));
+            .part_first_byte(first_byte)
+            .part_last_byte(last_byte)
+            .layer_part_blob(Blob::new(part));
         let repository = self.repository.to_owned();
         self.in_flight = Some(tokio::spawn(async move {
             let Err(error) = request.send().await else { return Ok(()) };
             // The response to an earlier attempt was lost: ECR has the part, and expects the next one.
-            if let Some(UploadLayerPartError::InvalidLayerPartException(why)) = error.as_service_error()
-                && why.last_valid_byte_received() == Some(last)
+            if let Some(UploadLayerPartError::InvalidLayerPartException(invalid_part)) =
+                error.as_service_error()
+                && invalid_part.last_valid_byte_received() == Some(last_byte)
             {
                 return Ok(());
             }

@@ -24,7 +24,7 @@ use crate::assets::asset_storage::AssetStorage;
 use crate::clients::failure::{Failure, SdkResult};
 
 /// How many images one request may name.
-const PAGE: usize = 100;
+const IMAGES_PER_REQUEST: usize = 100;
 
 const NOT_FOUND: &str = "RepositoryNotFoundException";
 
@@ -106,7 +106,7 @@ impl<'a> Repository<'a> {
         })?;
 
         if !self.exists().await? {
-            let made = self
+            let response = self
                 .ecr
                 .create_repository()
                 .registry_id(self.account)
@@ -116,7 +116,7 @@ impl<'a> Repository<'a> {
                 .tags(tag)
                 .send()
                 .await;
-            if self.none_if_code(made, "RepositoryAlreadyExistsException", "make")?.is_none() {
+            if self.none_if_code(response, "RepositoryAlreadyExistsException", "make")?.is_none() {
                 // Another bootstrap has created it at the same time.
                 return Ok(false);
             }
@@ -137,9 +137,13 @@ impl<'a> Repository<'a> {
     /// a caller with the permission to do so (AWS Lambda Developer Guide, "Amazon ECR permissions").
     /// A policy that the repository has already stays as it is.
     async fn let_services_pull(&self) -> Result<()> {
-        let existing = self.ecr.get_repository_policy().registry_id(self.account).repository_name(self.name);
-        let existing = existing.send().await;
-        if self.none_if_code(existing, "RepositoryPolicyNotFoundException", "read the policy of")?.is_some() {
+        let policy_request =
+            self.ecr.get_repository_policy().registry_id(self.account).repository_name(self.name);
+        let policy_response = policy_request.send().await;
+        if self
+            .none_if_code(policy_response, "RepositoryPolicyNotFoundException", "read the policy of")?
+            .is_some()
+        {
             return Ok(());
         }
 
@@ -156,8 +160,8 @@ impl<'a> Repository<'a> {
 
         let statements = [statement("lambda", "function:*"), statement("emr-serverless", "/applications/*")];
         let policy = json!({ "Version": "2012-10-17", "Statement": statements });
-        let set = self.ecr.set_repository_policy().registry_id(self.account).repository_name(self.name);
-        self.check(set.policy_text(policy.to_string()).send().await, "set the policy of").map(drop)
+        let request = self.ecr.set_repository_policy().registry_id(self.account).repository_name(self.name);
+        self.check(request.policy_text(policy.to_string()).send().await, "set the policy of").map(drop)
     }
 
     /// Lets the repositories of the region share layers, so that copies of an image need no transfer. This is a setting of
@@ -176,11 +180,11 @@ impl<'a> Repository<'a> {
     /// Lists all images. For a multi-platform image (an *index*), this includes the digests of the images that it lists.
     pub async fn images(&self) -> Result<Vec<Image>> {
         let mut images = Vec::new();
-        let mut indexes = Vec::new();
-        let mut token = None;
+        let mut index_digests = Vec::new();
+        let mut next_page_token = None;
         loop {
             let request = self.ecr.describe_images().registry_id(self.account).repository_name(self.name);
-            let response = request.max_results(1000).set_next_token(token).send().await;
+            let response = request.max_results(1000).set_next_token(next_page_token).send().await;
             let response = self.check(response, "list the images of")?;
             for image in response.image_details.unwrap_or_default() {
                 let digest = image.image_digest.unwrap_or_default();
@@ -188,7 +192,7 @@ impl<'a> Repository<'a> {
                     .image_manifest_media_type
                     .is_some_and(|media_type| INDEX_TYPES.contains(&media_type.as_str()))
                 {
-                    indexes.push(digest.clone());
+                    index_digests.push(digest.clone());
                 }
                 images.push(Image {
                     digest,
@@ -201,27 +205,27 @@ impl<'a> Repository<'a> {
                     subject: image.subject_manifest_digest,
                 });
             }
-            token = response.next_token;
-            if token.is_none() {
+            next_page_token = response.next_token;
+            if next_page_token.is_none() {
                 break;
             }
         }
 
-        let mut contents = BTreeMap::new();
-        for page in indexes.chunks(PAGE) {
-            self.read_indexes(page, &mut contents).await?;
+        let mut parts_by_index = BTreeMap::new();
+        for page in index_digests.chunks(IMAGES_PER_REQUEST) {
+            self.read_indexes(page, &mut parts_by_index).await?;
         }
         for image in &mut images {
-            image.parts = contents.remove(&image.digest).unwrap_or_default();
+            image.parts = parts_by_index.remove(&image.digest).unwrap_or_default();
         }
         Ok(images)
     }
 
-    /// Reads image indexes, and adds the digests of their parts to `contents`.
+    /// Reads image indexes, and adds the digests of their parts to `parts_by_index`.
     async fn read_indexes(
         &self,
         digests: &[String],
-        contents: &mut BTreeMap<String, Vec<String>>,
+        parts_by_index: &mut BTreeMap<String, Vec<String>>,
     ) -> Result<()> {
         let ids = digests.iter().map(|digest| ImageIdentifier::builder().image_digest(digest).build());
         let response = self
@@ -236,9 +240,9 @@ impl<'a> Repository<'a> {
             .map_err(|error| self.error_for(Failure::from_sdk(&error), "read the image indexes of"))?;
         for image in response.images.unwrap_or_default() {
             let digest = image.image_id.and_then(|id| id.image_digest).unwrap_or_default();
-            contents.insert(digest, parts(&image.image_manifest.unwrap_or_default())?);
+            parts_by_index.insert(digest, parts(&image.image_manifest.unwrap_or_default())?);
         }
-        match digests.iter().find(|digest| !contents.contains_key(*digest)) {
+        match digests.iter().find(|digest| !parts_by_index.contains_key(*digest)) {
             None => Ok(()),
             Some(digest) => Err(Error::new(
                 Code::ServiceUnavailable,
@@ -253,10 +257,10 @@ impl<'a> Repository<'a> {
     /// Deletes images by their names, `repository:tag` or `repository@digest`. An image with several tags stays until the
     /// last one is deleted. Returns the names of images that stay because an image index contains them.
     pub async fn delete_images(&self, names: &[&str]) -> Result<Vec<String>> {
-        let mut refused = Vec::new();
+        let mut kept_by_index = Vec::new();
         // An image cannot be deleted while an index lists it. Indexes mostly have tags and their images do not, so tagged ones go first.
         let (tagged, untagged): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| !name.contains('@'));
-        for page in tagged.chunks(PAGE).chain(untagged.chunks(PAGE)) {
+        for page in tagged.chunks(IMAGES_PER_REQUEST).chain(untagged.chunks(IMAGES_PER_REQUEST)) {
             let ids = page.iter().map(|name| {
                 let id = ImageIdentifier::builder();
                 match name.split_once('@') {
@@ -272,7 +276,7 @@ impl<'a> Repository<'a> {
                 match failure.failure_code {
                     Some(ImageFailureCode::ImageNotFound) => {}
                     Some(ImageFailureCode::ImageReferencedByManifestList) => {
-                        refused.extend(id.image_digest.map(|digest| format!("{}@{digest}", self.name)));
+                        kept_by_index.extend(id.image_digest.map(|digest| format!("{}@{digest}", self.name)));
                     }
                     code => {
                         let code = code.as_ref().map_or("", ImageFailureCode::as_str);
@@ -282,6 +286,6 @@ impl<'a> Repository<'a> {
                 }
             }
         }
-        Ok(refused)
+        Ok(kept_by_index)
     }
 }

@@ -21,13 +21,14 @@ pub struct UploadedZip<'a> {
     /// The end of the object, which contains the directory. For a small zip, this is the whole object.
     tail: Vec<u8>,
     /// The offset of the tail in the object.
-    offset: u64,
+    tail_offset: u64,
 }
 
 impl<'a> UploadedZip<'a> {
     /// Opens the current version of the object. Returns `None` if it does not exist.
     pub async fn find(invocation: &'a Invocation, bucket: &str, key: &str) -> Result<Option<Self>> {
         let store = &invocation.aws.store;
+        // `TAIL` is the number of bytes that are read from the end.
         let found = match store.tail(bucket, key, TAIL).await? {
             Some(found) => Some(found),
             // A range request also finds nothing in an empty object.
@@ -53,15 +54,15 @@ impl<'a> UploadedZip<'a> {
         object: ZipObject,
         mut tail: Vec<u8>,
     ) -> Result<Self> {
-        let mut offset = object.size.saturating_sub(TAIL);
+        let mut tail_offset = object.size.saturating_sub(TAIL);
         let directory_range = locate_end(&tail, object.size)?;
         // A large directory may begin before the tail.
         if !directory_range.within(tail.len() as u64) {
-            offset = directory_range.offset;
-            tail = read_range(invocation, bucket, &object, offset, directory_range.len).await?;
+            tail_offset = directory_range.offset;
+            tail = read_range(invocation, bucket, &object, tail_offset, directory_range.len).await?;
         }
         let directory = read_directory(&tail, object.size)?;
-        Ok(Self { invocation, bucket: bucket.to_owned(), object, directory, tail, offset })
+        Ok(Self { invocation, bucket: bucket.to_owned(), object, directory, tail, tail_offset })
     }
 
     /// Returns the content of a file, if the zip has it.
@@ -87,8 +88,9 @@ impl<'a> UploadedZip<'a> {
         (self.object.size <= TAIL).then(|| self.tail.clone())
     }
 
+    /// Returns `length` bytes of the object from `offset`, if the tail contains all of them.
     fn in_tail(&self, offset: u64, length: u64) -> Option<&[u8]> {
-        let start = usize::try_from(offset.checked_sub(self.offset)?).ok()?;
+        let start = usize::try_from(offset.checked_sub(self.tail_offset)?).ok()?;
         self.tail.get(start..start.checked_add(usize::try_from(length).ok()?)?)
     }
 }

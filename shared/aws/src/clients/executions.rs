@@ -52,12 +52,13 @@ impl Executions {
 
     /// Starts the execution that will have this ARN. Succeeds if it has been started before.
     pub async fn start(&self, region: &Region, arn: &str, input: &Value) -> Result<()> {
-        let Some((machine, name)) = arn.rsplit_once(':') else {
+        let Some((arn_without_name, name)) = arn.rsplit_once(':') else {
             return Err(Error::new(Code::InternalError, format!("`{arn}` is not the ARN of an execution")));
         };
 
-        let machine = machine.replace(":execution:", ":stateMachine:");
-        let request = json!({ "stateMachineArn": machine, "name": name, "input": input.to_string() });
+        let state_machine_arn = arn_without_name.replace(":execution:", ":stateMachine:");
+        let request =
+            json!({ "stateMachineArn": state_machine_arn, "name": name, "input": input.to_string() });
         let config = clients::retrying(&self.config, region);
         match cdkd_http::json(&config, region, "states", "AWSStepFunctions.StartExecution", &request).await {
             Err(failure) if failure.code != "ExecutionAlreadyExists" => {
@@ -90,6 +91,7 @@ impl Executions {
             cdkd_http::json(&config, &region, "states", "AWSStepFunctions.DescribeExecution", &input).await;
         match response.and_then(|body| serde_json::from_value(body).map_err(|_| Failure::unreadable())) {
             Ok(execution) => Ok(Some(execution)),
+            // `unknown` means that there was no readable response, or that Step Functions had an error of its own.
             Err(failure) if failure.unknown() || failure.throttled() => {
                 Err(failure.into_error(&format!("check whether `{arn}` is still running")))
             }

@@ -20,17 +20,17 @@ use aws_config::retry::RetryConfig;
 use cdkd_core::name::Region;
 
 /// How often a request is sent in total while AWS throttles it or does not answer.
-const TRIES: u32 = 6;
+const MAX_TRIES: u32 = 6;
 /// The longest pause before the second try. It doubles with each further try. The SDK waits for a random part
 /// of it.
-const PAUSE: Duration = Duration::from_millis(300);
+const FIRST_PAUSE: Duration = Duration::from_millis(300);
 
 /// Returns a configuration for requests that do no harm if they take effect twice.
 ///
 /// The SDK repeats a request that was throttled or not answered, or if the service had an error of its own.
 /// Any other refusal is final, for example that something does not exist.
 pub(crate) fn retrying(config: &SdkConfig, region: &Region) -> SdkConfig {
-    let retry = RetryConfig::standard().with_max_attempts(TRIES).with_initial_backoff(PAUSE);
+    let retry = RetryConfig::standard().with_max_attempts(MAX_TRIES).with_initial_backoff(FIRST_PAUSE);
     config_for_region(config, region, retry)
 }
 

@@ -77,11 +77,14 @@ pub async fn next_wave(payload: Value, invocation: &Invocation) -> Result<Value>
     let mut queue: WaveQueue = invocation.runs.documents(&run).read_by_digest().await?;
     queue.note_ends(results)?;
 
-    let per_wave = invocation.settings.stacks_per_wave;
+    let stacks_per_wave = invocation.settings.stacks_per_wave;
 
     // With `watch`, stay in the current phase, so that the alarms are watched before the next one begins.
-    let (phase, mut items) =
-        if watch { (phase, queue.next_wave_of(phase, per_wave)) } else { queue.next_wave(phase, per_wave) };
+    let (phase, mut items) = if watch {
+        (phase, queue.next_wave_of(phase, stacks_per_wave))
+    } else {
+        queue.next_wave(phase, stacks_per_wave)
+    };
 
     if watch && items.is_empty() {
         let run = write_queue(invocation, run, &queue).await?;
@@ -104,7 +107,7 @@ async fn read_queue(invocation: &Invocation, run: &Run) -> Result<Option<WaveQue
 
 /// Stores a new version of the queue, and returns the run with the digest of that version.
 async fn write_queue(invocation: &Invocation, run: Run, queue: &WaveQueue) -> Result<Run> {
-    let part = Digest::compute(&queue.encode()).to_string();
-    let digest = invocation.runs.documents(&run).write_part(&part, queue).await?;
+    let part_name = Digest::compute(&queue.encode()).to_string();
+    let digest = invocation.runs.documents(&run).write_part(&part_name, queue).await?;
     Ok(run.with_document(WaveQueue::NAME, digest))
 }

@@ -65,9 +65,9 @@ impl CaughtError {
         }
 
         let message = cause["errorMessage"].as_str().unwrap_or(&self.cause);
-        let inner: Value = serde_json::from_str(message).unwrap_or_default();
-        if inner["code"].is_string() {
-            return Error::from_cause(&inner);
+        let wrapped_cause: Value = serde_json::from_str(message).unwrap_or_default();
+        if wrapped_cause["code"].is_string() {
+            return Error::from_cause(&wrapped_cause);
         }
 
         Error::new(Code::InternalError, format!("a step of cdkd's state machine failed with {}", self.error))
@@ -157,9 +157,10 @@ fn start_logging() {
     let only_errors =
         matches!(settings::variable("AWS_LAMBDA_LOG_LEVEL").as_deref(), Some("ERROR" | "FATAL"));
     let level = if only_errors { Level::ERROR } else { Level::WARN };
-    let lines = fmt().json().with_ansi(false).without_time().with_current_span(false).with_max_level(level);
+    let subscriber =
+        fmt().json().with_ansi(false).without_time().with_current_span(false).with_max_level(level);
     // Only tests call this twice in one process. The first subscriber stays.
-    let _ = lines.try_init();
+    let _ = subscriber.try_init();
 }
 
 /// Reads the settings and creates the clients.

@@ -42,17 +42,17 @@ const ACTIONS: &[(&str, &str, &str)] = &[
     ("UpdateStage", "PATCH", "stages/{stageName}"),
 ];
 
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const CHARACTERS_TO_ESCAPE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 pub(super) async fn send(
     config: &SdkConfig,
     region: &Region,
     request: &ServiceRequest,
 ) -> Result<Value, Failure> {
-    let wire = serialize(request, http::endpoint(config, "apigateway", region))?;
-    let is_delete = wire.method == "DELETE";
+    let http_request = serialize(request, http::endpoint(config, "apigateway", region))?;
+    let is_delete = http_request.method == "DELETE";
 
-    match http::send(config, Some("apigateway"), wire, http::json_error).await {
+    match http::send(config, Some("apigateway"), http_request, http::json_error).await {
         Ok(_) if is_delete => Ok(Value::Null),
         Ok(response) => Ok(with_model_names(request.service, response.json()?)),
         // An exceeded quota has the same HTTP status as throttling, but retrying does not help.
@@ -74,12 +74,13 @@ fn serialize(request: &ServiceRequest, endpoint: String) -> Result<Request, Fail
             request.action
         )));
     };
-    let api = if request.service == Service::ApiGateway { "restapis/{restApiId}" } else { "v2/apis/{apiId}" };
+    let api_path =
+        if request.service == Service::ApiGateway { "restapis/{restApiId}" } else { "v2/apis/{apiId}" };
 
     // The API model of version 2 capitalizes the parameters, but its requests do not.
-    let mut parameters = with_initials(&request.input, str::make_ascii_lowercase);
+    let mut parameters = with_first_letters_converted(&request.input, str::make_ascii_lowercase);
     let mut path = String::new();
-    for part in api.split('/').chain(path_template.split('/')) {
+    for part in api_path.split('/').chain(path_template.split('/')) {
         path.push('/');
         let Some(name) = part.strip_prefix('{').and_then(|name| name.strip_suffix('}')) else {
             path.push_str(part);
@@ -92,8 +93,8 @@ fn serialize(request: &ServiceRequest, endpoint: String) -> Result<Request, Fail
     }
 
     // In the body of an integration, its method is called `httpMethod`. Until here, that name was taken by the path parameter.
-    if let Some(verb) = parameters.shift_remove("integrationHttpMethod") {
-        parameters.insert("httpMethod".to_owned(), verb);
+    if let Some(integration_method) = parameters.shift_remove("integrationHttpMethod") {
+        parameters.insert("httpMethod".to_owned(), integration_method);
     }
 
     let mut body = String::new();
@@ -119,7 +120,7 @@ fn query(parameters: &Map<String, Value>) -> String {
 }
 
 fn escape(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
+    utf8_percent_encode(text, CHARACTERS_TO_ESCAPE).to_string()
 }
 
 /// Renames the fields of a response, and those of its items, to their names in the API model.
@@ -131,15 +132,15 @@ fn with_model_names(service: Service, mut response: Value) -> Value {
         return response;
     }
 
-    let mut response = with_initials(&response, str::make_ascii_uppercase);
+    let mut response = with_first_letters_converted(&response, str::make_ascii_uppercase);
     for item in response.get_mut("Items").and_then(Value::as_array_mut).into_iter().flatten() {
-        *item = with_initials(item, str::make_ascii_uppercase).into();
+        *item = with_first_letters_converted(item, str::make_ascii_uppercase).into();
     }
     response.into()
 }
 
 /// Returns the fields of an object, with the first letter of each name converted.
-fn with_initials(object: &Value, convert: fn(&mut str)) -> Map<String, Value> {
+fn with_first_letters_converted(object: &Value, convert: fn(&mut str)) -> Map<String, Value> {
     let mut converted = Map::new();
     for (name, value) in object.as_object().into_iter().flatten() {
         let mut name = name.clone();

@@ -28,7 +28,7 @@ use crate::system::from_sdk;
 /// The client of Cloud Control in one region. Cloud Control acts with the role `cdkd-exec`.
 pub struct CloudControl {
     /// The client without retries.
-    once: Client,
+    without_retries: Client,
     /// The client with the SDK's retries, for requests that are safe to repeat.
     pub(super) retrying: Client,
     /// The role with which Cloud Control acts.
@@ -38,8 +38,13 @@ pub struct CloudControl {
 
 impl CloudControl {
     pub fn new(config: &SdkConfig, role: Option<String>) -> Self {
-        let once = Builder::from(config).retry_config(RetryConfig::disabled()).build();
-        Self { once: Client::from_conf(once), retrying: Client::new(config), role, config: config.clone() }
+        let config_without_retries = Builder::from(config).retry_config(RetryConfig::disabled()).build();
+        Self {
+            without_retries: Client::from_conf(config_without_retries),
+            retrying: Client::new(config),
+            role,
+            config: config.clone(),
+        }
     }
 
     /// Returns the client for the region of a stack, which may not be the region in which cdkd is installed.
@@ -59,7 +64,8 @@ impl CloudControl {
         desired: &Plaintext,
         client_token: &str,
     ) -> ProviderResult<Progress> {
-        let request = self.once.create_resource().type_name(type_name).set_role_arn(self.role.clone());
+        let request =
+            self.without_retries.create_resource().type_name(type_name).set_role_arn(self.role.clone());
         match request.desired_state(desired.reveal()).client_token(client_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => {
@@ -79,7 +85,7 @@ impl CloudControl {
         // The record conceals an identifier that contains a secret. The request needs the real one.
         let identifier = &self.revealed(type_name, identifier).await?;
         let response = self
-            .once
+            .without_retries
             .update_resource()
             .type_name(type_name)
             .identifier(request_identifier(type_name, identifier))
@@ -102,7 +108,8 @@ impl CloudControl {
         client_token: &str,
     ) -> ProviderResult<Progress> {
         let identifier = &self.revealed(type_name, identifier).await?;
-        let request = self.once.delete_resource().type_name(type_name).set_role_arn(self.role.clone());
+        let request =
+            self.without_retries.delete_resource().type_name(type_name).set_role_arn(self.role.clone());
         match request
             .identifier(request_identifier(type_name, identifier))
             .client_token(client_token)
@@ -116,7 +123,7 @@ impl CloudControl {
 
     /// Asks for the progress of a request.
     pub async fn status(&self, request_token: &str) -> ProviderResult<Progress> {
-        match self.once.get_resource_request_status().request_token(request_token).send().await {
+        match self.without_retries.get_resource_request_status().request_token(request_token).send().await {
             Ok(response) => Ok(progress(response.progress_event)),
             Err(error) => {
                 Err(refused(&Failure::from_sdk(&error), "check the status of a Cloud Control request"))
@@ -155,9 +162,10 @@ impl CloudControl {
             })?;
             for event in page.resource_request_status_summaries.unwrap_or_default() {
                 let event_time = event.event_time.and_then(from_sdk).unwrap_or(Timestamp::MAX);
-                let is_same = |other: &str| concealed(type_name, other) == concealed(type_name, identifier);
+                let is_same_identifier =
+                    |other: &str| concealed(type_name, other) == concealed(type_name, identifier);
                 let is_match = event.type_name.as_deref() == Some(type_name)
-                    && event.identifier.as_deref().is_some_and(is_same)
+                    && event.identifier.as_deref().is_some_and(is_same_identifier)
                     && event_time >= since;
                 if is_match && newest.as_ref().is_none_or(|(newest_time, _)| event_time > *newest_time) {
                     newest = Some((event_time, event));
@@ -192,7 +200,7 @@ impl CloudControl {
 
         let properties = response.resource_description.and_then(|description| description.properties);
         // A model that cannot be parsed is an error. It must not look like a missing resource.
-        properties.map(|properties| model(&properties)).transpose().map_err(|message| {
+        properties.map(|properties| parse_model(&properties)).transpose().map_err(|message| {
             let text = format!("could not read `{identifier}` of type {type_name}: {message}");
             let code = "UnreadableModel".to_owned();
             let error = Error::new(Code::ProvisioningFailed, text);
@@ -236,13 +244,13 @@ fn progress(event: Option<ProgressEvent>) -> Progress {
         identifier: identifier.as_deref().map(conceal).map(Into::into),
         // A model that cannot be parsed is left out. The resource is then read separately, which reports the
         // error.
-        model: event.resource_model.and_then(|text| model(&text).ok()),
+        model: event.resource_model.and_then(|text| parse_model(&text).ok()),
         retry_after: event.retry_after.and_then(from_sdk),
     }
 }
 
 /// Parses the model of a resource. The error says in words what is wrong with it.
-fn model(text: &str) -> Result<Value, String> {
+fn parse_model(text: &str) -> Result<Value, String> {
     json::read(text.as_bytes()).map_err(|fault| match fault {
         Fault::TooDeep => json::too_deep("the response of Cloud Control"),
         Fault::NotJson { .. } => "the response of Cloud Control is not JSON".to_owned(),
@@ -266,7 +274,7 @@ pub(crate) fn refused(failure: &Failure, doing: &str) -> Box<Refused> {
 fn request_identifier(type_name: &ResourceType, identifier: &str) -> String {
     let schema = identifier.contains('|').then(|| schema::lookup(type_name)).flatten().unwrap_or_default();
     match schema.primary_identifier.as_slice() {
-        [only] => serde_json::json!({ only.top(): identifier }).to_string(),
+        [only_property] => serde_json::json!({ only_property.top(): identifier }).to_string(),
         _ => identifier.to_owned(),
     }
 }

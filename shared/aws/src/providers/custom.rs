@@ -41,7 +41,7 @@ use crate::store::stack::Run;
 use crate::{Invocation, clients};
 
 /// The prefix of all responses in the runs bucket.
-const RESPONSES: &str = "answers/";
+const RESPONSES_PREFIX: &str = "answers/";
 /// The maximum size of a response in bytes (AWS CloudFormation User Guide, "Custom resource response
 /// objects").
 const MAX_RESPONSE_BYTES: usize = 4096;
@@ -59,15 +59,15 @@ struct Ticket {
     key: String,
 }
 
-const TICKET: &str = "answer:";
+const TICKET_PREFIX: &str = "answer:";
 
 impl Ticket {
     fn to_text(&self) -> String {
-        format!("{TICKET}{}:{}:{}", self.operation.name(), self.deadline.as_millis(), self.key)
+        format!("{TICKET_PREFIX}{}:{}:{}", self.operation.name(), self.deadline.as_millis(), self.key)
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let mut parts = text.strip_prefix(TICKET)?.splitn(3, ':');
+        let mut parts = text.strip_prefix(TICKET_PREFIX)?.splitn(3, ':');
         let operation = Operation::parse(parts.next()?)?;
         let deadline = Timestamp::from_millis(parts.next()?.parse().ok()?);
         Some(Self { operation, deadline, key: parts.next()?.to_owned() })
@@ -82,12 +82,12 @@ impl Ticket {
 /// Returns the key of the response in the runs bucket. It is `None` if the request token comes from Cloud
 /// Control and not from a handler.
 pub fn key_of(request_token: &str) -> Option<&str> {
-    request_token.strip_prefix(TICKET)?.splitn(3, ':').nth(2)
+    request_token.strip_prefix(TICKET_PREFIX)?.splitn(3, ':').nth(2)
 }
 
 /// Returns the key of the response to a call.
 fn response_key(run: &Run, client_token: &str) -> String {
-    format!("{RESPONSES}{}/{client_token}", run.name)
+    format!("{RESPONSES_PREFIX}{}/{client_token}", run.name)
 }
 
 /// The response of a handler.
@@ -112,17 +112,18 @@ fn parse_response(body: &[u8], operation: Operation) -> Result<HandlerResponse, 
         Fault::NotJson { .. } => "the custom resource's response is not a JSON document".to_owned(),
     })?;
 
-    let text = |field: &str| document[field].as_str().map(str::to_owned).filter(|text| !text.is_empty());
+    let text_field =
+        |field: &str| document[field].as_str().map(str::to_owned).filter(|text| !text.is_empty());
     let fault = match document["Status"].as_str() {
         Some("SUCCESS") => None,
-        Some("FAILED") => Some(text("Reason").unwrap_or_else(|| {
+        Some("FAILED") => Some(text_field("Reason").unwrap_or_else(|| {
             "the custom resource responded with FAILED, without a `Reason`; see the log of its handler \
              for the cause"
                 .to_owned()
         })),
         _ => return Err("the custom resource's response has no `Status` of SUCCESS or FAILED".to_owned()),
     };
-    let physical_id = text("PhysicalResourceId");
+    let physical_id = text_field("PhysicalResourceId");
     let no_echo = document["NoEcho"] == true || document["NoEcho"] == "true";
     let data = match document["Data"].take() {
         Value::Null => Map::new(),
@@ -169,19 +170,21 @@ impl<'i> Handlers<'i> {
     ) -> Result<ProviderResult<Progress>> {
         let key =
             self.region_prefix(region).await?.unwrap_or_default() + &response_key(run, &intent.client_token);
-        let node = Node::from_document(&intent.body)?;
-        let (bucket, object) = self.locate(&key);
-        let url = response_url(&self.invocation.aws.store.client(&bucket).await?, &bucket, object).await?;
+        let request_body = Node::from_document(&intent.body)?;
+        let (bucket, object_key) = self.locate(&key);
+        let url =
+            response_url(&self.invocation.aws.store.client(&bucket).await?, &bucket, object_key).await?;
 
         let (_, logical_id) = intent.address.parts();
         // The `ServiceToken` and the timeout may come from secrets, which are revealed only inside the closure. So
-        // the closure overwrites `handler` with both, and turns the body into the complete event.
-        let mut handler = Err(Error::new(Code::InternalError, "a custom resource request has no properties"));
-        let event = secrets.body(&node, &intent.versions, |body| {
+        // the closure overwrites `service_token_and_timeout` with both, and turns the body into the complete event.
+        let mut service_token_and_timeout =
+            Err(Error::new(Code::InternalError, "a custom resource request has no properties"));
+        let event = secrets.body(&request_body, &intent.versions, |body| {
             let properties = &body["ResourceProperties"];
-            handler = custom::service_token(properties)
+            service_token_and_timeout = custom::service_token(properties)
                 .and_then(|token| Ok((token.to_owned(), custom::timeout(properties)?)));
-            let event = json!({
+            let event_fields = json!({
                 "RequestType": request_type(intent.operation),
                 "ResponseURL": url,
                 "StackId": stack_id,
@@ -189,8 +192,10 @@ impl<'i> Handlers<'i> {
                 "ResourceType": intent.type_name,
                 "LogicalResourceId": logical_id,
             });
-            let (Some(body), Value::Object(event)) = (body.as_object_mut(), event) else { return };
-            body.extend(event);
+            let (Some(body), Value::Object(event_fields)) = (body.as_object_mut(), event_fields) else {
+                return;
+            };
+            body.extend(event_fields);
             if let Some(Value::Object(properties)) = body.get("ResourceProperties")
                 && let Some(token) = properties.get("ServiceToken").cloned()
             {
@@ -201,12 +206,12 @@ impl<'i> Handlers<'i> {
             }
         })?;
 
-        let (token, seconds) = match handler {
-            Ok(handler) => handler,
+        let (service_token, timeout_seconds) = match service_token_and_timeout {
+            Ok(token_and_timeout) => token_and_timeout,
             Err(error) => return Ok(Err(not_asked(error))),
         };
         // The timeout starts with this request, because a run that has died may have stored the intent days ago.
-        let deadline = settings::now() + Duration::from_secs(seconds);
+        let deadline = settings::now() + Duration::from_secs(timeout_seconds);
         let ticket = Ticket { operation: intent.operation, deadline, key };
 
         // The handler may have been asked before and may have answered since. Then it is not invoked a second
@@ -216,10 +221,12 @@ impl<'i> Handlers<'i> {
             return Ok(progress_so_far);
         }
 
-        let response = self.invoke(&token, &event).await;
+        let response = self.invoke(&service_token, &event).await;
         Ok(match response {
             Ok(()) => progress_so_far,
-            Err(failure) => Err(refused(&distinguish_missing_handler(failure), &format!("ask `{token}`"))),
+            Err(failure) => {
+                Err(refused(&distinguish_missing_handler(failure), &format!("ask `{service_token}`")))
+            }
         })
     }
 
@@ -234,7 +241,7 @@ impl<'i> Handlers<'i> {
 
     /// Returns the bucket of a response, and its key there.
     fn locate<'k>(&self, key: &'k str) -> (String, &'k str) {
-        let in_other_region = if key.starts_with(RESPONSES) {
+        let in_other_region = if key.starts_with(RESPONSES_PREFIX) {
             None
         } else {
             key.split_once('/').and_then(|(region, rest)| {
@@ -256,14 +263,14 @@ impl<'i> Handlers<'i> {
     }
 
     async fn read_handler_response(&self, ticket: &Ticket) -> Result<ProviderResult<Progress>> {
-        let progress = |status: Status, identifier: Option<PhysicalId>, model: Option<Value>| {
+        let progress_with = |status: Status, identifier: Option<PhysicalId>, model: Option<Value>| {
             Ok(Progress { request_token: ticket.to_text(), status, identifier, model, retry_after: None })
         };
 
         // A failed create may have left a resource without reporting its id. cdkd then sends the delete with a made-up physical id.
         let placeholder_id = || {
-            let name = ticket.client_token().get(..16).unwrap_or_default();
-            (ticket.operation == Operation::Create).then(|| PhysicalId::from(format!("cdkd-{name}")))
+            let token_start = ticket.client_token().get(..16).unwrap_or_default();
+            (ticket.operation == Operation::Create).then(|| PhysicalId::from(format!("cdkd-{token_start}")))
         };
         let failed = |code: &str, message: String| Status::Failed { code: code.to_owned(), message };
 
@@ -273,16 +280,16 @@ impl<'i> Handlers<'i> {
         let Some(body) = self.invocation.aws.store.range(&bucket, key, 0, read_limit).await? else {
             let status = custom::status_without_response(ticket.deadline, settings::now());
             let identifier = if status == Status::InProgress { None } else { placeholder_id() };
-            return Ok(progress(status, identifier, None));
+            return Ok(progress_with(status, identifier, None));
         };
 
         let body = Zeroizing::new(body);
         let response = match parse_response(&body, ticket.operation) {
             Ok(response) => response,
-            Err(why) => return Ok(progress(failed("HandlerFailed", why), placeholder_id(), None)),
+            Err(why) => return Ok(progress_with(failed("HandlerFailed", why), placeholder_id(), None)),
         };
         if let Some(fault) = response.fault {
-            return Ok(progress(
+            return Ok(progress_with(
                 failed("HandlerFailed", fault),
                 response.physical_id.or_else(placeholder_id),
                 None,
@@ -294,28 +301,29 @@ impl<'i> Handlers<'i> {
             // The model has no other place for `NoEcho`, so it becomes the field `cdkd:noEcho` of the data.
             data[NO_ECHO] = json!(true);
         }
-        Ok(progress(Status::Success, response.physical_id, Some(data)))
+        Ok(progress_with(Status::Success, response.physical_id, Some(data)))
     }
 
     /// Deletes all versions of a response whose outcome is in the journal.
     pub async fn forget_response(&self, key: &str) -> Result<()> {
         let (bucket, key) = self.locate(key);
+        // The `false` makes `purge` remove the current version too.
         self.invocation.aws.store.purge(&bucket, key, false).await
     }
 
     /// Lists the keys of the responses of a run that still exist. `regions` are those of its stacks.
     pub async fn responses(&self, run: &Run, regions: BTreeSet<&Region>) -> Result<Vec<String>> {
         // The empty prefix stands for the runs bucket.
-        let mut folders = vec![String::new()];
+        let mut region_prefixes = vec![String::new()];
         let mut keys = Vec::new();
         for region in regions {
-            folders.extend(self.region_prefix(region).await?);
+            region_prefixes.extend(self.region_prefix(region).await?);
         }
-        for folder in folders {
-            let prefix = format!("{folder}{}", response_key(run, ""));
+        for region_prefix in region_prefixes {
+            let prefix = format!("{region_prefix}{}", response_key(run, ""));
             let (bucket, prefix) = self.locate(&prefix);
             let listed = self.invocation.aws.store.list(&bucket, prefix).await?;
-            keys.extend(listed.iter().map(|object| format!("{folder}{}", object.key)));
+            keys.extend(listed.iter().map(|object| format!("{region_prefix}{}", object.key)));
         }
         Ok(keys)
     }

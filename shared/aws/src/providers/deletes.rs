@@ -18,10 +18,10 @@ use crate::providers::service_apis::ServiceApis;
 use crate::settings;
 
 /// The prefix of the request tokens of these deletes: `delete|{time}|{type}|{snapshot}|{identifier}`.
-const TOKEN: &str = "delete|";
+const TOKEN_PREFIX: &str = "delete|";
 
 /// How long to wait before the next poll of a resource. A database takes minutes.
-const NEXT_POLL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// If the service has not started to delete the resource after this time, the delete has failed.
 const DELETE_START_TIMEOUT: Duration = Duration::from_mins(5);
 
@@ -48,9 +48,9 @@ impl ServiceApis {
             }
             Err(failure) => {
                 // The request may have failed because an earlier try has already begun the delete.
-                let begun = self.find_delete(region, type_name, identifier).await?;
+                let earlier_delete = self.find_delete(region, type_name, identifier).await?;
                 let doing = format!("delete a resource of type {type_name}");
-                begun.ok_or_else(|| refused(&failure.for_change(), &doing))
+                earlier_delete.ok_or_else(|| refused(&failure.for_change(), &doing))
             }
         }
     }
@@ -75,22 +75,23 @@ impl ServiceApis {
 
     /// Polls the status of a delete.
     pub async fn follow_delete(&self, region: &Region, request_token: &str) -> ProviderResult<Progress> {
+        // The token has the form that `in_progress` writes. Its first part is the prefix.
         let mut parts = request_token.splitn(5, '|').skip(1);
-        let mut part = || parts.next().unwrap_or_default();
-        let since = part();
-        let type_name = part();
-        let snapshot = part();
-        let identifier = part();
-        let since = Timestamp::from_millis(since.parse().unwrap_or_default());
+        let mut next_part = || parts.next().unwrap_or_default();
+        let began_millis = next_part();
+        let type_name = next_part();
+        let snapshot_id = next_part();
+        let identifier = next_part();
+        let began = Timestamp::from_millis(began_millis.parse().unwrap_or_default());
 
         let doing = format!("delete a resource of type {type_name}");
         let failed = |message: String| Status::Failed { code: "GeneralServiceException".to_owned(), message };
-        let current = match poll_request(type_name, identifier, snapshot) {
+        let delete_state = match poll_request(type_name, identifier, snapshot_id) {
             Some(request) => state(type_name, &self.ask_or_refusal(&request, region, &doing).await?),
             None => State::Done,
         };
 
-        let status = match current {
+        let status = match delete_state {
             State::Done => match end(type_name, identifier) {
                 Some(request) => match self.ask_or_refusal(&request, region, &doing).await? {
                     Err(refusal) if !is_missing(&refusal.code) => failed(refusal.message),
@@ -98,13 +99,13 @@ impl ServiceApis {
                 },
                 None => Status::Success,
             },
-            State::Other(state) if settings::now().since(since) > DELETE_START_TIMEOUT => failed(format!(
+            State::Other(state) if settings::now().since(began) > DELETE_START_TIMEOUT => failed(format!(
                 "AWS accepted the delete request, but the resource was not deleted; its status is \
                  `{state}`. Look at the resource in the AWS console to find out why"
             )),
             State::UnderWay | State::Other(_) => Status::InProgress,
         };
-        let progress = in_progress(&type_name.into(), snapshot, &identifier.into());
+        let progress = in_progress(&type_name.into(), snapshot_id, &identifier.into());
         Ok(Progress { request_token: request_token.to_owned(), status, ..progress })
     }
 
@@ -123,14 +124,14 @@ impl ServiceApis {
     }
 }
 
-/// Returns the progress of a running delete. `snapshot` is the id that EC2 gave the snapshot, or empty.
-fn in_progress(type_name: &ResourceType, snapshot: &str, identifier: &PhysicalId) -> Progress {
+/// Returns the progress of a running delete. `snapshot_id` is the id that EC2 gave the snapshot, or empty.
+fn in_progress(type_name: &ResourceType, snapshot_id: &str, identifier: &PhysicalId) -> Progress {
     let now = settings::now();
     Progress {
-        request_token: format!("{TOKEN}{}|{type_name}|{snapshot}|{identifier}", now.as_millis()),
+        request_token: format!("{TOKEN_PREFIX}{}|{type_name}|{snapshot_id}|{identifier}", now.as_millis()),
         status: Status::InProgress,
         identifier: Some(identifier.to_owned()),
         model: None,
-        retry_after: Some(now + NEXT_POLL),
+        retry_after: Some(now + POLL_INTERVAL),
     }
 }

@@ -24,25 +24,25 @@ use crate::system;
 use crate::tasks::{UNLIMITED, concurrently};
 
 /// How many templates of one region are read at the same time.
-const IN_FLIGHT: usize = 4;
+const TEMPLATES_AT_ONCE: usize = 4;
 /// Stacks with these statuses have no resources, and their templates are not in effect.
 const EMPTY_STATUSES: [StackStatus; 3] =
     [StackStatus::DeleteComplete, StackStatus::ReviewInProgress, StackStatus::RollbackComplete];
 
 impl CloudFormation {
-    /// Returns the outputs that the stacks of the account read, except for the stacks whose ARNs are in `ignored`. The region `home` is
-    /// searched even if the other regions cannot be listed. Whatever cannot be read within `limit` is a gap, and not an error.
+    /// Returns the outputs that the stacks of the account read, except for those whose ARNs are in `ignored_stack_ids`. `home_region` is
+    /// searched even if the other regions cannot be listed. What cannot be read within `time_limit` is a gap, and not an error.
     pub fn search_readers<'f>(
         &'f self,
-        home: &'f Region,
-        ignored: &'f [String],
-        limit: Duration,
+        home_region: &'f Region,
+        ignored_stack_ids: &'f [String],
+        time_limit: Duration,
     ) -> Pending<'f, ReaderSearch> {
         Box::pin(async move {
             let began = system::now();
             let mut search = ReaderSearch::default();
-            let mut regions = BTreeSet::from([home.clone()]);
-            match system::timeout(limit / 2, self.enabled_regions(home)).await {
+            let mut regions = BTreeSet::from([home_region.clone()]);
+            match system::timeout(time_limit / 2, self.enabled_regions(home_region)).await {
                 Ok(Ok(enabled)) => regions.extend(enabled),
                 Ok(Err(error)) => search.gaps.push(error.message().to_owned()),
                 Err(_) => search.gaps.push(
@@ -52,11 +52,14 @@ impl CloudFormation {
                 ),
             }
 
-            let time_left = limit.saturating_sub(system::since(began));
+            let time_left = time_limit.saturating_sub(system::since(began));
             let searches = regions.iter().map(|region| async move {
-                let result = system::timeout(time_left, self.search_region(region, home, ignored)).await;
-                result
-                    .unwrap_or_else(|_| gap(format!("cdkd ran out of time to check the stacks in {region}")))
+                let result =
+                    system::timeout(time_left, self.search_region(region, home_region, ignored_stack_ids))
+                        .await;
+                result.unwrap_or_else(|_| {
+                    search_with_gap(format!("cdkd ran out of time to check the stacks in {region}"))
+                })
             });
             for result in concurrently(UNLIMITED, searches).await {
                 search.extend(result);
@@ -65,21 +68,27 @@ impl CloudFormation {
         })
     }
 
-    async fn enabled_regions(&self, home: &Region) -> Result<Vec<Region>> {
+    async fn enabled_regions(&self, home_region: &Region) -> Result<Vec<Region>> {
         let listed =
-            ec2::describe(&self.aws.config, home, "DescribeRegions", &[], &["regionInfo", "item"]).await?;
+            ec2::describe(&self.aws.config, home_region, "DescribeRegions", &[], &["regionInfo", "item"])
+                .await?;
         listed.iter().filter_map(|region| region.get("regionName")).map(|name| name.parse()).collect()
     }
 
     /// Searches the templates of all stacks in one region.
-    async fn search_region(&self, region: &Region, home: &Region, ignored: &[String]) -> ReaderSearch {
+    async fn search_region(
+        &self,
+        region: &Region,
+        home_region: &Region,
+        ignored_stack_ids: &[String],
+    ) -> ReaderSearch {
         let client = &Client::new(&clients::retrying(&self.aws.config, region));
         let listed = client.describe_stacks().into_paginator().items().send().try_collect().await;
         let stacks: Vec<Stack> = match listed.map_err(|error| Failure::from_sdk(&error)) {
             Ok(stacks) => stacks,
-            Err(failure) if is_denied_region(region, home, &failure.message) => Vec::new(),
+            Err(failure) if is_denied_region(region, home_region, &failure.message) => Vec::new(),
             Err(failure) => {
-                return gap(format!(
+                return search_with_gap(format!(
                     "cdkd could not check the stacks in {region}, because it could not list them ({})",
                     failure.code
                 ));
@@ -87,10 +96,10 @@ impl CloudFormation {
         };
 
         let is_searched = |stack: &&Stack| {
-            let is_ignored = ignored.iter().any(|id| stack.stack_id() == Some(id));
+            let is_ignored = ignored_stack_ids.iter().any(|id| stack.stack_id() == Some(id));
             !is_ignored && stack.stack_status().is_none_or(|status| !EMPTY_STATUSES.contains(status))
         };
-        let reads = stacks.iter().filter(is_searched).map(|stack| async move {
+        let template_searches = stacks.iter().filter(is_searched).map(|stack| async move {
             self.reads_of(client, region, stack).await.map_err(|why| {
                 let name = stack.stack_name().unwrap_or_default();
                 format!("cdkd could not check the template of {name} ({region}) ({why})")
@@ -98,7 +107,7 @@ impl CloudFormation {
         });
 
         let mut search = ReaderSearch::default();
-        for result in concurrently(IN_FLIGHT, reads).await {
+        for result in concurrently(TEMPLATES_AT_ONCE, template_searches).await {
             match result {
                 Ok(reads) => search.reads.extend(reads),
                 Err(gap) => search.gaps.push(gap),
@@ -137,7 +146,7 @@ impl CloudFormation {
     }
 }
 
-fn gap(reason: String) -> ReaderSearch {
+fn search_with_gap(reason: String) -> ReaderSearch {
     ReaderSearch { reads: Vec::new(), gaps: vec![reason] }
 }
 

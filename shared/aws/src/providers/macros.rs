@@ -28,9 +28,9 @@ use crate::clients::failure::Failure;
 const STACK_PREFIX: &str = "cdkd-macros-";
 /// The folder of the runs bucket that has an object `{region}/{name}` for each empty stack that may exist. The object contains the ARN
 /// of the execution, so that [`sweep`] can delete the stack after that has ended.
-const MARKERS: &str = "macros/";
+const MARKERS_FOLDER: &str = "macros/";
 /// The time that is kept free at the end of an invocation.
-const MARGIN: Duration = Duration::from_secs(3);
+const TIME_MARGIN: Duration = Duration::from_secs(3);
 
 /// Returns a template of the stack `key` with its macros expanded.
 ///
@@ -46,13 +46,14 @@ pub async fn expand(
     key: &RecordKey,
     expansion: &Expansion,
 ) -> Result<Vec<u8>> {
-    let runner = MacroRunner { invocation, run, key, form: Form::Deployable, margin: MARGIN };
-    let result = runner.expand_once(planning_run, expansion);
-    let Some(counterpart) = expansion.counterpart() else { return result.await };
+    let runner = MacroRunner { invocation, run, key, form: Form::Deployable, margin: TIME_MARGIN };
+    let first_expansion = runner.expand_once(planning_run, expansion);
+    let Some(counterpart) = expansion.counterpart() else { return first_expansion.await };
 
     // A second expansion with other placeholders shows whether a macro computes something from them. Both run to their end even if
     // one fails, because each has an empty stack to delete.
-    let (result, counterpart_result) = futures::join!(result, runner.expand_once(planning_run, &counterpart));
+    let (result, counterpart_result) =
+        futures::join!(first_expansion, runner.expand_once(planning_run, &counterpart));
     let result = result?;
     let counterpart_result = counterpart_result?;
     if expansion.differ(&result, &counterpart_result) {
@@ -121,18 +122,19 @@ impl MacroRunner<'_> {
             Form::Processed => "processed.json",
         };
         let object_key = format!("runs/~{}/{}/{}/{file}", expansion.digest(label), key.stack, key.region);
-        let expand = async {
-            let unique = Digest::compute(format!("{} {object_key}", run.execution).as_bytes()).to_string();
+        let expand_in_empty_stack = async {
+            let name_digest =
+                Digest::compute(format!("{} {object_key}", run.execution).as_bytes()).to_string();
             // The capital letter shows whether a macro has changed the case of the name.
             let stack = EmptyStack {
                 invocation,
                 region: key.region.clone(),
-                name: format!("{STACK_PREFIX}X{unique:.32}"),
+                name: format!("{STACK_PREFIX}X{name_digest:.32}"),
             };
-            let source = run.stack_document(key, &format!("templates/{}.json", stack.name));
+            let template_key = run.stack_document(key, &format!("templates/{}.json", stack.name));
 
             invocation.runs.write_text(&stack.marker_key(), run.execution.clone()).await?;
-            let processed = stack.process_template(expansion, &source, margin).await;
+            let processed = stack.process_template(expansion, &template_key, margin).await;
             // After a retryable error, the next invocation continues with the same stack.
             if !processed.as_ref().is_err_and(|error| error.kind() == cdkd_core::Kind::Retryable)
                 && let Err(error) = stack.delete().await
@@ -153,7 +155,7 @@ impl MacroRunner<'_> {
                     .into_bytes()),
             }
         };
-        templates::once(invocation, &object_key, Box::pin(expand)).await
+        templates::once(invocation, &object_key, Box::pin(expand_in_empty_stack)).await
     }
 }
 
@@ -163,8 +165,9 @@ impl MacroRunner<'_> {
 /// Fails if S3 or CloudFormation does.
 pub async fn sweep(invocation: &Invocation) -> Result<()> {
     let mut errors = Vec::new();
-    for marker in invocation.aws.store.list(&invocation.settings.runs_bucket, MARKERS).await? {
-        let Some((region, name)) = marker.key.strip_prefix(MARKERS).and_then(|rest| rest.split_once('/'))
+    for marker in invocation.aws.store.list(&invocation.settings.runs_bucket, MARKERS_FOLDER).await? {
+        let Some((region, name)) =
+            marker.key.strip_prefix(MARKERS_FOLDER).and_then(|rest| rest.split_once('/'))
         else {
             continue;
         };
@@ -191,7 +194,7 @@ struct EmptyStack<'a> {
 
 impl EmptyStack<'_> {
     fn marker_key(&self) -> String {
-        format!("{MARKERS}{}/{}", self.region, self.name)
+        format!("{MARKERS_FOLDER}{}/{}", self.region, self.name)
     }
 
     fn driver(&self) -> StackDriver {
@@ -206,52 +209,55 @@ impl EmptyStack<'_> {
         self.invocation.aws.own_service_apis().ask(&request, &self.region).await
     }
 
-    /// Returns the processed template and the id of this stack. A long template is passed through the runs bucket, under the key `source`.
+    /// Returns the processed template and the id of this stack. A long template is passed through the runs bucket, at `template_key`.
     async fn process_template(
         &self,
         expansion: &Expansion,
-        source: &str,
+        template_key: &str,
         margin: Duration,
     ) -> Result<(String, String)> {
-        let failed = |failure: Failure| match failure.code.as_str() {
-            "ValidationError" => refused(expansion, &failure.message),
+        let into_macro_error = |failure: Failure| match failure.code.as_str() {
+            "ValidationError" => invalid_template_error(expansion, &failure.message),
             _ => failure.into_error(&format!("run the macros of stack `{}`", expansion.stack)),
         };
         let parameters = expansion.parameters.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
         let settings = StackSettings { parameters: parameters.collect(), ..StackSettings::default() };
-        let template = self.invocation.runs.template_source(source, &expansion.template).await?;
+        let template = self.invocation.runs.template_source(template_key, &expansion.template).await?;
 
         match self.driver().create_change_set("expand", ChangeSetKind::Expansion, template, &settings).await {
-            Err(failure) if !failure.code.starts_with("AlreadyExists") => return Err(failed(failure)),
+            Err(failure) if !failure.code.starts_with("AlreadyExists") => {
+                return Err(into_macro_error(failure));
+            }
             _ => {}
         }
 
         let has_time = || !self.invocation.time_left(margin).is_zero();
-        let change_set = match self.driver().wait_for_change_set("expand", has_time).await.map_err(failed)? {
-            ChangeSetState::Created(description) => description,
-            ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
-                return Err(refused(expansion, &reason));
-            }
-            ChangeSetState::Pending => {
-                let message =
-                    format!("CloudFormation is still running the macros of stack `{}`", expansion.stack);
-                return Err(Error::new(Code::ServiceUnavailable, message).hint(
-                    "cdkd retries automatically; if the command has ended with this error, run it again",
-                ));
-            }
-        };
+        let change_set =
+            match self.driver().wait_for_change_set("expand", has_time).await.map_err(into_macro_error)? {
+                ChangeSetState::Created(description) => description,
+                ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
+                    return Err(invalid_template_error(expansion, &reason));
+                }
+                ChangeSetState::Pending => {
+                    let message =
+                        format!("CloudFormation is still running the macros of stack `{}`", expansion.stack);
+                    return Err(Error::new(Code::ServiceUnavailable, message).hint(
+                        "cdkd retries automatically; if the command has ended with this error, run it again",
+                    ));
+                }
+            };
 
         let input = json!({ "ChangeSetName": "expand", "TemplateStage": "Processed" });
-        let response = self.ask("GetTemplate", input).await.map_err(failed)?;
+        let response = self.ask("GetTemplate", input).await.map_err(into_macro_error)?;
         match (response["TemplateBody"].as_str(), change_set["StackId"].as_str()) {
             (Some(processed), Some(id)) => Ok((processed.to_owned(), id.to_owned())),
-            _ => Err(failed(Failure::unreadable())),
+            _ => Err(into_macro_error(Failure::unreadable())),
         }
     }
 
     async fn delete(&self) -> Result<()> {
-        let deleted = self.driver().delete().await;
-        deleted.map_err(|failure| failure.into_error(&format!("delete the empty stack `{}`", self.name)))?;
+        let response = self.driver().delete().await;
+        response.map_err(|failure| failure.into_error(&format!("delete the empty stack `{}`", self.name)))?;
         self.invocation
             .aws
             .store
@@ -260,7 +266,7 @@ impl EmptyStack<'_> {
     }
 }
 
-fn refused(expansion: &Expansion, reason: &str) -> Error {
+fn invalid_template_error(expansion: &Expansion, reason: &str) -> Error {
     let hint = if reason.contains("No transform named") {
         "macros run before any stack is deployed, so first deploy the stack that provides the macro \
          with a separate command"

@@ -24,8 +24,8 @@ use crate::references::cloudformation::CloudFormation;
 impl CloudFormation {
     /// Takes the next step in deleting a stack whose resources and nested stacks are retained, or in reducing it to a proxy stack.
     ///
-    /// `record` is cdkd's state record of the top-level stack, and `kept_outputs` are the outputs that must stay. `updated` collects the
-    /// stacks that this invocation has updated, so that a failed update is not repeated.
+    /// `record` is cdkd's state record of the top-level stack, and `kept_outputs` are the outputs that must stay.
+    /// `updated_stack_ids` collects the stacks that this invocation has updated, so that a failed update is not repeated.
     ///
     /// # Errors
     /// Fails with `CannotAdopt` if CloudFormation would delete resources, or cannot delete the stack.
@@ -36,7 +36,7 @@ impl CloudFormation {
         stack_id: &str,
         record: Option<&Record>,
         kept_outputs: &[String],
-        updated: &mut BTreeSet<String>,
+        updated_stack_ids: &mut BTreeSet<String>,
     ) -> Result<StackProgress> {
         let client = self.client(region);
         let Some(stack) = describe(&client, stack_id).await? else { return Ok(StackProgress::Done) };
@@ -71,8 +71,8 @@ impl CloudFormation {
             UnadoptedResources::after_adoption(stack.stack_name().unwrap_or_default(), &template, record)?;
 
         if stack.enable_termination_protection().unwrap_or_default() {
-            let disabled = self.driver(region, stack_id).set_termination_protection(false).await;
-            disabled.map_err(|failure| {
+            let response = self.driver(region, stack_id).set_termination_protection(false).await;
+            response.map_err(|failure| {
                 failure.into_error(&format!("disable the termination protection of `{stack_id}`"))
             })?;
         }
@@ -92,20 +92,20 @@ impl CloudFormation {
             removed_outputs.filter_map(|output| output.export_name().map(ExportName::from)).collect();
 
         let mut consumers = BTreeSet::new();
-        for Consumer { key, .. } in self.importers(&key, removed_exports).await?.consumers {
+        for Consumer { key: consumer_key, .. } in self.importers(&key, removed_exports).await?.consumers {
             // The list may still have a stack that was just deleted.
-            if describe(&client, key.stack.as_str()).await?.is_some() {
-                consumers.insert(key.stack.to_string());
+            if describe(&client, consumer_key.stack.as_str()).await?.is_some() {
+                consumers.insert(consumer_key.stack.to_string());
             }
         }
         if !consumers.is_empty() {
-            let consumers = Vec::from_iter(consumers).join(", ");
-            return Ok(StackProgress::Imported(format!("{consumers} from `{}`", key.stack)));
+            let consumer_names = Vec::from_iter(consumers).join(", ");
+            return Ok(StackProgress::Imported(format!("{consumer_names} from `{}`", key.stack)));
         }
 
         // Something has to stay in CloudFormation, so the stack is reduced instead of deleted.
         if !proxy.is_empty() || !unadopted.is_empty() {
-            if !updated.insert(stack_id.to_owned()) {
+            if !updated_stack_ids.insert(stack_id.to_owned()) {
                 let message = format!(
                     "cdkd has adopted the resources of {key}, but the adoption is unfinished: the \
                      update that removes them from the old CloudFormation stack did not succeed. That \
@@ -124,8 +124,8 @@ impl CloudFormation {
                 .await;
         }
 
-        let deleted = self.driver(region, stack_id).delete().await;
-        deleted.map_err(|failure| failure.into_error(&format!("delete the stack `{stack_id}`")))?;
+        let response = self.driver(region, stack_id).delete().await;
+        response.map_err(|failure| failure.into_error(&format!("delete the stack `{stack_id}`")))?;
         Ok(StackProgress::UnderWay)
     }
 
@@ -139,11 +139,11 @@ impl CloudFormation {
             ..UpdateOptions::default()
         };
 
-        let sent = self
+        let response = self
             .driver(&key.region, key.stack.as_str())
             .update(source, &StackSettings::default(), options)
             .await;
-        sent.map_err(|failure| {
+        response.map_err(|failure| {
             failure.into_error(&format!("remove the adopted resources from the CloudFormation stack {key}"))
         })?;
         Ok(StackProgress::UnderWay)

@@ -62,8 +62,8 @@ impl CloudFormation {
     }
 
     async fn set_policy(&self, region: &Region, stack_id: &str, policy: &str) -> Result<()> {
-        let set = self.driver(region, stack_id).set_policy(policy).await;
-        set.map_err(|failure| failure.into_error(&format!("set the stack policy of `{stack_id}`")))
+        let response = self.driver(region, stack_id).set_policy(policy).await;
+        response.map_err(|failure| failure.into_error(&format!("set the stack policy of `{stack_id}`")))
     }
 
     /// Describes a stack with its nested stacks, or returns `None` if there is none of this name.
@@ -132,25 +132,28 @@ impl CloudFormation {
     /// Returns the Cloud Control identifiers of a region's Elastic IP addresses by their IP addresses, and those of the default VPC's
     /// security groups by their names.
     async fn read_complete_ids(&self, region: &Region) -> Result<BTreeMap<String, String>> {
-        let describe = async |action: &str, list: &str, filter: &[&str]| {
-            let names = ["Filter.1.Name", "Filter.1.Value.1"].map(str::to_owned);
-            let filter: Vec<_> = names.into_iter().zip(filter.iter().copied()).collect();
-            ec2::describe(&self.aws.config, region, action, &filter, &[list, "item"]).await
+        let describe_in_ec2 = async |action: &str, list_element: &str, filter_name_and_value: &[&str]| {
+            let filter_parameters = ["Filter.1.Name", "Filter.1.Value.1"].map(str::to_owned);
+            let filter: Vec<_> =
+                filter_parameters.into_iter().zip(filter_name_and_value.iter().copied()).collect();
+            ec2::describe(&self.aws.config, region, action, &filter, &[list_element, "item"]).await
         };
 
         let mut ids = BTreeMap::new();
-        for address in describe("DescribeAddresses", "addressesSet", &[]).await? {
-            let pair = address.get("publicIp").zip(address.get("allocationId"));
-            ids.extend(pair.map(|(ip, allocation)| (ip.clone(), format!("{ip}|{allocation}"))));
+        for address in describe_in_ec2("DescribeAddresses", "addressesSet", &[]).await? {
+            let ip_and_allocation = address.get("publicIp").zip(address.get("allocationId"));
+            ids.extend(ip_and_allocation.map(|(ip, allocation)| (ip.clone(), format!("{ip}|{allocation}"))));
         }
 
-        let vpcs = describe("DescribeVpcs", "vpcSet", &["is-default", "true"]).await?;
+        let vpcs = describe_in_ec2("DescribeVpcs", "vpcSet", &["is-default", "true"]).await?;
         for vpc in vpcs
             .iter()
             .filter(|vpc| vpc.get("isDefault").is_some_and(|value| value == "true"))
             .filter_map(|vpc| vpc.get("vpcId"))
         {
-            for group in describe("DescribeSecurityGroups", "securityGroupInfo", &["vpc-id", vpc]).await? {
+            for group in
+                describe_in_ec2("DescribeSecurityGroups", "securityGroupInfo", &["vpc-id", vpc]).await?
+            {
                 ids.extend(group.get("groupName").cloned().zip(group.get("groupId").cloned()));
             }
         }
@@ -172,7 +175,7 @@ impl CloudFormation {
             }
 
             let client = &self.client(&producer.region);
-            let lists = exports.into_iter().map(|export| async move {
+            let importer_queries = exports.into_iter().map(|export| async move {
                 let imports = client.list_imports().export_name(&export).into_paginator().items().send();
                 let names: Vec<String> = match imports.try_collect().await {
                     Ok(names) => names,
@@ -189,8 +192,8 @@ impl CloudFormation {
                 names.iter().map(importer).collect::<Result<Vec<_>>>()
             });
 
-            let lists = try_concurrently(IN_FLIGHT, lists).await?;
-            let mut consumers = lists.concat();
+            let importers_per_export = try_concurrently(IN_FLIGHT, importer_queries).await?;
+            let mut consumers = importers_per_export.concat();
             consumers.sort();
             Ok(Scan { consumers, ..Scan::default() })
         })
@@ -211,11 +214,11 @@ impl CloudFormation {
             Ok(response) => {
                 let mut resources = response.stack_resources.unwrap_or_default().into_iter();
                 // Resources of other types may have the same name.
-                let is_match = |resource: &StackResource| {
+                let is_this_resource = |resource: &StackResource| {
                     resource.physical_resource_id() == Some(physical_id)
                         && resource.resource_type() == Some(type_name)
                 };
-                Ok(resources.find(is_match).and_then(|resource| resource.stack_name))
+                Ok(resources.find(is_this_resource).and_then(|resource| resource.stack_name))
             }
             Err(error) if is_missing(&Failure::from_sdk(&error)) => Ok(None),
             Err(error) => {
@@ -277,9 +280,9 @@ fn visit_incomplete_ids(stack: &mut StackDescription, visit: &mut dyn FnMut(&mut
         let type_name = stack.template["Resources"][logical_id.as_str()]["Type"].as_str();
         if facts(type_name.unwrap_or_default()).migration.needs_lookup.is_some_and(|needs| needs(physical_id))
         {
-            let mut text = physical_id.to_string();
-            visit(&mut text);
-            *physical_id = text.into();
+            let mut id_text = physical_id.to_string();
+            visit(&mut id_text);
+            *physical_id = id_text.into();
         }
     }
     stack.nested.values_mut().for_each(|child| visit_incomplete_ids(child, visit));
@@ -306,7 +309,7 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
     Box::pin(async move {
         let stack_id = stack.stack_id().unwrap_or_default().to_owned();
         let template = template(&client, &stack_id).await?;
-        let listed = resources(&client, &stack_id, &template).await?;
+        let resource_summaries = resources(&client, &stack_id, &template).await?;
         let policy = stack_policy::set_by_owner(&policy(&client, &stack_id).await?, &template);
         let termination_protection = stack.enable_termination_protection().unwrap_or_default()
             || StackProtection::from_template(&template).termination_protection;
@@ -317,11 +320,11 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
             .collect();
         let rollback_triggers = stack.rollback_configuration().and_then(rollback_triggers_of);
 
-        let nested_descriptions = nested_stacks(&listed).map(|(logical_id, nested)| {
+        let nested_descriptions = nested_stacks(&resource_summaries).map(|(logical_id, nested_stack_id)| {
             let client = client.clone();
             async move {
-                let stack = describe(&client, nested).await?.ok_or_else(|| {
-                    let message = format!("the nested stack `{nested}` does not exist any more");
+                let stack = describe(&client, nested_stack_id).await?.ok_or_else(|| {
+                    let message = format!("the nested stack `{nested_stack_id}` does not exist any more");
                     Error::new(Code::CannotAdopt, message)
                         .hint("remove the nested stack from the app, run `cdk deploy`, and start the adoption again")
                 })?;
@@ -332,9 +335,9 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
         // CloudFormation hides the values of `NoEcho` parameters. What an earlier adoption has added to the template is left out
         // below: *pins*, the parameters that freeze values from Parameter Store, and *probes*, the outputs and the temporary
         // secret through which cdkd reads attributes.
-        let (hidden, given): (Vec<&Parameter>, Vec<&Parameter>) =
+        let (hidden_parameters, visible_parameters): (Vec<&Parameter>, Vec<&Parameter>) =
             stack.parameters().iter().partition(|parameter| parameter.parameter_value() == Some(HIDDEN));
-        let given = given
+        let parameter_values = visible_parameters
             .into_iter()
             .filter(|parameter| !parameter.parameter_key().is_some_and(pins::is_pin))
             .filter_map(|parameter| {
@@ -351,8 +354,8 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
 
         Ok(StackDescription {
             template,
-            parameters: given.collect(),
-            hidden_parameters: hidden
+            parameters: parameter_values.collect(),
+            hidden_parameters: hidden_parameters
                 .into_iter()
                 .filter_map(|parameter| parameter.parameter_key.clone())
                 .collect(),
@@ -366,7 +369,7 @@ fn describe_tree(client: Client, stack: Stack) -> LocalBoxFuture<'static, Result
             exports: exports.collect(),
             rollback_triggers,
             nested: try_concurrently(UNLIMITED, nested_descriptions).await?.into_iter().collect(),
-            resources: listed
+            resources: resource_summaries
                 .iter()
                 .filter(|summary| summary.logical_resource_id() != Some(probes::SECRET))
                 .filter_map(|summary| {
@@ -412,23 +415,23 @@ fn status(stack: &Stack) -> &str {
 
 /// Lists the existing resources of a stack. Nested stacks that macros have made are left out, as they are in its [`template`].
 async fn resources(client: &Client, stack_id: &str, template: &Value) -> Result<Vec<StackResourceSummary>> {
-    let listed = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
-    let listed: Result<Vec<StackResourceSummary>, _> = listed.try_collect().await;
+    let pages = client.list_stack_resources().stack_name(stack_id).into_paginator().items().send();
+    let listed: Result<Vec<StackResourceSummary>, _> = pages.try_collect().await;
     let mut listed =
         listed.map_err(|error| sdk_error(&error, &format!("list the resources of `{stack_id}`")))?;
 
-    let declared = |summary: &StackResourceSummary| {
+    let declared_type = |summary: &StackResourceSummary| {
         &template["Resources"][summary.logical_resource_id().unwrap_or_default()]["Type"]
     };
     // CloudFormation may also list what it has deleted.
     listed.retain(|summary| {
         summary.resource_status().is_none_or(|status| !status.as_str().starts_with("DELETE_"))
     });
-    listed.retain(|summary| summary.resource_type() != Some(NESTED) || !declared(summary).is_null());
+    listed.retain(|summary| summary.resource_type() != Some(NESTED) || !declared_type(summary).is_null());
 
     // A serverless application keeps the type that the template declares.
     for resource in &mut listed {
-        if declared(resource) == APPLICATION {
+        if declared_type(resource) == APPLICATION {
             resource.resource_type = Some(APPLICATION.to_owned());
         }
     }
@@ -470,8 +473,8 @@ async fn template(client: &Client, stack_id: &str) -> Result<Value> {
     if !macros::has_nested_stacks(&processed) {
         return Ok(processed);
     }
-    let written = parse_template(template_text(client, stack_id, TemplateStage::Original).await?);
-    Ok(macros::unexpanded(processed, &written.unwrap_or_default()))
+    let original = parse_template(template_text(client, stack_id, TemplateStage::Original).await?);
+    Ok(macros::unexpanded(processed, &original.unwrap_or_default()))
 }
 
 /// Parses a template in JSON or YAML. CloudFormation returns it as it was written.

@@ -42,7 +42,7 @@ pub struct Retention<'r> {
     /// Which attributes have been probed so far, by stack.
     probed: ProbedAttributes,
     /// The stacks that this invocation has told to retain their resources.
-    updated: BTreeSet<String>,
+    updated_stack_ids: BTreeSet<String>,
 }
 
 impl<'r> Retention<'r> {
@@ -59,7 +59,7 @@ impl<'r> Retention<'r> {
             run,
             survey,
             probed: earlier.unwrap_or_else(nothing_probed),
-            updated: BTreeSet::new(),
+            updated_stack_ids: BTreeSet::new(),
         })
     }
 
@@ -83,7 +83,7 @@ impl<'r> Retention<'r> {
 
         // An update of a parent updates its nested stacks, so the parent comes first.
         let mut to_visit = Vec::from_iter(tree.ids.first().cloned());
-        let mut finished = Vec::new();
+        let mut ready_stack_ids = Vec::new();
         while let Some(stack_id) = to_visit.pop() {
             let Some(stack) = describe(client, &stack_id).await? else { continue };
             if is_busy(status(&stack)) {
@@ -115,10 +115,10 @@ impl<'r> Retention<'r> {
             to_visit.extend(
                 nested_stacks(&resources(client, &stack_id, &template).await?).map(|(_, id)| id.to_owned()),
             );
-            finished.push(stack_id);
+            ready_stack_ids.push(stack_id);
         }
 
-        for stack_id in finished {
+        for stack_id in ready_stack_ids {
             self.cloudformation.set_policy(&tree.region, &stack_id, stack_policy::DENY_ALL).await?;
         }
         Ok(StackProgress::Done)
@@ -144,12 +144,12 @@ impl<'r> Retention<'r> {
 
         let kept_outputs =
             if is_on_record { None } else { tree_if_root.map(|tree| tree.kept_outputs.as_slice()) };
-        let mut kept = proxy_with_outputs(stack, kept_outputs.unwrap_or_default());
+        let mut kept_proxy = proxy_with_outputs(stack, kept_outputs.unwrap_or_default());
         // Only exports need literal values now. CloudFormation lets other outputs change later.
-        kept.outputs.retain(|_, output| output.export.is_some());
+        kept_proxy.outputs.retain(|_, output| output.export.is_some());
         let with_literal_exports = with_literals(
             template,
-            kept.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
+            kept_proxy.outputs.iter().map(|(name, output)| (name.as_str(), output.value.as_str())),
         );
 
         // An earlier version of cdkd did not mark the template as being adopted if it already retained everything.
@@ -158,10 +158,11 @@ impl<'r> Retention<'r> {
 
         // If this invocation has updated the stack and it is still not ready, CloudFormation has not applied the
         // update.
-        if !status.ends_with("_COMPLETE") || (!is_ready && self.updated.contains(stack_id)) {
-            let literals = if kept.is_empty() { "" } else { " and give the imported exports literal values" };
+        if !status.ends_with("_COMPLETE") || (!is_ready && self.updated_stack_ids.contains(stack_id)) {
+            let literals_text =
+                if kept_proxy.is_empty() { "" } else { " and give the imported exports literal values" };
             let message = format!(
-                "the adoption stopped at its first step: CloudFormation could not set `DeletionPolicy` to `Retain`{literals} in \
+                "the adoption stopped at its first step: CloudFormation could not set `DeletionPolicy` to `Retain`{literals_text} in \
                  `{stack_id}`, which is {status}"
             );
             return Err(Error::new(Code::CannotAdopt, message)
@@ -179,26 +180,26 @@ impl<'r> Retention<'r> {
             policy: stack_policy::set_by_owner(&policy(update.client, stack_id).await?, template),
             termination_protection: stack.enable_termination_protection().unwrap_or_default(),
         };
-        let mut next = retained(&with_literal_exports);
-        protection.add_to(&mut next);
-        if let Some(refusal) = update.begin(&next).await? {
+        let mut retaining_template = retained(&with_literal_exports);
+        protection.add_to(&mut retaining_template);
+        if let Some(refusal) = update.begin(&retaining_template).await? {
             return Err(update.refusal_error(&refusal));
         }
-        self.updated.insert(stack_id.to_owned());
+        self.updated_stack_ids.insert(stack_id.to_owned());
         Ok(true)
     }
 
     /// Begins an update with [probes]. Returns `false` if no attribute of the stack is left to find out.
     async fn begin_probing(&mut self, update: &Update<'_>, template: &Value) -> Result<bool> {
         let stack_id = update.stack.stack_id().unwrap_or_default();
-        let Some(wanted) = self.survey.attributes.get(stack_id) else { return Ok(false) };
+        let Some(wanted_attributes) = self.survey.attributes.get(stack_id) else { return Ok(false) };
         let probing = self.probed.stacks.entry(stack_id.to_owned()).or_default();
-        let Some(batch) = probing.advance(wanted, template)? else { return Ok(false) };
+        let Some(batch) = probing.advance(wanted_attributes, template)? else { return Ok(false) };
 
         // The probes write to a temporary secret. The name of a deleted secret is not free at once, so each try uses a new name.
-        let name = attribute_store::name(&format!("{stack_id} {}", settings::now().as_millis()));
+        let secret_name = attribute_store::name(&format!("{stack_id} {}", settings::now().as_millis()));
         // A refusal of the template is ignored here. It has the same effect as a failed update: the stack does not get the probes.
-        update.begin(&probes::with(template, &batch, &name)).await?;
+        update.begin(&probes::with(template, &batch, &secret_name)).await?;
         probing.note_sent(batch);
         self.save().await.map(|_| true)
     }

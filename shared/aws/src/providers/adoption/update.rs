@@ -81,21 +81,21 @@ impl Update<'_> {
         self.check_nested_stacks(template).await?;
 
         // Executing the change set is enough, unless the stack policy forbids modifying a resource.
-        let first = self.preview(template).await?;
-        if let Preview::Harmless { change_set, is_empty: false } = &first
+        let first_preview = self.preview(template).await?;
+        if let Preview::Harmless { change_set, is_empty: false } = &first_preview
             && stack_policy::frozen(&policy(self.client, self.id()).await?, template).is_empty()
         {
-            let begun = self.driver().execute_change_set(change_set).await;
-            return begun.map(|()| None).map_err(|failure| failure.into_error(&self.doing()));
+            let response = self.driver().execute_change_set(change_set).await;
+            return response.map(|()| None).map_err(|failure| failure.into_error(&self.doing()));
         }
 
         // If properties would change, the cause may be new values in Parameter Store. So the deployed values are pinned.
-        let (template, preview) = if let Preview::Changes(_) = first {
+        let (template, preview) = if let Preview::Changes(_) = first_preview {
             let pinned = self.pinned(template);
-            let second = self.preview(&pinned).await?;
-            (pinned, second)
+            let pinned_preview = self.preview(&pinned).await?;
+            (pinned, pinned_preview)
         } else {
-            (template.clone(), first)
+            (template.clone(), first_preview)
         };
         match preview {
             Preview::Harmless { change_set, .. } => self.discard(&change_set).await?,
@@ -147,14 +147,14 @@ impl Update<'_> {
 
     /// Checks all nested stacks at any depth, and restores their stack policies.
     async fn check_nested_stacks(&self, parent_template: &Value) -> Result<()> {
-        let mut waiting = vec![(self.id().to_owned(), parent_template.clone())];
+        let mut parents_to_visit = vec![(self.id().to_owned(), parent_template.clone())];
         let mut children = Vec::new();
-        while let Some((id, parent_template)) = waiting.pop() {
-            for (_, id) in nested_stacks(&resources(self.client, &id, &parent_template).await?) {
-                let Some(child) = describe(self.client, id).await? else { continue };
-                let template = template(self.client, id).await?;
-                self.restore_policy(id, &template).await?;
-                waiting.push((id.to_owned(), template));
+        while let Some((parent_id, parent_template)) = parents_to_visit.pop() {
+            for (_, child_id) in nested_stacks(&resources(self.client, &parent_id, &parent_template).await?) {
+                let Some(child) = describe(self.client, child_id).await? else { continue };
+                let template = template(self.client, child_id).await?;
+                self.restore_policy(child_id, &template).await?;
+                parents_to_visit.push((child_id.to_owned(), template));
                 children.push(child);
             }
         }
@@ -168,11 +168,11 @@ impl Update<'_> {
     /// policy still forbids replacements.
     async fn update_directly(&self, template: &Value) -> Result<Option<Refusal>> {
         let options = UpdateOptions { policy_during_update: Some(ONLY_MODIFY), ..UpdateOptions::default() };
-        let sent = self
+        let response = self
             .driver()
             .update(self.template_source(template).await?, &self.previous_settings(template), options)
             .await;
-        match sent {
+        match response {
             Ok(_) => Ok(None),
             Err(failure) => self.as_refusal(failure).map(Some),
         }
@@ -207,6 +207,7 @@ impl Update<'_> {
             .clone()
             .map(|tags| tags.into_iter().filter_map(|tag| tag.key.zip(tag.value)).collect());
         StackSettings {
+            // `None` keeps the previous value of a parameter.
             parameters: declared.map(|name| (name.to_owned(), None)).collect(),
             tags,
             topics: Vec::new(),
@@ -228,7 +229,7 @@ impl Update<'_> {
 
         let has_time = || true;
         let state = self.driver().wait_for_change_set(&change_set, has_time).await;
-        let previewed = match state.map_err(|failure| failure.into_error(&self.doing()))? {
+        let resource_changes = match state.map_err(|failure| failure.into_error(&self.doing()))? {
             ChangeSetState::Failed { reason } => {
                 return Ok(Preview::Refused(self.explain(&change_set, reason).await));
             }
@@ -239,9 +240,9 @@ impl Update<'_> {
         };
 
         let changed: Vec<String> =
-            previewed.iter().flat_map(|change| changed_properties(change, template)).collect();
+            resource_changes.iter().flat_map(|change| changed_properties(change, template)).collect();
         if changed.is_empty() {
-            return Ok(Preview::Harmless { change_set, is_empty: previewed.is_empty() });
+            return Ok(Preview::Harmless { change_set, is_empty: resource_changes.is_empty() });
         }
         // The change set is deleted, so that nobody executes it by mistake.
         self.discard(&change_set).await?;
@@ -280,9 +281,9 @@ impl Update<'_> {
     /// Restores the user's stack policy on a nested stack. An earlier adoption may have replaced it, and saved the original in the
     /// template's metadata, which the update of the parent removes.
     async fn restore_policy(&self, stack_id: &str, template: &Value) -> Result<()> {
-        let present = policy(self.client, stack_id).await?;
-        let original = stack_policy::set_by_owner(&present, template);
-        if original == present {
+        let current_policy = policy(self.client, stack_id).await?;
+        let original = stack_policy::set_by_owner(&current_policy, template);
+        if original == current_policy {
             return Ok(());
         }
         self.cloudformation
@@ -294,16 +295,16 @@ impl Update<'_> {
 /// Returns what a change set would change.
 async fn changes(client: &Client, stack_id: &str, change_set: &str) -> Result<Vec<ResourceChange>> {
     let mut changes = Vec::new();
-    let mut next = None;
+    let mut next_page_token = None;
     loop {
-        let page = client.describe_change_set().stack_name(stack_id).change_set_name(change_set);
-        let page = page.set_next_token(next.clone()).send().await;
+        let request = client.describe_change_set().stack_name(stack_id).change_set_name(change_set);
+        let page = request.set_next_token(next_page_token.clone()).send().await;
         let page =
             page.map_err(|error| sdk_error(&error, &format!("read what an update of `{stack_id}` changes")))?;
         changes
             .extend(page.changes.unwrap_or_default().into_iter().filter_map(|change| change.resource_change));
-        next = page.next_token;
-        if next.is_none() {
+        next_page_token = page.next_token;
+        if next_page_token.is_none() {
             return Ok(changes);
         }
     }
