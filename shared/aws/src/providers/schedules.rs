@@ -35,7 +35,7 @@ impl Schedule {
         Some(Self { group, name: state.id().to_string() })
     }
 
-    fn success(&self, model: Option<Value>) -> Progress {
+    fn successful_progress(&self, model: Option<Value>) -> Progress {
         Progress {
             request_token: String::new(),
             status: Status::Success,
@@ -46,16 +46,18 @@ impl Schedule {
     }
 
     /// Sends a request about the schedule. The group is in the query string, unless the request has a body, which then contains it.
-    async fn ask(
+    async fn send_request(
         &self,
         config: &SdkConfig,
         method: &'static str,
         body: Option<&Value>,
     ) -> Result<http::ServiceResponse, Failure> {
         let region = config.region().map(ToString::to_string).unwrap_or_default();
-        let suffix = region.parse::<Region>().map_or("amazonaws.com", |region| region.partition().url_suffix);
-        let endpoint = config.endpoint_url();
-        let endpoint = endpoint.map_or_else(|| format!("https://scheduler.{region}.{suffix}"), str::to_owned);
+        let url_suffix =
+            region.parse::<Region>().map_or("amazonaws.com", |region| region.partition().url_suffix);
+        let configured_endpoint = config.endpoint_url();
+        let endpoint = configured_endpoint
+            .map_or_else(|| format!("https://scheduler.{region}.{url_suffix}"), str::to_owned);
 
         // The names of schedules and groups consist of characters that need no encoding.
         let path = format!("/schedules/{}", self.name);
@@ -66,25 +68,25 @@ impl Schedule {
             let path = format!("{path}?groupName={}", self.group);
             Request { method, endpoint, path, headers: Vec::new(), body: String::new() }
         };
-        http::send(config, Some("scheduler"), request, refusal).await
+        http::send(config, Some("scheduler"), request, parse_error_body).await
     }
 }
 
 impl CloudControl {
     /// Deletes a schedule. Succeeds if it does not exist.
     pub async fn delete_schedule(&self, schedule: &Schedule) -> ProviderResult<Progress> {
-        match schedule.ask(&self.config, "DELETE", None).await {
+        match schedule.send_request(&self.config, "DELETE", None).await {
             Err(failure) if !is_missing(&failure) => {
                 Err(refused(&failure, &format!("delete the schedule `{}`", schedule.name)))
             }
-            _ => Ok(schedule.success(None)),
+            _ => Ok(schedule.successful_progress(None)),
         }
     }
 
     /// Returns a schedule as the service has it, or `None` if it does not exist.
     pub(crate) async fn read_schedule(&self, schedule: &Schedule) -> ProviderResult<Option<Value>> {
-        match schedule.ask(&self.config, "GET", None).await.and_then(|response| response.json()) {
-            Ok(found) => Ok(Some(found)),
+        match schedule.send_request(&self.config, "GET", None).await.and_then(|response| response.json()) {
+            Ok(live_schedule) => Ok(Some(live_schedule)),
             Err(failure) if is_missing(&failure) => Ok(None),
             Err(failure) => Err(refused(&failure, &format!("read the schedule `{}`", schedule.name))),
         }
@@ -103,18 +105,18 @@ impl ServiceApis {
     ) -> ProviderResult<Progress> {
         let config = clients::retrying(&self.config, region);
         let update = async {
-            let mut live = schedule.ask(&config, "GET", None).await?.json()?;
+            let mut live_schedule = schedule.send_request(&config, "GET", None).await?.json()?;
             let mut patch: Value = serde_json::from_str(patch.reveal()).map_err(|_| Failure::unreadable())?;
-            let mut request = update_request(&live, &patch);
-            let response = schedule.ask(&config, "PUT", Some(&request)).await;
+            let mut request = update_request(&live_schedule, &patch);
+            let response = schedule.send_request(&config, "PUT", Some(&request)).await;
 
             // The documents may contain secrets.
-            [&mut live, &mut patch, &mut request].into_iter().for_each(wipe);
+            [&mut live_schedule, &mut patch, &mut request].into_iter().for_each(wipe);
             response
         };
 
         match update.await {
-            Ok(_) => Ok(schedule.success(Some(model.clone()))),
+            Ok(_) => Ok(schedule.successful_progress(Some(model.clone()))),
             Err(failure) => {
                 Err(refused(&with_handler_code(failure), &format!("update the schedule `{}`", schedule.name)))
             }
@@ -137,7 +139,7 @@ fn is_missing(failure: &Failure) -> bool {
     failure.status == Some(404)
 }
 
-fn refusal(body: &[u8]) -> ErrorMetadata {
+fn parse_error_body(body: &[u8]) -> ErrorMetadata {
     let error: Value = serde_json::from_slice(body).unwrap_or_default();
     ErrorMetadata::builder().message(error["Message"].as_str().unwrap_or_default()).build()
 }

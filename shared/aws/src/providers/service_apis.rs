@@ -40,7 +40,7 @@ use crate::providers::shared_reads::SharedReads;
 use crate::{clients, settings, system};
 
 /// How long to wait until a service knows a resource that it has just created.
-const NOT_KNOWN_YET: Duration = Duration::from_secs(1);
+const WAIT_FOR_NEW_RESOURCE: Duration = Duration::from_secs(1);
 
 /// The APIs of all services, in every region.
 pub struct ServiceApis {
@@ -116,10 +116,10 @@ impl ServiceApis {
         type_name: &ResourceType,
         identifier: &PhysicalId,
     ) -> ProviderResult<Option<Value>> {
-        let found = self
+        let progress = self
             .send_requests(&reading(account, region, type_name, identifier, &Value::Null), next_to_find)
             .await?;
-        Ok(found.model.filter(|model| !model.is_null()))
+        Ok(progress.model.filter(|model| !model.is_null()))
     }
 
     /// Returns the identifier of what a create with these properties would overwrite.
@@ -131,26 +131,26 @@ impl ServiceApis {
         desired: &Value,
     ) -> ProviderResult<Option<PhysicalId>> {
         let region = region_of_existence_check(type_name, desired).unwrap_or_else(|| region.clone());
-        let found = self
+        let progress = self
             .send_requests(
                 &reading(account, &region, type_name, PhysicalId::unknown(), desired),
                 next_of_existence_check,
             )
             .await?;
-        Ok(found.identifier.filter(|identifier| !identifier.is_empty()))
+        Ok(progress.identifier.filter(|identifier| !identifier.is_empty()))
     }
 
-    /// Sends the requests that `next` chooses one after another, based on the responses so far.
+    /// Sends the requests that `choose_next` returns, one after another, based on the responses so far.
     async fn send_requests(
         &self,
         task: &Task<'_>,
-        next: fn(&Task<'_>, &[ServiceResult]) -> Next,
+        choose_next: fn(&Task<'_>, &[ServiceResult]) -> Next,
     ) -> ProviderResult<Progress> {
-        // A refusal by the service is `Ok(Err(_))`, which `next` gets to see. An unknown outcome is `Err`, and ends
+        // A refusal by the service is `Ok(Err(_))`, which `choose_next` gets to see. An unknown outcome is `Err`, and ends
         // the task.
-        let ask = async |request: &ServiceRequest, waits_first: bool| {
+        let send_one = async |request: &ServiceRequest, waits_first: bool| {
             if waits_first {
-                system::sleep(NOT_KNOWN_YET).await;
+                system::sleep(WAIT_FOR_NEW_RESOURCE).await;
             }
 
             let mut response = self.ask(request, task.region).await;
@@ -171,7 +171,7 @@ impl ServiceApis {
                 Err(Failure { code, message, .. }) => Ok(Err(Refusal { code, message })),
             }
         };
-        call_service(task, next, ask, settings::now).await
+        call_service(task, choose_next, send_one, settings::now).await
     }
 
     /// Adds the findings of CloudFormation's template validation to `reason`. See [`http::validation::explain`].
@@ -274,11 +274,17 @@ impl AssumedRole {
             http::form(&clients::retrying(&self.config, &region), &region, "sts", form).await?.xml()?;
 
         let credentials = &response["AssumeRoleResult"]["Credentials"];
-        let text = |name: &str| credentials[name].as_str().unwrap_or_default().to_owned();
-        let expires = DateTime::from_str(&text("Expiration"), Format::DateTime);
+        let credential_field = |name: &str| credentials[name].as_str().unwrap_or_default().to_owned();
+        let expires = DateTime::from_str(&credential_field("Expiration"), Format::DateTime);
         let expires = expires.ok().and_then(|time| SystemTime::try_from(time).ok());
-        let token = Some(text("SessionToken"));
-        Ok(Credentials::new(text("AccessKeyId"), text("SecretAccessKey"), token, expires, "cdkd-exec"))
+        let token = Some(credential_field("SessionToken"));
+        Ok(Credentials::new(
+            credential_field("AccessKeyId"),
+            credential_field("SecretAccessKey"),
+            token,
+            expires,
+            "cdkd-exec",
+        ))
     }
 }
 
@@ -390,8 +396,8 @@ fn flatten(form: &mut form_urlencoded::Serializer<'_, String>, service: Service,
         }
         Value::Array(items) => {
             for (position, item) in items.iter().enumerate() {
-                let member = if service == Service::Ec2 { "" } else { "member." };
-                flatten(form, service, &child_name(&format!("{member}{}", position + 1)), item);
+                let item_prefix = if service == Service::Ec2 { "" } else { "member." };
+                flatten(form, service, &child_name(&format!("{item_prefix}{}", position + 1)), item);
             }
         }
         Value::String(text) => drop(form.append_pair(name, text)),
@@ -411,18 +417,19 @@ async fn send_to_lambda(
     request: &ServiceRequest,
 ) -> Result<Value, Failure> {
     let mut input = request.input.as_object().cloned().unwrap_or_default();
+    // Removes a parameter from the body, and returns it encoded for the URL. A parameter that is absent gives an empty text.
     let mut take_encoded = |name: &str| -> String {
         let value = input.shift_remove(name).unwrap_or_default();
         form_urlencoded::byte_serialize(value.as_str().unwrap_or_default().as_bytes()).collect()
     };
 
     // Only a create has the name of its function in the body.
-    let name = if request.action == "CreateFunction" {
+    let function_path = if request.action == "CreateFunction" {
         String::new()
     } else {
         format!("/{}", take_encoded("FunctionName"))
     };
-    let (method, rest) = match (request.action, take_encoded("Marker"), take_encoded("Qualifier")) {
+    let (method, path_suffix) = match (request.action, take_encoded("Marker"), take_encoded("Qualifier")) {
         ("AddPermission", ..) => ("POST", "/policy".to_owned()),
         ("CreateFunction", ..) => ("POST", String::new()),
         ("DeleteFunction", _, version) if !version.is_empty() => ("DELETE", format!("?Qualifier={version}")),
@@ -438,14 +445,14 @@ async fn send_to_lambda(
     };
 
     let config = config_for(request, config, region);
-    let wire = Request {
+    let http_request = Request {
         method,
         endpoint: http::endpoint(&config, "lambda", region),
-        path: format!("/2015-03-31/functions{name}{rest}"),
+        path: format!("/2015-03-31/functions{function_path}{path_suffix}"),
         headers: vec![("content-type", "application/json".to_owned())],
         body: if matches!(method, "POST" | "PUT") { Value::Object(input).to_string() } else { String::new() },
     };
-    let response = http::send(&config, Some("lambda"), wire, http::json_error).await?;
+    let response = http::send(&config, Some("lambda"), http_request, http::json_error).await?;
     let response = if method == "DELETE" { Value::Null } else { response.json()? };
 
     let configuration = &response["Configuration"];
@@ -505,14 +512,14 @@ async fn send_to_s3(config: &SdkConfig, region: &Region, request: &ServiceReques
     let parameters = request.input.as_object().into_iter().flatten().filter(|(name, _)| *name != "Bucket");
     let body: String = parameters.map(|(name, value)| xml::write(name, value)).collect();
     let checksum = base64::engine::general_purpose::STANDARD.encode(Sha256::digest(&body));
-    let wire = Request {
+    let http_request = Request {
         method,
         endpoint: http::endpoint(&config, "s3", region),
         path: format!("/{bucket}{query}"),
         headers: if body.is_empty() { Vec::new() } else { vec![("x-amz-checksum-sha256", checksum)] },
         body,
     };
-    let response = http::send(&config, Some("s3"), wire, refusal_of_s3).await?;
+    let response = http::send(&config, Some("s3"), http_request, refusal_of_s3).await?;
     if response.body.is_empty() && !http::needs_result(request.action) {
         Ok(Value::Null)
     } else {

@@ -44,7 +44,7 @@ use crate::{Invocation, settings, system};
 pub(super) const NEXT_POLL: Duration = Duration::from_secs(1);
 
 /// The prefix of the request tokens of this provider: `stack|{operation}|{type}|{ARN of the stack}`.
-const TOKEN: &str = "stack|";
+const REQUEST_TOKEN_PREFIX: &str = "stack|";
 
 /// The single-resource stacks for the resources of one cdkd stack.
 pub struct SingleResourceStacks<'a> {
@@ -55,12 +55,12 @@ pub struct SingleResourceStacks<'a> {
     pub margin: Duration,
 }
 
-/// Returns the outputs of a stack by their names.
-pub(super) fn outputs(stack: &Value) -> Map<String, Value> {
-    let outputs = stack["Outputs"].as_array().into_iter().flatten();
-    let named =
+/// Returns the outputs in the description of a stack by their names.
+pub(super) fn outputs(stack_description: &Value) -> Map<String, Value> {
+    let outputs = stack_description["Outputs"].as_array().into_iter().flatten();
+    let name_and_value =
         |output: &Value| Some((output["OutputKey"].as_str()?.to_owned(), output["OutputValue"].clone()));
-    outputs.filter_map(named).collect()
+    outputs.filter_map(name_and_value).collect()
 }
 
 impl CloudFormation {
@@ -150,14 +150,17 @@ impl SingleResourceStacks<'_> {
     ) -> ProviderResult<String> {
         let Intent { type_name, address: logical_id, .. } = intent;
         // The name depends only on the resource, so that a retry finds the same stack.
-        let mark: String = Digest::compute(state.id().as_bytes()).to_string().chars().take(8).collect();
-        let name = &single_resource_stack::known_name(type_name, desired)
-            .map_or_else(|| single_resource_stack::name(&self.key.stack, logical_id, &mark), str::to_owned);
+        let identifier_digest: String =
+            Digest::compute(state.id().as_bytes()).to_string().chars().take(8).collect();
+        let name = &single_resource_stack::known_name(type_name, desired).map_or_else(
+            || single_resource_stack::name(&self.key.stack, logical_id, &identifier_digest),
+            str::to_owned,
+        );
 
         let doing = format!(
             "import a resource of type {type_name} into CloudFormation, through which cdkd changes it"
         );
-        let fail = |status: u16, message: String| {
+        let cannot_import = |status: u16, message: String| {
             Err(refused(&Failure::new(status, "CannotImport", message), &doing))
         };
         let has_time = || !self.invocation.time_left(self.margin).is_zero();
@@ -169,7 +172,7 @@ impl SingleResourceStacks<'_> {
             match description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE") {
                 "DELETE_COMPLETE" => {
                     let Some(resource) = import_of(logical_id, state) else {
-                        return fail(
+                        return cannot_import(
                             400,
                             format!(
                                 "to update this type, cdkd has to import the resource into a \
@@ -187,7 +190,7 @@ impl SingleResourceStacks<'_> {
                              CloudFormation. To replace the resource with a new one instead, add \
                              `--recreate`"
                         );
-                        return fail(400, message);
+                        return cannot_import(400, message);
                     }
                     let template = self.template_source(name, &template_of_import(logical_id, state)).await?;
                     let kind = ChangeSetKind::Import(&[resource]);
@@ -198,8 +201,8 @@ impl SingleResourceStacks<'_> {
                     created.map_err(|failure| refused(&failure, &doing))?;
                 }
                 "REVIEW_IN_PROGRESS" => {
-                    let state = self.driver(name).wait_for_change_set("import", has_time).await;
-                    match state.map_err(|failure| refused(&failure, &doing))? {
+                    let change_set_state = self.driver(name).wait_for_change_set("import", has_time).await;
+                    match change_set_state.map_err(|failure| refused(&failure, &doing))? {
                         ChangeSetState::Created(description)
                             if description["ExecutionStatus"] == "AVAILABLE" =>
                         {
@@ -208,8 +211,8 @@ impl SingleResourceStacks<'_> {
                         }
                         ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
                             let reason = self.explain(name, Some("import"), reason).await;
-                            self.remove_stack(name).await;
-                            return fail(400, reason);
+                            self.delete_empty_stack(name).await;
+                            return cannot_import(400, reason);
                         }
                         ChangeSetState::Created(_) | ChangeSetState::Pending => {}
                     }
@@ -217,8 +220,8 @@ impl SingleResourceStacks<'_> {
                 "IMPORT_IN_PROGRESS" | "IMPORT_ROLLBACK_IN_PROGRESS" | "DELETE_IN_PROGRESS" => {}
                 "IMPORT_ROLLBACK_COMPLETE" | "ROLLBACK_COMPLETE" => {
                     let reason = self.failure_reason(name, Operation::Create).await;
-                    self.remove_stack(name).await;
-                    return fail(400, reason);
+                    self.delete_empty_stack(name).await;
+                    return cannot_import(400, reason);
                 }
                 _ => return Ok(name.clone()),
             }
@@ -226,7 +229,7 @@ impl SingleResourceStacks<'_> {
         }
 
         // The next invocation goes on from here.
-        fail(
+        cannot_import(
             500,
             "CloudFormation is still working on the import. The next attempt continues from there".to_owned(),
         )
@@ -248,7 +251,7 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Deletes an empty stack. A failure is only logged, because it merely leaves the name of the stack in use.
-    async fn remove_stack(&self, name: &str) {
+    async fn delete_empty_stack(&self, name: &str) {
         if let Err(failure) = self.driver(name).delete().await {
             tracing::warn!(
                 name,
@@ -265,12 +268,12 @@ impl SingleResourceStacks<'_> {
         let doing =
             format!("retain the resource that cdkd provisions through the CloudFormation stack `{stack}`");
         let has_time = || !self.invocation.time_left(self.margin).is_zero();
-        let mut is_updated = false;
+        let mut has_sent_retaining_update = false;
 
         // Each step can be repeated.
         while has_time() {
-            let state = self.driver(stack).wait_while(has_time).await;
-            let description = match state.map_err(|failure| refused(&failure, &doing))? {
+            let stack_state = self.driver(stack).wait_while(has_time).await;
+            let description = match stack_state.map_err(|failure| refused(&failure, &doing))? {
                 StackState::Idle(description) => description,
                 StackState::Gone => return Ok(true),
                 StackState::Busy => break,
@@ -291,14 +294,15 @@ impl SingleResourceStacks<'_> {
                 return Err(refused(&Failure::new(400, "MadeByMacro", message), &doing));
             }
 
-            // The stack is first updated to retain its resource, and is deleted in the next round.
+            // The stack is first updated to retain its resource, and is deleted in the next round. If the template still does not
+            // retain the resource after that update, the update has failed.
             let sent = if is_retained(&template) && status != "DELETE_FAILED" {
                 self.driver(stack).delete().await
-            } else if is_updated || status == "DELETE_FAILED" {
-                let operation = if is_updated { Operation::Update } else { Operation::Delete };
+            } else if has_sent_retaining_update || status == "DELETE_FAILED" {
+                let operation = if has_sent_retaining_update { Operation::Update } else { Operation::Delete };
                 Err(Failure::new(400, status, self.failure_reason(stack, operation).await))
             } else {
-                is_updated = true;
+                has_sent_retaining_update = true;
                 self.driver_with_role(stack)
                     .update_template(self.template_source(stack, &retained(&template)).await?)
                     .await
@@ -341,21 +345,22 @@ impl SingleResourceStacks<'_> {
         handle: Option<&(ResourceAddress, ResourceState)>,
     ) -> ProviderResult<Progress> {
         let Intent { operation, type_name, client_token, .. } = intent;
-        let stack_of_handle = handle.and_then(|(_, state)| state.stack());
-        let own_stack = self.stack_name_for(intent, desired);
-        let name = stack_of_handle.unwrap_or(&own_stack);
+        let stack_of_handle = handle.and_then(|(_, handle_state)| handle_state.stack());
+        let own_stack_name = self.stack_name_for(intent, desired);
+        let name = stack_of_handle.unwrap_or(&own_stack_name);
 
         let mut template = self.template(intent, desired);
-        let operation = if let Some((logical_id, state)) = handle {
-            let schema = schema::lookup(state.type_name()).unwrap_or_default();
+        let operation = if let Some((handle_logical_id, handle_state)) = handle {
+            let schema = schema::lookup(handle_state.type_name()).unwrap_or_default();
             let handle_template = single_resource_stack::template(
                 &schema,
                 &self.key.stack,
-                logical_id,
-                state,
-                state.properties(),
+                handle_logical_id,
+                handle_state,
+                handle_state.properties(),
             );
             template = single_resource_stack::with_condition(handle_template, &template, mark(client_token));
+            // The stack of the handle exists already, so adding the condition is an update of that stack.
             &Operation::Update
         } else {
             operation
@@ -389,29 +394,32 @@ impl SingleResourceStacks<'_> {
             };
             match begun {
                 Err(failure) => match single_resource_stack::without_refused(template, &failure.message) {
-                    Some(smaller) => template = smaller,
+                    Some(without_output) => template = without_output,
                     None => break Err(failure),
                 },
                 response => break response,
             }
         };
 
-        let token = |stack: &str| format!("{TOKEN}{}|{type_name}|{stack}", operation.name());
+        let request_token_for =
+            |stack: &str| format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{stack}", operation.name());
         match response {
             Ok(stack) => Ok(Progress {
-                request_token: token(&stack),
+                request_token: request_token_for(&stack),
                 status: Status::InProgress,
                 identifier: None,
                 model: None,
                 retry_after: Some(settings::now() + NEXT_POLL),
             }),
             // An earlier try has begun the same update. Only cdkd changes these stacks.
-            Err(failure) if failure.stack_message() == StackMessage::Busy => self.follow(&token(name)).await,
+            Err(failure) if failure.stack_message() == StackMessage::Busy => {
+                self.follow(&request_token_for(name)).await
+            }
             Err(mut failure) if failure.code == "AlreadyExistsException" => {
                 let description = self.describe(name).await?;
-                let stack_description = description["Description"].as_str().unwrap_or_default();
-                if stack_description.ends_with(&single_resource_stack::made_by(mark(client_token))) {
-                    return self.follow(&token(name)).await;
+                let description_field = description["Description"].as_str().unwrap_or_default();
+                if description_field.ends_with(&single_resource_stack::made_by(mark(client_token))) {
+                    return self.follow(&request_token_for(name)).await;
                 }
 
                 // The stack is not from an earlier try of this call. It has a resource that was retained.
@@ -419,7 +427,7 @@ impl SingleResourceStacks<'_> {
                 Err(refused(&failure, &format!("create a resource of type {type_name}")))
             }
             Err(failure) if failure.stack_message() == StackMessage::NoUpdates => Ok(Progress {
-                request_token: token(name),
+                request_token: request_token_for(name),
                 status: Status::Success,
                 identifier: Some(name.into()),
                 model: self.read(type_name, name).await?,
@@ -468,20 +476,21 @@ impl SingleResourceStacks<'_> {
 
     /// Polls the status of an operation.
     pub async fn follow(&self, request_token: &str) -> ProviderResult<Progress> {
+        // The first part is `REQUEST_TOKEN_PREFIX`, whose comment shows the format.
         let mut parts = request_token.splitn(4, '|').skip(1);
-        let mut part = || parts.next().unwrap_or_default();
-        let operation = Operation::parse(part());
-        let type_name = part();
-        let stack = part();
+        let mut next_part = || parts.next().unwrap_or_default();
+        let operation = Operation::parse(next_part());
+        let type_name = next_part();
+        let stack = next_part();
         let operation = operation.unwrap_or(Operation::Create);
 
         let description = self.describe(stack).await?;
-        let id = description["StackId"].as_str().unwrap_or(stack);
+        let stack_id = description["StackId"].as_str().unwrap_or(stack);
         let stack_status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
 
         // Reading the reason takes requests, so first find out without it whether the operation has failed.
         let has_failed = matches!(outcome(operation, stack_status, String::new), Status::Failed { .. });
-        let reason = if has_failed { self.failure_reason(id, operation).await } else { String::new() };
+        let reason = if has_failed { self.failure_reason(stack_id, operation).await } else { String::new() };
         let status = outcome(operation, stack_status, || reason);
 
         // CloudFormation deletes what a create has left, unless that fails as well. A failed update leaves nothing new.
@@ -489,9 +498,9 @@ impl SingleResourceStacks<'_> {
             stack_status != "DELETE_COMPLETE" && !(has_failed && operation == Operation::Update);
 
         // The id is `arn:…:stack/{name}/{uuid}`. The stack's name serves as the identifier of the resource.
-        let name = id.split('/').nth(1).unwrap_or(id).to_owned();
+        let name = stack_id.split('/').nth(1).unwrap_or(stack_id).to_owned();
         Ok(Progress {
-            request_token: format!("{TOKEN}{}|{type_name}|{id}", operation.name()),
+            request_token: format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{stack_id}", operation.name()),
             identifier: (has_resource && status != Status::InProgress).then_some(name.into()),
             model: Some(self.attributes(&type_name.into(), &description).await?),
             retry_after: Some(settings::now() + NEXT_POLL),
@@ -505,8 +514,9 @@ impl SingleResourceStacks<'_> {
         type_name: &ResourceType,
         stack: &str,
     ) -> ProviderResult<Option<Progress>> {
-        let progress =
-            self.follow(&format!("{TOKEN}{}|{type_name}|{stack}", Operation::Delete.name())).await?;
+        let progress = self
+            .follow(&format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{stack}", Operation::Delete.name()))
+            .await?;
         let description = self.describe(stack).await?;
         Ok((description["StackStatus"] == "DELETE_IN_PROGRESS").then_some(progress))
     }
@@ -521,9 +531,10 @@ impl SingleResourceStacks<'_> {
     }
 
     /// Returns the attributes of the resource in a stack that [`Self::describe`] has described.
-    async fn attributes(&self, type_name: &ResourceType, stack: &Value) -> ProviderResult<Value> {
+    async fn attributes(&self, type_name: &ResourceType, stack_description: &Value) -> ProviderResult<Value> {
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &outputs(stack)));
+        let mut attributes =
+            Value::Object(single_resource_stack::read_outputs(&schema, &outputs(stack_description)));
         if let Some(nested) = single_resource_stack::nested_stack(type_name, &attributes) {
             for (name, value) in outputs(&self.describe(nested).await?) {
                 attributes[format!("Outputs.{name}")] = value;
@@ -549,17 +560,17 @@ impl SingleResourceStacks<'_> {
         loop {
             let events = self.ask("DescribeStackEvents", json!({ "StackName": stack })).await;
             let events = StackEvent::parse_all(&events.unwrap_or_default());
-            let Some(&failure) = failures(&events, operation).first() else { return reason };
-            if !failure.resource_status_reason.is_empty() {
-                reason.clone_from(&failure.resource_status_reason);
+            let Some(&failed_event) = failures(&events, operation).first() else { return reason };
+            if !failed_event.resource_status_reason.is_empty() {
+                reason.clone_from(&failed_event.resource_status_reason);
             }
 
             let has_nested_stack =
-                failure.resource_type == NESTED && !failure.physical_resource_id.is_empty();
-            if !has_nested_stack || failure.is_about_stack() {
+                failed_event.resource_type == NESTED && !failed_event.physical_resource_id.is_empty();
+            if !has_nested_stack || failed_event.is_about_stack() {
                 return self.explain(&stack, None, reason).await;
             }
-            stack.clone_from(&failure.physical_resource_id);
+            stack.clone_from(&failed_event.physical_resource_id);
         }
     }
 

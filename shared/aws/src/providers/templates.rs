@@ -24,7 +24,7 @@ struct CachedTemplate {
     template: String,
 }
 
-/// Returns the template that is cached under `object_key`, or else awaits `fetch` and caches its result.
+/// Fetches a template only once: returns the one that is cached under `object_key`, or else awaits `fetch` and caches its result.
 pub(super) async fn once(
     invocation: &Invocation,
     object_key: &str,
@@ -56,26 +56,26 @@ pub async fn download(
     url: &TemplateUrl,
 ) -> Result<Vec<u8>> {
     let version = url.version.as_deref().unwrap_or_default();
-    let digest = Digest::compute(format!("{planning_run} {url} {version}").as_bytes());
-    let object_key = format!("runs/~{digest}/{}/{}/nested.json", key.stack, key.region);
+    let source_digest = Digest::compute(format!("{planning_run} {url} {version}").as_bytes());
+    let object_key = format!("runs/~{source_digest}/{}/{}/nested.json", key.stack, key.region);
     let region = url.region.clone().unwrap_or_else(|| key.region.clone());
-    once(invocation, &object_key, Box::pin(read(invocation, url, region))).await
+    once(invocation, &object_key, Box::pin(read_from_s3(invocation, url, region))).await
 }
 
 /// Reads a template from S3. The owner of the bucket is not checked, because it may be anybody, as with AWS Solutions.
-async fn read(invocation: &Invocation, url: &TemplateUrl, region: Region) -> Result<Vec<u8>> {
-    let get = async |region: &Region| {
+async fn read_from_s3(invocation: &Invocation, url: &TemplateUrl, region: Region) -> Result<Vec<u8>> {
+    let get_object_in = async |region: &Region| {
         let client = aws_sdk_s3::Client::new(&clients::retrying(&invocation.aws.config, region));
         client.get_object().bucket(&url.bucket).key(&url.key).set_version_id(url.version.clone()).send().await
     };
 
     // If the bucket is in another region, the error response names that region.
-    let mut response = get(&region).await;
-    let refusal = response.as_ref().err().and_then(|error| error.raw_response());
+    let mut response = get_object_in(&region).await;
+    let error_response = response.as_ref().err().and_then(|error| error.raw_response());
     let bucket_region =
-        refusal.and_then(|raw| raw.headers().get("x-amz-bucket-region")?.parse::<Region>().ok());
+        error_response.and_then(|raw| raw.headers().get("x-amz-bucket-region")?.parse::<Region>().ok());
     if let Some(bucket_region) = bucket_region.filter(|bucket_region| *bucket_region != region) {
-        response = get(&bucket_region).await;
+        response = get_object_in(&bucket_region).await;
     }
 
     let doing = format!("read the template `{url}`");

@@ -15,7 +15,7 @@ use cdkd_http::stacks::{ChangeSetKind, ChangeSetState, StackMessage, StackSettin
 use super::cloud_control::refused;
 use super::single_resource_stacks::SingleResourceStacks;
 
-const CHANGE_SET: &str = "import";
+const CHANGE_SET_NAME: &str = "import";
 
 /// One update or delete through CloudFormation.
 pub struct StackUpdate<'a> {
@@ -28,25 +28,29 @@ impl StackUpdate<'_> {
     /// Refuses the call if cdkd may not describe the stack, because it could then not follow the progress.
     pub async fn check_access(&self) -> ProviderResult<()> {
         match self.stacks.describe(&self.stack.name).await {
-            Err(refused) if !refused.is_retryable() => Err(refusal(CANNOT_IMPORT, &refused.message)),
+            Err(error) if !error.is_retryable() => Err(refusal(CANNOT_IMPORT, &error.message)),
             result => result.map(drop),
         }
     }
 
     /// Makes the next request. Returns the stage after it, or `None` if the call has ended.
     pub async fn advance(&self, stage: &Stage) -> ProviderResult<Option<Stage>> {
-        let name = &self.stack.name;
-        let description = self.stacks.describe(name).await?;
+        let stack_name = &self.stack.name;
+        let description = self.stacks.describe(stack_name).await?;
+        // A stack that does not exist has no status, and counts as deleted.
         let status = description["StackStatus"].as_str().unwrap_or("DELETE_COMPLETE");
 
-        let sent = match stage.next(status) {
+        let request_result = match stage.next(status) {
             Action::End => return Ok(None),
             // The `Note…` actions change nothing in AWS. They only advance the stage, which the caller stores in the journal.
             Action::NoteImport => return Ok(Some(Stage::Deleting)),
             Action::NoteSuccess => return Ok(Some(Stage::Changed)),
             Action::NoteFailure => {
                 let operation = if *stage == Stage::Deleting { Operation::Delete } else { Operation::Update };
-                return Ok(Some(Stage::failed(status, self.stacks.failure_reason(name, operation).await)));
+                return Ok(Some(Stage::failed(
+                    status,
+                    self.stacks.failure_reason(stack_name, operation).await,
+                )));
             }
             // If this fails, the call stays unfinished in the journal, so that the next run deletes the stack.
             Action::DeleteStack => return self.delete(status).await.map(|()| Some(stage.clone())),
@@ -56,18 +60,18 @@ impl StackUpdate<'_> {
             Action::Update => self.update().await,
         };
 
-        let Err(refused) = sent else { return Ok(Some(stage.clone())) };
-        if refused.is_retryable() {
-            return Err(refused);
+        let Err(error) = request_result else { return Ok(Some(stage.clone())) };
+        if error.is_retryable() {
+            return Err(error);
         }
-        if StackMessage::parse(&refused.message) == StackMessage::NoUpdates {
+        if StackMessage::parse(&error.message) == StackMessage::NoUpdates {
             return Ok(Some(Stage::Changed));
         }
         // If the status has changed, an earlier try of the same request has probably arrived.
-        if self.stacks.describe(name).await?["StackStatus"] != description["StackStatus"] {
+        if self.stacks.describe(stack_name).await?["StackStatus"] != description["StackStatus"] {
             return Ok(Some(stage.clone()));
         }
-        Ok(Some(Stage::failed(status, refused.message)))
+        Ok(Some(Stage::failed(status, error.message)))
     }
 
     async fn create_change_set(&self) -> ProviderResult<()> {
@@ -78,7 +82,7 @@ impl StackUpdate<'_> {
         let created = self
             .stacks
             .driver_with_role(name)
-            .create_change_set(CHANGE_SET, kind, template, &StackSettings::default())
+            .create_change_set(CHANGE_SET_NAME, kind, template, &StackSettings::default())
             .await;
         self.with_context(created, "create").map(drop)
     }
@@ -87,14 +91,14 @@ impl StackUpdate<'_> {
         let name = &self.stack.name;
         let driver = self.stacks.driver(name);
 
-        // This does not wait. The caller polls again after it has stored the stage.
-        match self.with_context(driver.wait_for_change_set(CHANGE_SET, || false).await, "describe")? {
+        // `|| false` says that there is no time left, so this does not wait. The caller polls again after it has stored the stage.
+        match self.with_context(driver.wait_for_change_set(CHANGE_SET_NAME, || false).await, "describe")? {
             ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => {
-                self.with_context(driver.execute_change_set(CHANGE_SET).await, "import into")
+                self.with_context(driver.execute_change_set(CHANGE_SET_NAME).await, "import into")
             }
             ChangeSetState::Created(_) | ChangeSetState::Pending => Ok(()),
             ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => {
-                Err(refusal(CANNOT_IMPORT, &self.stacks.explain(name, Some(CHANGE_SET), reason).await))
+                Err(refusal(CANNOT_IMPORT, &self.stacks.explain(name, Some(CHANGE_SET_NAME), reason).await))
             }
         }
     }
@@ -115,8 +119,12 @@ impl StackUpdate<'_> {
 
     /// Begins to delete the stack. If an earlier delete has failed, the resource is retained, so that the stack can still be deleted.
     async fn delete(&self, status: &str) -> ProviderResult<()> {
-        let retained = (status == "DELETE_FAILED").then_some(self.stack.resource.logical_id.as_str());
-        self.with_context(self.stacks.driver(&self.stack.name).delete_retaining(retained).await, "delete")
+        let retained_logical_id =
+            (status == "DELETE_FAILED").then_some(self.stack.resource.logical_id.as_str());
+        self.with_context(
+            self.stacks.driver(&self.stack.name).delete_retaining(retained_logical_id).await,
+            "delete",
+        )
     }
 
     /// Converts a failed request into an error that says what cdkd tried to do.

@@ -28,7 +28,7 @@ use crate::references::stack_events::last_failure;
 use crate::{settings, system};
 
 /// The prefix of the request tokens of this provider: `remains|{operation}|{type}|{address}|{mark of the call}`.
-const TOKEN: &str = "remains|";
+const REQUEST_TOKEN_PREFIX: &str = "remains|";
 
 /// One unadopted resource.
 pub struct UnadoptedResource<'a> {
@@ -79,7 +79,7 @@ pub struct Call<'a> {
 impl<'a> Call<'a> {
     /// Returns `None` unless a request token is about an unadopted resource.
     pub fn parse(request_token: &'a str) -> Option<Self> {
-        let parts: Vec<&str> = request_token.strip_prefix(TOKEN)?.split('|').collect();
+        let parts: Vec<&str> = request_token.strip_prefix(REQUEST_TOKEN_PREFIX)?.split('|').collect();
         let [operation, type_name, address, mark] = parts[..] else { return None };
         Some(Self {
             operation: Operation::parse(operation)?,
@@ -92,7 +92,7 @@ impl<'a> Call<'a> {
     fn progress(self, status: Status, model: Option<Value>) -> Progress {
         let Self { operation, type_name, address, mark } = self;
         Progress {
-            request_token: format!("{TOKEN}{}|{type_name}|{address}|{mark}", operation.name()),
+            request_token: format!("{REQUEST_TOKEN_PREFIX}{}|{type_name}|{address}|{mark}", operation.name()),
             identifier: (status == Status::Success).then(|| address.to_string().into()),
             retry_after: Some(settings::now() + NEXT_POLL),
             status,
@@ -108,7 +108,7 @@ impl UnadoptedResource<'_> {
         let call = Call { operation: *operation, type_name, address: self.address, mark: mark(client_token) };
         let _turn = self.turn.lock().await;
         if *operation == Operation::Delete {
-            self.take_out("Delete").await?;
+            self.remove_from_template("Delete").await?;
         } else {
             self.update(intent, desired).await?;
         }
@@ -127,7 +127,7 @@ impl UnadoptedResource<'_> {
         // it.
         loop {
             let Some(mut stack) =
-                self.wait_for_proxy().await?.filter(|stack| stack.unadopted.has(logical_id))
+                self.wait_until_changeable().await?.filter(|stack| stack.unadopted.has(logical_id))
             else {
                 return self.refuse(
                     404,
@@ -151,23 +151,24 @@ impl UnadoptedResource<'_> {
 
     /// Removes the resource from the template. CloudFormation applies the `DeletionPolicy` of the previous template, so a first update
     /// may have to set `deletion_policy`, and a second one removes the resource. Returns when the last update has begun.
-    async fn take_out(&self, deletion_policy: &str) -> ProviderResult<()> {
+    async fn remove_from_template(&self, deletion_policy: &str) -> ProviderResult<()> {
         let logical_id = self.address.logical_id;
-        let mut last_sent = None;
+        let mut last_sent_resources = None;
         while let Some(mut stack) =
-            self.wait_for_proxy().await?.filter(|stack| stack.unadopted.has(logical_id))
+            self.wait_until_changeable().await?.filter(|stack| stack.unadopted.has(logical_id))
         {
+            // This makes the next of the two edits: it sets the policy, or removes the resource if that has the policy already.
             stack.unadopted.take_out(logical_id, deletion_policy);
 
             // The same update is due again, so CloudFormation has rolled the last one back.
-            if last_sent.as_ref() == Some(&stack.unadopted) {
+            if last_sent_resources.as_ref() == Some(&stack.unadopted) {
                 return self.refuse(400, "GeneralServiceException", &self.failure_reason().await);
             }
             self.begin_update(&stack, false).await?;
             if !stack.unadopted.has(logical_id) {
                 break;
             }
-            last_sent = Some(stack.unadopted);
+            last_sent_resources = Some(stack.unadopted);
             system::sleep(Duration::from_secs(1)).await;
         }
         Ok(())
@@ -189,7 +190,7 @@ impl UnadoptedResource<'_> {
                  in the app",
             );
         }
-        self.take_out("Retain").await?;
+        self.remove_from_template("Retain").await?;
         self.delete_if_empty().await
     }
 
@@ -216,7 +217,7 @@ impl UnadoptedResource<'_> {
 
         let has_succeeded = match (&stack, call.operation) {
             (None, operation) => operation == Operation::Delete,
-            (Some(stack), Operation::Delete) => !self.exists(stack).await?,
+            (Some(stack), Operation::Delete) => !self.resource_exists(stack).await?,
             (Some(stack), _) => {
                 !stack.has_failed_rollback() && stack.unadopted.is_written_by(logical_id, call.mark)
             }
@@ -248,11 +249,15 @@ impl UnadoptedResource<'_> {
     }
 
     /// Whether the resource still exists. An update of the stack succeeds even if a removed resource could not be deleted.
-    async fn exists(&self, stack: &HostStack) -> ProviderResult<bool> {
+    async fn resource_exists(&self, stack: &HostStack) -> ProviderResult<bool> {
         if stack.template["Resources"].get(self.address.logical_id).is_some() {
             return Ok(true);
         }
-        Ok(self.events().await?.first().is_some_and(|last| last["ResourceStatus"] == "DELETE_FAILED"))
+        Ok(self
+            .resource_events()
+            .await?
+            .first()
+            .is_some_and(|newest_event| newest_event["ResourceStatus"] == "DELETE_FAILED"))
     }
 
     async fn attributes(&self, type_name: &ResourceType, stack: &HostStack) -> ProviderResult<Value> {
@@ -261,7 +266,7 @@ impl UnadoptedResource<'_> {
         let mut attributes = Value::Object(single_resource_stack::read_outputs(&schema, &own_outputs));
         if let Some(nested) = single_resource_stack::nested_stack(type_name, &attributes) {
             let described = self.ask("DescribeStacks", json!({ "StackName": nested })).await;
-            let described = described.map_err(|failure| refused(&failure, &self.doing()))?;
+            let described = described.map_err(|failure| refused(&failure, &self.action_description()))?;
             for (name, value) in outputs(&described["Stacks"][0]) {
                 attributes[format!("Outputs.{name}")] = value;
             }
@@ -272,7 +277,7 @@ impl UnadoptedResource<'_> {
     /// Deletes the stack if nothing is left in it. The caller must hold `turn`.
     async fn delete_if_empty(&self) -> ProviderResult<()> {
         if self.wait_until_idle().await?.is_some_and(|stack| stack.is_empty()) {
-            self.driver().delete().await.map_err(|failure| refused(&failure, &self.doing()))?;
+            self.driver().delete().await.map_err(|failure| refused(&failure, &self.action_description()))?;
         }
         Ok(())
     }
@@ -291,18 +296,18 @@ impl UnadoptedResource<'_> {
             Ok(_) => Ok(()),
             // The exports of the stack have begun to change in the meantime, so the call is repeated.
             Err(failure) if failure.stack_message() == StackMessage::Busy => self.still_busy(),
-            Err(failure) => Err(refused(&failure, &self.doing())),
+            Err(failure) => Err(refused(&failure, &self.action_description())),
         }
     }
 
     /// Like [`Self::wait_until_idle`], but refuses a stack that cdkd may not change, and continues a failed rollback.
-    async fn wait_for_proxy(&self) -> ProviderResult<Option<HostStack>> {
+    async fn wait_until_changeable(&self) -> ProviderResult<Option<HostStack>> {
         let prefix = self.stacks.invocation.settings.prefix.as_str();
-        let is_own = |stack: &HostStack| {
+        let is_proxy_of_this_installation = |stack: &HostStack| {
             proxy::is_proxy(&stack.template) && proxy::owner(&stack.template) == Some(prefix)
         };
         match self.wait_until_idle().await? {
-            Some(stack) if !is_own(&stack) => {
+            Some(stack) if !is_proxy_of_this_installation(&stack) => {
                 let message = "the stack's move from CloudFormation to cdkd (adopt) or back (release) is \
                      unfinished; run that command again to finish it, and then repeat this one";
                 self.refuse(400, "DeployedByCloudFormation", message)
@@ -315,7 +320,10 @@ impl UnadoptedResource<'_> {
     /// Continues a failed rollback, because CloudFormation refuses all updates until it has succeeded. A rollback fails, for example, if a
     /// broken handler also rejects the earlier properties.
     async fn continue_rollback(&self) -> ProviderResult<Option<HostStack>> {
-        self.driver().continue_rollback().await.map_err(|failure| refused(&failure, &self.doing()))?;
+        self.driver()
+            .continue_rollback()
+            .await
+            .map_err(|failure| refused(&failure, &self.action_description()))?;
 
         let stack = self.wait_until_idle().await?;
         if !stack.as_ref().is_some_and(HostStack::has_failed_rollback) {
@@ -337,8 +345,13 @@ impl UnadoptedResource<'_> {
     /// Waits until no operation on the stack is in progress. Returns `None` if the stack does not exist.
     async fn wait_until_idle(&self) -> ProviderResult<Option<HostStack>> {
         let has_time = || !self.stacks.invocation.time_left(self.stacks.margin).is_zero();
-        match self.driver().wait_while(has_time).await.map_err(|failure| refused(&failure, &self.doing()))? {
-            StackState::Idle(description) => self.with_template(description).await,
+        match self
+            .driver()
+            .wait_while(has_time)
+            .await
+            .map_err(|failure| refused(&failure, &self.action_description()))?
+        {
+            StackState::Idle(description) => self.read_template(description).await,
             StackState::Gone => Ok(None),
             StackState::Busy => self.still_busy(),
         }
@@ -346,20 +359,23 @@ impl UnadoptedResource<'_> {
 
     /// Reads the stack without waiting for it. Returns `None` if it does not exist.
     async fn describe(&self) -> ProviderResult<Option<HostStack>> {
-        let description =
-            self.driver().describe().await.map_err(|failure| refused(&failure, &self.doing()))?;
+        let description = self
+            .driver()
+            .describe()
+            .await
+            .map_err(|failure| refused(&failure, &self.action_description()))?;
         if description.is_null() || description["StackStatus"] == "DELETE_COMPLETE" {
             return Ok(None);
         }
-        self.with_template(description).await
+        self.read_template(description).await
     }
 
     /// Reads the template of a described stack. Returns `None` if the stack is gone.
-    async fn with_template(&self, description: Value) -> ProviderResult<Option<HostStack>> {
+    async fn read_template(&self, description: Value) -> ProviderResult<Option<HostStack>> {
         let response = match self.ask("GetTemplate", json!({ "TemplateStage": "Original" })).await {
             Ok(response) => response,
             Err(failure) if is_missing(&failure) => return Ok(None),
-            Err(failure) => return Err(refused(&failure, &self.doing())),
+            Err(failure) => return Err(refused(&failure, &self.action_description())),
         };
         let template: Value =
             response["TemplateBody"].as_str().and_then(|body| body.parse().ok()).unwrap_or_default();
@@ -367,9 +383,9 @@ impl UnadoptedResource<'_> {
     }
 
     /// Returns the latest events of the resource. The newest comes first.
-    async fn events(&self) -> ProviderResult<Vec<Value>> {
+    async fn resource_events(&self) -> ProviderResult<Vec<Value>> {
         let response = self.ask("DescribeStackEvents", json!({})).await;
-        let response = response.map_err(|failure| refused(&failure, &self.doing()))?;
+        let response = response.map_err(|failure| refused(&failure, &self.action_description()))?;
         let events = response["StackEvents"].as_array().into_iter().flatten();
         Ok(events.filter(|event| event["LogicalResourceId"] == self.address.logical_id).cloned().collect())
     }
@@ -396,12 +412,12 @@ impl UnadoptedResource<'_> {
     }
 
     /// Describes the action for error messages.
-    fn doing(&self) -> String {
+    fn action_description(&self) -> String {
         format!("change `{}` in the CloudFormation stack `{}`", self.address.logical_id, self.address.stack)
     }
 
     fn refuse<T>(&self, status: u16, code: &str, message: &str) -> ProviderResult<T> {
-        Err(refused(&Failure::new(status, code, message), &self.doing()))
+        Err(refused(&Failure::new(status, code, message), &self.action_description()))
     }
 
     /// Returns a retryable error. The call is repeated, by the next invocation if necessary.

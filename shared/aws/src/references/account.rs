@@ -13,83 +13,83 @@ use cdkd_core::{Code, Error, Result};
 use crate::clients::ssm::ParameterStore;
 use crate::clients::{ec2, route53};
 
-/// How EC2 lists the values of a parameter type. `items` is the path to the elements in the response, and
-/// `value` is the child that has the value.
-struct Listing {
+/// How EC2 lists the values of a parameter type. `item_path` is the path to the elements in the response, and
+/// `value_element` is the child that has the value.
+struct Ec2Listing {
     type_name: &'static str,
     action: &'static str,
-    items: &'static [&'static str],
-    value: &'static str,
+    item_path: &'static [&'static str],
+    value_element: &'static str,
     /// The name of the filter that selects a single value.
-    filter: &'static str,
+    filter_name: &'static str,
     /// Whether the action accepts a page size. Otherwise it returns everything at once.
-    paged: bool,
+    accepts_page_size: bool,
 }
 
-const LISTINGS: &[Listing] = &[
-    Listing {
+const EC2_LISTINGS: &[Ec2Listing] = &[
+    Ec2Listing {
         type_name: "AWS::EC2::AvailabilityZone::Name",
         action: "DescribeAvailabilityZones",
-        items: &["availabilityZoneInfo", "item"],
-        value: "zoneName",
-        filter: "zone-name",
-        paged: false,
+        item_path: &["availabilityZoneInfo", "item"],
+        value_element: "zoneName",
+        filter_name: "zone-name",
+        accepts_page_size: false,
     },
-    Listing {
+    Ec2Listing {
         type_name: "AWS::EC2::Instance::Id",
         action: "DescribeInstances",
-        items: &["reservationSet", "item", "instancesSet", "item"],
-        value: "instanceId",
-        filter: "instance-id",
-        paged: true,
+        item_path: &["reservationSet", "item", "instancesSet", "item"],
+        value_element: "instanceId",
+        filter_name: "instance-id",
+        accepts_page_size: true,
     },
-    Listing {
+    Ec2Listing {
         type_name: "AWS::EC2::KeyPair::KeyName",
         action: "DescribeKeyPairs",
-        items: &["keySet", "item"],
-        value: "keyName",
-        filter: "key-name",
-        paged: false,
+        item_path: &["keySet", "item"],
+        value_element: "keyName",
+        filter_name: "key-name",
+        accepts_page_size: false,
     },
-    Listing {
+    Ec2Listing {
         type_name: "AWS::EC2::SecurityGroup::GroupName",
         action: "DescribeSecurityGroups",
-        items: &["securityGroupInfo", "item"],
-        value: "groupName",
-        filter: "group-name",
-        paged: true,
+        item_path: &["securityGroupInfo", "item"],
+        value_element: "groupName",
+        filter_name: "group-name",
+        accepts_page_size: true,
     },
-    Listing {
+    Ec2Listing {
         type_name: "AWS::EC2::SecurityGroup::Id",
         action: "DescribeSecurityGroups",
-        items: &["securityGroupInfo", "item"],
-        value: "groupId",
-        filter: "group-id",
-        paged: true,
+        item_path: &["securityGroupInfo", "item"],
+        value_element: "groupId",
+        filter_name: "group-id",
+        accepts_page_size: true,
     },
-    Listing {
+    Ec2Listing {
         type_name: "AWS::EC2::Subnet::Id",
         action: "DescribeSubnets",
-        items: &["subnetSet", "item"],
-        value: "subnetId",
-        filter: "subnet-id",
-        paged: true,
+        item_path: &["subnetSet", "item"],
+        value_element: "subnetId",
+        filter_name: "subnet-id",
+        accepts_page_size: true,
     },
-    Listing {
+    Ec2Listing {
         type_name: "AWS::EC2::VPC::Id",
         action: "DescribeVpcs",
-        items: &["vpcSet", "item"],
-        value: "vpcId",
-        filter: "vpc-id",
-        paged: true,
+        item_path: &["vpcSet", "item"],
+        value_element: "vpcId",
+        filter_name: "vpc-id",
+        accepts_page_size: true,
     },
-    Listing {
+    Ec2Listing {
         type_name: "AWS::EC2::Volume::Id",
         action: "DescribeVolumes",
-        items: &["volumeSet", "item"],
-        value: "volumeId",
-        filter: "volume-id",
-        paged: true,
+        item_path: &["volumeSet", "item"],
+        value_element: "volumeId",
+        filter_name: "volume-id",
+        accepts_page_size: true,
     },
 ];
 
@@ -108,8 +108,9 @@ impl<'a> AccountResources<'a> {
     ///
     /// Source: AWS CloudFormation Template Reference, "`Fn::GetAZs`".
     pub(crate) async fn zones(&self) -> Result<LookupResult> {
-        let subnets = Listing { value: "availabilityZone", ..*listing("AWS::EC2::Subnet::Id")? };
-        match self.list_values(&subnets, &[("default-for-az", "true")]).await? {
+        let zones_of_subnets =
+            Ec2Listing { value_element: "availabilityZone", ..*listing_for_type("AWS::EC2::Subnet::Id")? };
+        match self.list_values(&zones_of_subnets, &[("default-for-az", "true")]).await? {
             LookupResult::List(zones) if zones.is_empty() => self.all_zones().await,
             found => Ok(found),
         }
@@ -118,8 +119,11 @@ impl<'a> AccountResources<'a> {
     /// Returns the availability zones of a region that this account can use, sorted by name. Local Zones and
     /// Wavelength Zones are left out.
     async fn all_zones(&self) -> Result<LookupResult> {
-        self.list_values(listing("AWS::EC2::AvailabilityZone::Name")?, &[("zone-type", "availability-zone")])
-            .await
+        self.list_values(
+            listing_for_type("AWS::EC2::AvailabilityZone::Name")?,
+            &[("zone-type", "availability-zone")],
+        )
+        .await
     }
 
     /// Returns all values that a parameter of this type may have in the region, sorted.
@@ -128,7 +132,7 @@ impl<'a> AccountResources<'a> {
             "AWS::SSM::Parameter::Name" => self.parameter_names().await,
             "AWS::EC2::AvailabilityZone::Name" => self.all_zones().await,
             "AWS::Route53::HostedZone::Id" => self.hosted_zones().await,
-            _ => self.list_values(listing(type_name)?, &[]).await,
+            _ => self.list_values(listing_for_type(type_name)?, &[]).await,
         }
     }
 
@@ -140,35 +144,36 @@ impl<'a> AccountResources<'a> {
         value: &str,
         attribute: &str,
     ) -> Result<LookupResult> {
-        // The default network ACL and security group of a VPC are separate resources that name the VPC.
-        let vpc_listing = |action, items, element| Listing {
+        // The default network ACL and security group of a VPC are separate resources that name the VPC. `type_name` and `filter_name`
+        // stay empty, because `list_values` does not use them.
+        let vpc_listing = |action, item_path, element| Ec2Listing {
             type_name: "",
             action,
-            items,
-            value: element,
-            filter: "",
-            paged: true,
+            item_path,
+            value_element: element,
+            filter_name: "",
+            accepts_page_size: true,
         };
-        let vpc = ("vpc-id", value);
+        let vpc_filter = ("vpc-id", value);
         match attribute {
             "DefaultNetworkAcl" => {
                 let listing = vpc_listing("DescribeNetworkAcls", &["networkAclSet", "item"], "networkAclId");
-                return self.list_values(&listing, &[vpc, ("default", "true")]).await;
+                return self.list_values(&listing, &[vpc_filter, ("default", "true")]).await;
             }
             "DefaultSecurityGroup" => {
                 let listing =
                     vpc_listing("DescribeSecurityGroups", &["securityGroupInfo", "item"], "groupId");
-                return self.list_values(&listing, &[vpc, ("group-name", "default")]).await;
+                return self.list_values(&listing, &[vpc_filter, ("group-name", "default")]).await;
             }
             _ => {}
         }
 
-        let listing = listing(type_name)?;
-        let filters = [(listing.filter, value)];
-        if let Some(tag) = attribute.strip_prefix(TAGS) {
-            let path = [listing.items, &["tagSet", "item"]].concat();
+        let listing = listing_for_type(type_name)?;
+        let filters = [(listing.filter_name, value)];
+        if let Some(tag_key) = attribute.strip_prefix(TAGS) {
+            let path = [listing.item_path, &["tagSet", "item"]].concat();
             let tags = self.describe_elements(listing, &filters, &path).await?;
-            let tag = tags.into_iter().find(|item| item.get("key").is_some_and(|key| key == tag));
+            let tag = tags.into_iter().find(|item| item.get("key").is_some_and(|key| key == tag_key));
             return Ok(LookupResult::List(tag.and_then(|mut tag| tag.remove("value")).into_iter().collect()));
         }
 
@@ -185,14 +190,14 @@ impl<'a> AccountResources<'a> {
                 ));
             }
         };
-        self.list_values(&Listing { value: element, ..*listing }, &filters).await
+        self.list_values(&Ec2Listing { value_element: element, ..*listing }, &filters).await
     }
 
     /// Returns the values that a listing finds, sorted.
-    async fn list_values(&self, listing: &Listing, filters: &[(&str, &str)]) -> Result<LookupResult> {
-        let items = self.describe_elements(listing, filters, listing.items).await?;
+    async fn list_values(&self, listing: &Ec2Listing, filters: &[(&str, &str)]) -> Result<LookupResult> {
+        let items = self.describe_elements(listing, filters, listing.item_path).await?;
         let mut values: Vec<_> =
-            items.into_iter().filter_map(|mut item| item.remove(listing.value)).collect();
+            items.into_iter().filter_map(|mut item| item.remove(listing.value_element)).collect();
         values.sort();
         Ok(LookupResult::List(values))
     }
@@ -200,15 +205,15 @@ impl<'a> AccountResources<'a> {
     /// Calls the listing's EC2 action with these filters, and returns the elements at `path` in the response.
     async fn describe_elements(
         &self,
-        listing: &Listing,
+        listing: &Ec2Listing,
         filters: &[(&str, &str)],
         path: &[&str],
     ) -> Result<Vec<ec2::Fields>> {
         let filters = filters.iter().zip(1..).flat_map(|((name, value), number)| {
             [(format!("Filter.{number}.Name"), *name), (format!("Filter.{number}.Value.1"), *value)]
         });
-        let size = listing.paged.then(|| ("MaxResults".to_owned(), "1000"));
-        let parameters: Vec<_> = filters.chain(size).collect();
+        let page_size = listing.accepts_page_size.then(|| ("MaxResults".to_owned(), "1000"));
+        let parameters: Vec<_> = filters.chain(page_size).collect();
         ec2::describe(self.config, self.region, listing.action, &parameters, path).await
     }
 
@@ -221,18 +226,18 @@ impl<'a> AccountResources<'a> {
 
     async fn parameter_names(&self) -> Result<LookupResult> {
         let client = ParameterStore::new(self.config, self.region);
-        let found = client.list("DescribeParameters", serde_json::json!({ "MaxResults": 50 })).await;
-        let found = found.map_err(|failure| {
+        let parameters = client.list("DescribeParameters", serde_json::json!({ "MaxResults": 50 })).await;
+        let parameters = parameters.map_err(|failure| {
             failure.into_error(&format!("list the parameters of Parameter Store in {}", self.region))
         })?;
-        let mut names: Vec<_> = found.into_iter().map(|parameter| parameter.name).collect();
+        let mut names: Vec<_> = parameters.into_iter().map(|parameter| parameter.name).collect();
         names.sort();
         Ok(LookupResult::List(names))
     }
 }
 
-fn listing(type_name: &str) -> Result<&'static Listing> {
-    LISTINGS.iter().find(|listing| listing.type_name == type_name).ok_or_else(|| {
+fn listing_for_type(type_name: &str) -> Result<&'static Ec2Listing> {
+    EC2_LISTINGS.iter().find(|listing| listing.type_name == type_name).ok_or_else(|| {
         Error::new(
             Code::InternalError,
             format!(

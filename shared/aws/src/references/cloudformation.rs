@@ -41,8 +41,8 @@ impl RunsBucket {
         self.write_text(key, template).await?;
         let region = &self.settings.region;
         let bucket = &self.settings.runs_bucket;
-        let suffix = region.partition().url_suffix;
-        Ok(TemplateSource::Url(format!("https://s3.{region}.{suffix}/{bucket}/{key}")))
+        let url_suffix = region.partition().url_suffix;
+        Ok(TemplateSource::Url(format!("https://s3.{region}.{url_suffix}/{bucket}/{key}")))
     }
 }
 
@@ -63,16 +63,16 @@ pub struct CloudFormation {
 }
 
 impl CloudFormation {
-    /// Returns the exports of this account in a region, except the exports of the stacks named in `without`.
+    /// Returns the exports of this account in a region, except the exports of the stacks named in `excluded_stacks`.
     ///
-    /// Fails only if the request may succeed later. A refusal is a response.
-    pub(crate) async fn exports(&self, region: &Region, without: &[&str]) -> Result<Lookup<Exports>> {
-        list_exports(&self.aws.config, region, without).await
+    /// Fails only if the request may succeed later. A refusal is returned as `Lookup::Refused`.
+    pub(crate) async fn exports(&self, region: &Region, excluded_stacks: &[&str]) -> Result<Lookup<Exports>> {
+        list_exports(&self.aws.config, region, excluded_stacks).await
     }
 
     /// Returns the outputs of a stack, or `Known(None)` if CloudFormation has no such stack.
     ///
-    /// Fails only if the request may succeed later. A refusal is a response.
+    /// Fails only if the request may succeed later. A refusal is returned as `Lookup::Refused`.
     pub(crate) async fn outputs(&self, key: &RecordKey) -> Result<Lookup<Option<Published>>> {
         let client = Client::new(&clients::retrying(&self.aws.config, &key.region));
         let response = client.describe_stacks().stack_name(key.stack.as_str()).send().await;
@@ -85,17 +85,21 @@ impl CloudFormation {
     }
 }
 
-async fn list_exports(config: &SdkConfig, region: &Region, without: &[&str]) -> Result<Lookup<Exports>> {
+async fn list_exports(
+    config: &SdkConfig,
+    region: &Region,
+    excluded_stacks: &[&str],
+) -> Result<Lookup<Exports>> {
     let client = Client::new(&clients::retrying(config, region));
     // The paginator goes on while there is a token, because an empty page may not be the last one.
     match client.list_exports().into_paginator().items().send().try_collect().await {
         Ok(exports) => {
             let is_wanted = |export: &Export| {
-                !without.contains(&stack_name(export.exporting_stack_id().unwrap_or_default()))
+                !excluded_stacks.contains(&stack_name(export.exporting_stack_id().unwrap_or_default()))
             };
-            let named =
+            let names_and_values =
                 exports.into_iter().filter(is_wanted).filter_map(|export| export.name.zip(export.value));
-            Ok(Lookup::Known(named.map(|(name, value)| (name.into(), value)).collect()))
+            Ok(Lookup::Known(names_and_values.map(|(name, value)| (name.into(), value)).collect()))
         }
         Err(error) => {
             let doing = format!("list the exports that CloudFormation has in {region}");

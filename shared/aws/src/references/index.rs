@@ -24,6 +24,7 @@ use crate::store::{Condition, Written};
 fn index_of(extracts: &RegionReferences) -> Result<Index> {
     let mut records = Vec::new();
     for (key, record) in extracts.iter() {
+        // `None` says that the `ETag` of the record is not known.
         records.push((key, record.map_err(Clone::clone)?, None));
     }
     Ok(Index::rebuild(&extracts.region, records))
@@ -76,18 +77,19 @@ impl IndexStore {
         let object_key = index::object_key(&self.settings.prefix, region);
         self.state
             .change_derived(&object_key, async |body| {
-                let (found, mut index) = match body.map(|body| Index::parse(body, region)).transpose()? {
-                    Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
-                    // The exports of the other stacks are only in their records now (requirement E39).
-                    Some(index::ParsedIndex::Corrupt) => {
-                        (None, Box::pin(self.index_from_records(region)).await?)
-                    }
-                    None => (None, Index::new(region)),
-                };
+                let (stored_index, mut index) =
+                    match body.map(|body| Index::parse(body, region)).transpose()? {
+                        Some(index::ParsedIndex::Index(index)) => (Some(index.clone()), index),
+                        // The exports of the other stacks are only in their records now (requirement E39).
+                        Some(index::ParsedIndex::Corrupt) => {
+                            (None, Box::pin(self.index_from_records(region)).await?)
+                        }
+                        None => (None, Index::new(region)),
+                    };
 
                 change(&mut index).await?;
-                let is_unchanged = match &found {
-                    Some(found) => found.says_the_same(&index),
+                let is_unchanged = match &stored_index {
+                    Some(stored_index) => stored_index.says_the_same(&index),
                     // An index without entries is not created. But it does replace one that cannot be parsed.
                     None => body.is_none() && index.names().next().is_none(),
                 };
@@ -102,17 +104,19 @@ impl IndexStore {
 
     /// Creates the index of a region from its records.
     async fn index_from_records(&self, region: &Region) -> Result<Index> {
-        let (catalog, references) = futures::join!(self.catalog.list(), self.catalog.references(region));
-        let extracts = self.catalog.extracts(region, catalog?.records_in_region(region), references).await;
+        let (catalog, cached_references) =
+            futures::join!(self.catalog.list(), self.catalog.references(region));
+        let extracts =
+            self.catalog.extracts(region, catalog?.records_in_region(region), cached_references).await;
         index_of(&extracts)
     }
 
     /// Rebuilds the index of a region, updates `references.json`, and deletes the old versions of both documents.
     /// Records that `references.json` has cached are not read again.
     pub async fn correct(&self, region: &Region) -> Result<()> {
-        let listed = self.catalog.list().await?.records_in_region(region);
-        let known = self.catalog.references(region).await;
-        let extracts = self.catalog.extracts(region, listed, known).await;
+        let listed_records = self.catalog.list().await?.records_in_region(region);
+        let cached_references = self.catalog.references(region).await;
+        let extracts = self.catalog.extracts(region, listed_records, cached_references).await;
         self.change(region, async |index| {
             *index = index_of(&extracts)?;
             Ok(())
@@ -134,14 +138,15 @@ impl IndexStore {
     pub async fn update(&self, root: &RecordKey, records: &[(RecordKey, Option<&Record>)]) -> Option<String> {
         let extracts: Vec<_> =
             records.iter().map(|(key, record)| (key, record.map(RecordReferences::from_record))).collect();
-        let stacks: Vec<_> = extracts.iter().map(|(key, extract)| (*key, extract.as_ref())).collect();
-        let changed = self
+        let borrowed_extracts: Vec<_> =
+            extracts.iter().map(|(key, extract)| (*key, extract.as_ref())).collect();
+        let change_result = self
             .change(&root.region, async |index| {
-                index.update(&stacks);
+                index.update(&borrowed_extracts);
                 Ok(())
             })
             .await;
-        changed
+        change_result
             .err()
             .map(|error| format!("cdkd's index of exports was not updated for {root}; it repairs itself, so nothing has to be done. \
                 The cause: {}", error.message()))

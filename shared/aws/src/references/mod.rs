@@ -117,7 +117,7 @@ fn with_cloudformation_refusal(error: Error, why: &str) -> Error {
 const NEW_ROLE_TRIES: u32 = 15;
 
 /// The result of reading a record, which may not exist.
-type Read = Rc<Result<Option<Loaded>>>;
+type RecordReadResult = Rc<Result<Option<Loaded>>>;
 
 /// Everything that one step of a run has read about other stacks, so that it reads each document only once.
 ///
@@ -125,20 +125,20 @@ type Read = Rc<Result<Option<Loaded>>>;
 pub struct View<'a> {
     invocation: &'a Invocation,
     indexes: RefCell<BTreeMap<Region, Option<Index>>>,
-    records: RefCell<BTreeMap<RecordKey, Read>>,
+    records: RefCell<BTreeMap<RecordKey, RecordReadResult>>,
     extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     /// The extracts of stacks whose records are lost, by region.
-    missing: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
+    lost_extracts: RefCell<BTreeMap<Region, Rc<RegionReferences>>>,
     catalog: OnceCell<StackCatalog>,
     locks: OnceCell<Vec<(RecordKey, Result<Option<Lock>>)>>,
     /// Set if CloudFormation is asked for what no record has. Its answers are kept in the documents of this run.
-    fallback: Option<&'a Run>,
+    cloudformation_fallback_run: Option<&'a Run>,
     /// If one command deploys to several accounts: the outputs that its deploy in another account creates or changes.
-    pending: PendingOutputs,
+    pending_outputs: PendingOutputs,
     /// Whether the other account is not deployed yet, so that the pending outputs are still unknown.
-    is_before_pending: bool,
+    are_pending_outputs_unknown: bool,
     /// The exports of CloudFormation in the regions for which it was asked.
-    foreign: RefCell<BTreeMap<Region, Rc<Lookup<Exports>>>>,
+    foreign_exports: RefCell<BTreeMap<Region, Rc<Lookup<Exports>>>>,
 }
 
 impl<'a> View<'a> {
@@ -148,13 +148,13 @@ impl<'a> View<'a> {
             indexes: RefCell::default(),
             records: RefCell::default(),
             extracts: RefCell::default(),
-            missing: RefCell::default(),
+            lost_extracts: RefCell::default(),
             catalog: OnceCell::new(),
             locks: OnceCell::new(),
-            fallback: None,
-            pending: PendingOutputs::default(),
-            is_before_pending: false,
-            foreign: RefCell::default(),
+            cloudformation_fallback_run: None,
+            pending_outputs: PendingOutputs::default(),
+            are_pending_outputs_unknown: false,
+            foreign_exports: RefCell::default(),
         }
     }
 
@@ -166,18 +166,21 @@ impl<'a> View<'a> {
     /// Creates a view that asks CloudFormation for what no record has, unless the options of the run forbid
     /// it.
     pub fn for_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
-        Self { pending: task.pending_outputs.clone(), ..Self::before_task(invocation, run, &task.options) }
+        Self {
+            pending_outputs: task.pending_outputs.clone(),
+            ..Self::before_task(invocation, run, &task.options)
+        }
     }
 
     /// Like [`Self::for_run`], for `read-assembly`, which has the options of the run but not yet its `DeployTask`.
     pub fn before_task(invocation: &'a Invocation, run: &'a Run, options: &Options) -> Self {
-        Self { fallback: options.cfn_fallback.then_some(run), ..Self::new(invocation) }
+        Self { cloudformation_fallback_run: options.cfn_fallback.then_some(run), ..Self::new(invocation) }
     }
 
     /// Like [`Self::for_run`], for planning the whole run in advance, as `prepare` and a dry run do. Other accounts may not be
     /// deployed yet, so their pending outputs count as unknown.
     pub fn ahead_of_run(invocation: &'a Invocation, run: &'a Run, task: &DeployTask) -> Self {
-        Self { is_before_pending: true, ..Self::for_run(invocation, run, task) }
+        Self { are_pending_outputs_unknown: true, ..Self::for_run(invocation, run, task) }
     }
 
     /// Finds the values that a template imports or reads from other stacks.
@@ -232,7 +235,7 @@ impl<'a> View<'a> {
         // An output is pending if the deploy of another account, which belongs to the same command, creates or changes it.
         let is_pending = |read: &OutputRead| {
             read.other_account(account)
-                .is_some_and(|other| self.pending.has(&other, &read.source, &read.output))
+                .is_some_and(|other| self.pending_outputs.has(&other, &read.source, &read.output))
         };
 
         // Sort the reads: those that the run's plans answer, those through a role, and plain reads of records.
@@ -243,7 +246,8 @@ impl<'a> View<'a> {
             let ahead = if read.other_account(account).is_none() {
                 planned_stacks.output(own, &read.source, &read.output)?
             } else {
-                (self.is_before_pending && is_pending(read)).then(|| Ahead::After(read.source.clone()))
+                (self.are_pending_outputs_unknown && is_pending(read))
+                    .then(|| Ahead::After(read.source.clone()))
             };
 
             match (ahead, &read.role) {
@@ -260,10 +264,10 @@ impl<'a> View<'a> {
 
         for ((role, source), reads) in by_role {
             // The role may have been created a moment ago, and IAM takes a while to spread that.
-            let mut tries = if reads.iter().any(|read| is_pending(read)) { NEW_ROLE_TRIES } else { 1 };
+            let mut tries_left = if reads.iter().any(|read| is_pending(read)) { NEW_ROLE_TRIES } else { 1 };
             while let Err(error) = self.read_with_role(own, role, source, &reads, imported).await {
-                tries -= 1;
-                if tries == 0 || error.code() != Code::AccessDenied {
+                tries_left -= 1;
+                if tries_left == 0 || error.code() != Code::AccessDenied {
                     return Err(error);
                 }
                 system::sleep(Duration::from_secs(1)).await;
@@ -293,10 +297,10 @@ impl<'a> View<'a> {
     async fn foreign_output(&self, read: &OutputRead) -> Result<String> {
         let source = &read.source;
         let name = read.output.as_str();
-        let missing = || resolve::no_such_stack(source, name);
+        let no_such_stack_error = || resolve::no_such_stack(source, name);
 
-        if self.fallback.is_none() {
-            return Err(missing());
+        if self.cloudformation_fallback_run.is_none() {
+            return Err(no_such_stack_error());
         }
 
         match self.invocation.cloudformation.outputs(source).await? {
@@ -304,8 +308,8 @@ impl<'a> View<'a> {
                 Some(value) => Ok(value),
                 None => Err(resolve::no_such_output(source, name, outputs.keys().map(String::as_str))),
             },
-            Lookup::Known(None) => Err(missing()),
-            Lookup::Refused(why) => Err(with_cloudformation_refusal(missing(), &why)),
+            Lookup::Known(None) => Err(no_such_stack_error()),
+            Lookup::Refused(why) => Err(with_cloudformation_refusal(no_such_stack_error(), &why)),
         }
     }
 
@@ -318,18 +322,18 @@ impl<'a> View<'a> {
         imported: &mut Imported,
     ) -> Result<()> {
         let absent = resolver.absent();
-        let response = match self.fallback {
+        let response = match self.cloudformation_fallback_run {
             Some(run) if !absent.is_empty() => self.cloudformation_exports(run, &own.region).await?,
             _ => Rc::new(Lookup::Known(BTreeMap::new())),
         };
-        let (known, refused) = match &*response {
-            Lookup::Known(known) => (Some(known), None),
+        let (cloudformation_exports, refusal_reason) = match &*response {
+            Lookup::Known(cloudformation_exports) => (Some(cloudformation_exports), None),
             Lookup::Refused(why) => (None, Some(why)),
         };
 
         let mut errors = Vec::new();
         for name in absent {
-            if let Some(value) = known.and_then(|known| known.get(name)) {
+            if let Some(value) = cloudformation_exports.and_then(|exports| exports.get(name)) {
                 let foreign = Foreign { region: own.region.clone(), value: value.clone() };
                 imported.foreign_exports.insert(name.to_owned(), foreign);
                 continue;
@@ -339,7 +343,7 @@ impl<'a> View<'a> {
             if let Some(location) = names.get(name).and_then(|locations| locations.first()) {
                 error = error.location(location);
             }
-            errors.push(match refused {
+            errors.push(match refusal_reason {
                 Some(why) => with_cloudformation_refusal(error, why),
                 None => error,
             });
@@ -350,12 +354,15 @@ impl<'a> View<'a> {
     /// Whether a record or CloudFormation has an export. An unreadable record is assumed to have it, so that the import
     /// then reports the unreadable record.
     pub async fn has_export(&self, region: &Region, name: &ExportName) -> Result<bool> {
-        let records = self.extracts_of(region).await?;
-        if records.iter().any(|(_, record)| record.map_or(true, |record| record.exports.contains_key(name))) {
+        let extracts = self.extracts_of(region).await?;
+        if extracts
+            .iter()
+            .any(|(_, extract)| extract.map_or(true, |extract| extract.exports.contains_key(name)))
+        {
             return Ok(true);
         }
 
-        let Some(run) = self.fallback else { return Ok(false) };
+        let Some(run) = self.cloudformation_fallback_run else { return Ok(false) };
         let foreign = self.cloudformation_exports(run, region).await?;
         Ok(matches!(&*foreign, Lookup::Known(exports) if exports.contains_key(name)))
     }
@@ -363,7 +370,7 @@ impl<'a> View<'a> {
     /// Returns all exports that CloudFormation has in a region. If an earlier step of the run has kept them,
     /// they are not listed again.
     async fn cloudformation_exports(&self, run: &Run, region: &Region) -> Result<Rc<Lookup<Exports>>> {
-        if let Some(known) = self.foreign.borrow().get(region) {
+        if let Some(known) = self.foreign_exports.borrow().get(region) {
             return Ok(Rc::clone(known));
         }
 
@@ -372,22 +379,22 @@ impl<'a> View<'a> {
             Lookup::Known(kept.exports)
         } else {
             // A proxy stack may still have an export that its record has given up.
-            let records = self.extracts_of(region).await?;
+            let extracts = self.extracts_of(region).await?;
             let proxies =
-                records.iter().filter(|(_, record)| record.as_ref().is_ok_and(|extract| extract.has_proxy));
+                extracts.iter().filter(|(_, record)| record.as_ref().is_ok_and(|extract| extract.has_proxy));
             let proxies: Vec<&str> = proxies.map(|(key, _)| key.stack.as_str()).collect();
             self.invocation.cloudformation.exports(region, &proxies).await?
         };
 
         let response = Rc::new(response);
-        self.foreign.borrow_mut().insert(region.clone(), Rc::clone(&response));
+        self.foreign_exports.borrow_mut().insert(region.clone(), Rc::clone(&response));
         Ok(response)
     }
 
     /// Writes the exports that CloudFormation has returned to the documents of the run, for later steps.
     /// Returns the run with the digests of these documents.
     pub async fn keep_foreign_exports(&self, mut run: Run) -> Result<Run> {
-        let foreign = self.foreign.borrow().clone();
+        let foreign = self.foreign_exports.borrow().clone();
         for (region, response) in foreign {
             if let Lookup::Known(exports) = &*response {
                 let exports = ForeignExports { execution: run.execution.clone(), exports: exports.clone() };
@@ -407,8 +414,9 @@ impl<'a> View<'a> {
         reads: &[&OutputRead],
         imported: &mut Imported,
     ) -> Result<()> {
-        let Some(first) = reads.first() else { return Ok(()) };
-        let is_in_other_account = first.other_account(self.invocation.settings.account.as_str()).is_some();
+        let Some(first_read) = reads.first() else { return Ok(()) };
+        let is_in_other_account =
+            first_read.other_account(self.invocation.settings.account.as_str()).is_some();
 
         let as_role = self.invocation.through(role).await?;
         let loaded = as_role
@@ -416,13 +424,13 @@ impl<'a> View<'a> {
             .other_records()
             .read(source)
             .await
-            .map_err(|error| through_role::refused(error, first, role));
+            .map_err(|error| through_role::refused(error, first_read, role));
 
         // A role may be allowed to read only from CloudFormation. So a denied read counts like a missing record.
         let has_no_record =
             loaded.as_ref().map_or_else(|error| error.code() == Code::AccessDenied, Option::is_none);
         if has_no_record
-            && self.fallback.is_some()
+            && self.cloudformation_fallback_run.is_some()
             && let Lookup::Known(Some(outputs)) = as_role.cloudformation.outputs(source).await?
         {
             for &read in reads {
@@ -496,8 +504,8 @@ impl<'a> View<'a> {
     /// Searches the records of the region for exports that were not found through the index. Corrects the
     /// index, or creates it.
     async fn scan_exports(&self, own: &RecordKey, has_index: bool, resolver: &mut Resolver) -> Result<()> {
-        let records = self.extracts_of(&own.region).await?;
-        resolver.scan(records.iter())?;
+        let extracts = self.extracts_of(&own.region).await?;
+        resolver.scan(extracts.iter())?;
 
         let mut patches: Vec<(ExportName, IndexEntry)> = Vec::new();
         for (name, found) in resolver.all_found() {
@@ -508,9 +516,11 @@ impl<'a> View<'a> {
             }
         }
 
-        let readable = || records.iter().filter_map(|(key, record)| Some((key, record.ok()?, None)));
+        // `Index::rebuild` takes the `ETag` of each record, or `None` if that is not known.
+        let readable_extracts =
+            || extracts.iter().filter_map(|(key, record)| Some((key, record.ok()?, None)));
         // If there is no index, it is created. If another writer creates it first, that one is corrected.
-        if !has_index && self.invocation.index.make(Index::rebuild(&own.region, readable())).await {
+        if !has_index && self.invocation.index.make(Index::rebuild(&own.region, readable_extracts())).await {
             return Ok(());
         }
 
@@ -519,7 +529,7 @@ impl<'a> View<'a> {
             .index
             .change(&own.region, async |index| {
                 if !has_index && index.names().next().is_none() {
-                    *index = Index::rebuild(&own.region, readable());
+                    *index = Index::rebuild(&own.region, readable_extracts());
                 }
                 for (name, entry) in &patches {
                     index.patch(name, entry);
@@ -548,16 +558,16 @@ impl<'a> View<'a> {
 
     /// Reads those of the records that have not been read yet, many at the same time.
     async fn load_records(&self, keys: Vec<RecordKey>) {
-        let missing: BTreeSet<RecordKey> =
+        let uncached_keys: BTreeSet<RecordKey> =
             keys.into_iter().filter(|key| !self.records.borrow().contains_key(key)).collect();
-        let read = self.invocation.state.other_records().load(missing.into_iter().collect()).await;
-        for (key, read) in read {
+        let results = self.invocation.state.other_records().load(uncached_keys.into_iter().collect()).await;
+        for (key, read) in results {
             self.cache_record(key, read).await;
         }
     }
 
     /// Returns a record, and reads it unless it is cached.
-    async fn cached_record(&self, key: &RecordKey) -> Read {
+    async fn cached_record(&self, key: &RecordKey) -> RecordReadResult {
         if let Some(known) = self.records.borrow().get(key) {
             return Rc::clone(known);
         }
@@ -566,7 +576,7 @@ impl<'a> View<'a> {
 
     /// Caches the result of reading a record. A record that somebody has replaced with an older version becomes an
     /// error, because its values may refer to resources that the stack no longer has.
-    async fn cache_record(&self, key: RecordKey, read: Result<Option<Loaded>>) -> Read {
+    async fn cache_record(&self, key: RecordKey, read: Result<Option<Loaded>>) -> RecordReadResult {
         let read = Rc::new(Box::pin(self.invocation.state.lost_records().unless_replaced(&key, read)).await);
         self.records.borrow_mut().insert(key, Rc::clone(&read));
         read
@@ -606,14 +616,14 @@ impl<'a> View<'a> {
 
     /// Searches all records for consumers of a stack, or only of some of its exports (requirements E21, E35).
     pub async fn consumers(&self, producer: &RecordKey, exports: Option<&[ExportName]>) -> Result<Scan> {
-        let records = self.extracts_for_scan(producer).await?;
-        scan::consumers(producer, exports, records.iter().flat_map(|region| region.iter()))
+        let extracts_by_region = self.extracts_for_scan(producer).await?;
+        scan::consumers(producer, exports, extracts_by_region.iter().flat_map(|region| region.iter()))
     }
 
     /// Searches all records for the stacks that hold one of the resources which a stack removes (requirement E48).
     pub async fn dependents(&self, producer: &RecordKey, deleted: &DeletedResources) -> Result<Dependents> {
-        let records = self.extracts_for_scan(producer).await?;
-        dependents::find(producer, deleted, records.iter().flat_map(|region| region.iter()))
+        let extracts_by_region = self.extracts_for_scan(producer).await?;
+        dependents::find(producer, deleted, extracts_by_region.iter().flat_map(|region| region.iter()))
     }
 
     /// Returns the outputs that these records have now.
@@ -637,15 +647,15 @@ impl<'a> View<'a> {
             .locks
             .get_or_init(|| async {
                 // Locks of cdkd's own executions do not matter here. Their `ETag`s are remembered, so that they are not read again.
-                let known = &self.invocation.aws.known_locks;
-                let (of_cdkd, unknown): (Vec<_>, Vec<_>) =
-                    catalog.locks.iter().partition(|(_, etag)| known.borrow().contains(etag));
-                known.replace(of_cdkd.into_iter().map(|(_, etag)| etag.clone()).collect());
+                let etags_of_cdkd_locks = &self.invocation.aws.known_locks;
+                let (of_cdkd, locks_to_read): (Vec<_>, Vec<_>) =
+                    catalog.locks.iter().partition(|(_, etag)| etags_of_cdkd_locks.borrow().contains(etag));
+                etags_of_cdkd_locks.replace(of_cdkd.into_iter().map(|(_, etag)| etag.clone()).collect());
 
-                let reads = unknown.into_iter().map(|(key, etag)| async move {
+                let reads = locks_to_read.into_iter().map(|(key, etag)| async move {
                     let lock = self.invocation.state.records().read_lock(key).await;
                     if matches!(&lock, Ok(Some(lock)) if lock.execution().is_some()) {
-                        known.borrow_mut().insert(etag.clone());
+                        etags_of_cdkd_locks.borrow_mut().insert(etag.clone());
                     }
                     (key.clone(), lock)
                 });
@@ -668,23 +678,23 @@ impl<'a> View<'a> {
     /// it may be about to change a record.
     async fn extracts_for_scan(&self, producer: &RecordKey) -> Result<Vec<Rc<RegionReferences>>> {
         scan::check_locks(producer, self.locks().await?, settings::now())?;
-        let (mut records, missing) =
+        let (mut extracts_by_region, lost_extracts) =
             futures::try_join!(self.all_extracts(), self.missing_extracts(&producer.region))?;
-        records.push(missing);
-        Ok(records)
+        extracts_by_region.push(lost_extracts);
+        Ok(extracts_by_region)
     }
 
     /// Returns the extracts of the region's records that somebody has deleted, from their last versions. These stacks
     /// are still deployed, so their imports still count.
     pub fn missing_extracts<'f>(&'f self, region: &'f Region) -> Pending<'f, Result<Rc<RegionReferences>>> {
         Box::pin(async move {
-            if let Some(known) = self.missing.borrow().get(region) {
+            if let Some(known) = self.lost_extracts.borrow().get(region) {
                 return Ok(Rc::clone(known));
             }
 
             let lost = self.invocation.state.lost_records().missing_in(region, self.catalog().await?).await?;
             let extracts = Rc::new(RegionReferences::from_lost_records(region, &lost));
-            self.missing.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
+            self.lost_extracts.borrow_mut().insert(region.clone(), Rc::clone(&extracts));
             Ok(extracts)
         })
     }
@@ -699,12 +709,12 @@ impl<'a> View<'a> {
         if names.is_empty() {
             return Ok(());
         }
-        let records = self.extracts_of(&own.region).await?;
+        let extracts = self.extracts_of(&own.region).await?;
 
-        let mut readable: Vec<(&RecordKey, &RecordReferences)> = Vec::new();
-        for (key, record) in records.iter() {
-            readable.push((key, record.map_err(Clone::clone)?));
+        let mut readable_extracts: Vec<(&RecordKey, &RecordReferences)> = Vec::new();
+        for (key, extract) in extracts.iter() {
+            readable_extracts.push((key, extract.map_err(Clone::clone)?));
         }
-        export_state::conflicts(own, names, dropped, readable)
+        export_state::conflicts(own, names, dropped, readable_extracts)
     }
 }

@@ -19,7 +19,7 @@ use crate::references::stack_events::last_failure;
 use crate::store::stack::Session;
 
 /// The status of a stack that CloudFormation could not create.
-const NOT_CREATED: &str = "ROLLBACK_COMPLETE";
+const STATUS_AFTER_FAILED_CREATE: &str = "ROLLBACK_COMPLETE";
 
 /// The proxy stack of the stack on which an invocation works.
 pub struct ProxyStack<'s> {
@@ -117,25 +117,35 @@ impl ProxyStack<'_> {
         let Session { invocation, key, .. } = self.session;
 
         // The first round sends the request, and the next round checks its result.
-        let mut was_sent = false;
+        let mut has_sent_change = false;
         loop {
-            let found = self.read_when_idle().await?;
-            let has_failed_to_create =
-                found.as_ref().is_some_and(|proxy| proxy.description["StackStatus"] == NOT_CREATED);
-            let present = match &found {
+            let existing_stack = self.read_when_idle().await?;
+            let has_failed_to_create = existing_stack
+                .as_ref()
+                .is_some_and(|proxy| proxy.description["StackStatus"] == STATUS_AFTER_FAILED_CREATE);
+            let current_content = match &existing_stack {
                 Some(proxy) if !has_failed_to_create => proxy.content.clone(),
                 _ => Proxy::default(),
             };
 
-            let next = change(&present);
-            if next == present && !has_failed_to_create {
-                return Ok(found.map(|mut proxy| proxy.description["Outputs"].take()).unwrap_or_default());
+            let wanted_content = change(&current_content);
+            if wanted_content == current_content && !has_failed_to_create {
+                return Ok(existing_stack
+                    .map(|mut proxy| proxy.description["Outputs"].take())
+                    .unwrap_or_default());
             }
 
             // Fail if a stack imports an export that would change. After a failed update, this also finds a stack
             // that has begun to import one in the meantime.
-            proxy::refuse(key, &invocation.cloudformation.importers(key, present.touched_by(&next)).await?)?;
-            if was_sent {
+            proxy::refuse(
+                key,
+                &invocation
+                    .cloudformation
+                    .importers(key, current_content.touched_by(&wanted_content))
+                    .await?,
+            )?;
+            // The content still differs although the change was sent, so CloudFormation has failed to make it.
+            if has_sent_change {
                 let message = format!(
                     "CloudFormation could not change the proxy stack of {key}, a small stack in which \
                      cdkd mirrors the exports and imports: {}",
@@ -148,22 +158,25 @@ impl ProxyStack<'_> {
                 return Err(Error::new(Code::ProvisioningFailed, message));
             }
 
-            let unadopted = found.as_ref().map(|proxy| proxy.unadopted.clone()).unwrap_or_default();
-            let must_delete = has_failed_to_create || next.is_empty() && unadopted.is_empty();
-            let sent = match (found, must_delete) {
+            let unadopted = existing_stack.as_ref().map(|proxy| proxy.unadopted.clone()).unwrap_or_default();
+            // A stack that failed to create cannot be updated, and a stack without any content is not needed.
+            let must_delete = has_failed_to_create || wanted_content.is_empty() && unadopted.is_empty();
+            let request_result = match (existing_stack, must_delete) {
                 (Some(_), true) => self.driver().delete().await,
                 (Some(_), false) => {
-                    self.driver().update_template(self.template_source(&next, &unadopted).await?).await
+                    self.driver()
+                        .update_template(self.template_source(&wanted_content, &unadopted).await?)
+                        .await
                 }
                 (None, _) => {
-                    let template = self.template_source(&next, &unadopted).await?;
+                    let template = self.template_source(&wanted_content, &unadopted).await?;
                     self.driver()
                         .create(template, &StackSettings::default(), OnFailure::RollBack)
                         .await
                         .map(drop)
                 }
             };
-            match sent {
+            match request_result {
                 // An unadopted resource has begun to change in the meantime.
                 Err(failure) if !unadopted.is_empty() && failure.stack_message() == StackMessage::Busy => {
                     continue;
@@ -175,7 +188,7 @@ impl ProxyStack<'_> {
             }
 
             // If this round has only deleted a stack that had failed to create, the create is still to be sent.
-            was_sent = !has_failed_to_create || self.read_when_idle().await?.is_some();
+            has_sent_change = !has_failed_to_create || self.read_when_idle().await?.is_some();
         }
     }
 

@@ -21,13 +21,13 @@ use crate::settings::{self, Settings};
 use crate::{Aws, Invocation};
 
 /// How long the credentials of a role are valid, in seconds. AWS allows no shorter time.
-const SECONDS: i32 = 900;
+const CREDENTIALS_LIFETIME_SECONDS: i32 = 900;
 
 /// The credentials of a role, and the time until which they are used.
 #[derive(Clone)]
 pub(crate) struct Assumed {
     credentials: Credentials,
-    until: Timestamp,
+    usable_until: Timestamp,
 }
 
 impl Invocation {
@@ -38,7 +38,7 @@ impl Invocation {
     /// Fails with `AccessDenied`, which says what trust or permission is missing.
     pub(crate) async fn through(&self, role: &RoleArn) -> Result<Self> {
         let cached = self.aws.roles.borrow().get(role).cloned();
-        let assumed = if let Some(cached) = cached.filter(|cached| cached.until > settings::now()) {
+        let assumed = if let Some(cached) = cached.filter(|cached| cached.usable_until > settings::now()) {
             cached
         } else {
             let assumed = self.assume(role).await?;
@@ -85,7 +85,7 @@ impl Invocation {
             .assume_role()
             .role_arn(role.as_str())
             .role_session_name("cdkd")
-            .duration_seconds(SECONDS)
+            .duration_seconds(CREDENTIALS_LIFETIME_SECONDS)
             .send()
             .await;
 
@@ -121,10 +121,11 @@ impl Invocation {
                 format!("the response of STS to assuming {role} does not have the documented form"),
             )
         })?;
-        // The last minute is kept for the reads.
+        // The cache gives up the credentials a minute before they expire, so that reads that have begun can finish.
         Ok(Assumed {
             credentials,
-            until: asked_at + Duration::from_secs((SECONDS - 60).unsigned_abs().into()),
+            usable_until: asked_at
+                + Duration::from_secs((CREDENTIALS_LIFETIME_SECONDS - 60).unsigned_abs().into()),
         })
     }
 }

@@ -33,7 +33,7 @@ const NOT_FOUND_CODE: &str = "ResourceNotFoundException";
 const ALREADY_EXISTS_CODE: &str = "ResourceExistsException";
 
 /// How often a write is retried that was based on a stale read. The pauses add up to 15.5 s.
-const RETRIES: u32 = 5;
+const STALE_READ_RETRIES: u32 = 5;
 
 impl SecretReader {
     /// Moves the secrets in the `Data` of a handler's response to a store, and returns the data with references to them.
@@ -77,6 +77,7 @@ impl SecretReader {
     ) -> Result<Map<String, Value>> {
         let secret = SecretVersion::current(self.region.clone(), probed.secret);
         // The cache is bypassed, because each update of a resource that stays in CloudFormation gives the secret a new value.
+        // `|_| false` rejects any cached value.
         let fetched = self.whole_secret(&secret, probed.secret, |_| false).await?;
         self.edit_store(store, |store| probed.conceal(fetched.plain.reveal(), store)).await
     }
@@ -96,17 +97,17 @@ impl SecretReader {
         let reading: Pending<'_, _> = Box::pin(self.read_secrets(text.secrets().collect::<Vec<_>>()));
         reading.await?;
 
-        let live = Plaintext::new(self.text_with_plaintexts(text, &BTreeMap::new())?);
-        Ok(Fetched { plain: Plaintext::new(STANDARD.encode(live.reveal())), version: None })
+        let resolved_text = Plaintext::new(self.text_with_plaintexts(text, &BTreeMap::new())?);
+        Ok(Fetched { plain: Plaintext::new(STANDARD.encode(resolved_text.reveal())), version: None })
     }
 
     /// Applies `edit` to a store, which is created if it does not exist. If `edit` adds nothing to an empty store, no request is sent.
     async fn edit_store<T>(&self, name: &str, edit: impl Fn(&mut AttributeStore) -> T) -> Result<T> {
         // Try the edit on an empty store first. Most resources have nothing to store.
         let mut store = AttributeStore::new(name, "");
-        let edited = edit(&mut store);
+        let edit_result = edit(&mut store);
         if store.new_content().map(Plaintext::new).is_none() {
-            return Ok(edited);
+            return Ok(edit_result);
         }
 
         // Secrets Manager is eventually consistent. It refuses a write after a stale read, because the secret or the token exists.
@@ -114,7 +115,7 @@ impl SecretReader {
         loop {
             match self.write_store(name, &edit).await {
                 Err(failure)
-                    if retry < RETRIES
+                    if retry < STALE_READ_RETRIES
                         && [ALREADY_EXISTS_CODE, NOT_FOUND_CODE].contains(&failure.code.as_str()) =>
                 {
                     system::sleep(backoff(retry)).await;
@@ -139,12 +140,12 @@ impl SecretReader {
         let client = SecretsManager::new(&self.aws.config, &self.region);
         let mut store = AttributeStore::new(name, "");
         let (action, mut input, previous_version) = match client.value(name, None, None).await {
-            Ok(found) => {
+            Ok(stored_secret) => {
                 store = AttributeStore::new(
                     name,
-                    Plaintext::new(found.secret_string.unwrap_or_default()).reveal(),
+                    Plaintext::new(stored_secret.secret_string.unwrap_or_default()).reveal(),
                 );
-                ("PutSecretValue", json!({ "SecretId": name }), found.version_id)
+                ("PutSecretValue", json!({ "SecretId": name }), stored_secret.version_id)
             }
             Err(failure) if failure.code == NOT_FOUND_CODE => {
                 let description =
@@ -154,22 +155,23 @@ impl SecretReader {
             Err(failure) => return Err(failure),
         };
 
-        let edited = edit(&mut store);
-        let Some(content) = store.new_content().map(Plaintext::new) else { return Ok(edited) };
+        let edit_result = edit(&mut store);
+        let Some(content) = store.new_content().map(Plaintext::new) else { return Ok(edit_result) };
 
         // The token becomes the id of the new version. It is derived from the previous version, so a repeated request is harmless, and of
         // two concurrent writes only one succeeds.
-        let version = Digest::compute(previous_version.as_deref().unwrap_or(name).as_bytes()).to_string();
-        input["ClientRequestToken"] = json!(version);
+        let new_version_id =
+            Digest::compute(previous_version.as_deref().unwrap_or(name).as_bytes()).to_string();
+        input["ClientRequestToken"] = json!(new_version_id);
         input["SecretString"] = json!(content.reveal());
         let written = client.call::<Value>(action, &input).await;
         wipe(&mut input);
         written?;
 
         let secret = SecretVersion::current(self.region.clone(), name);
-        let fetched = Fetched { plain: content, version: Some(version) };
+        let fetched = Fetched { plain: content, version: Some(new_version_id) };
         self.whole_secrets.borrow_mut().insert(secret, Rc::new(fetched));
-        Ok(edited)
+        Ok(edit_result)
     }
 
     /// Deletes a store at once. Secrets Manager accepts that also if it is gone.

@@ -45,8 +45,8 @@ use crate::store::stack::Run;
 use crate::tasks::try_concurrently;
 use crate::{Aws, Invocation};
 
-/// How many lookups run at the same time.
-const AT_ONCE: usize = 8;
+/// How many secrets are read, or lookups made, at the same time.
+const CONCURRENT_READS: usize = 8;
 
 /// The plaintexts of the secrets that an invocation has read.
 pub struct SecretReader {
@@ -152,7 +152,7 @@ impl SecretReader {
             self.known.borrow_mut().insert((secret, version), Rc::new(fetched));
             Ok::<_, Error>(())
         });
-        try_concurrently(AT_ONCE, fetches).await?;
+        try_concurrently(CONCURRENT_READS, fetches).await?;
 
         let known = self.known.borrow();
         let mut read_versions = BTreeMap::new();
@@ -196,32 +196,32 @@ impl SecretReader {
         };
 
         match reference {
-            Reference::SecretsManager { id, key, stage, version: written } => {
-                let whole = SecretVersion {
+            Reference::SecretsManager { id, key, stage, version: version_in_reference } => {
+                let secret_version = SecretVersion {
                     region,
                     id: id.to_owned(),
                     stage: if version.is_none() { stage.map(str::to_owned) } else { None },
-                    version: version.or(written).map(str::to_owned),
+                    version: version.or(version_in_reference).map(str::to_owned),
                 };
-                let has_key = |secret: &str| {
-                    key.is_none_or(|key| part(secret, key, token.text).map(Plaintext::new).is_ok())
+                let has_key = |plaintext: &str| {
+                    key.is_none_or(|key| part(plaintext, key, token.text).map(Plaintext::new).is_ok())
                 };
-                let fetched = self.whole_secret(&whole, token.text, has_key).await?;
+                let fetched = self.whole_secret(&secret_version, token.text, has_key).await?;
                 let plain = match key {
                     None => fetched.plain.reveal().to_owned(),
                     Some(key) => part(fetched.plain.reveal(), key, token.text)?,
                 };
                 Ok(Fetched { plain: Plaintext::new(plain), version: fetched.version.clone() })
             }
-            Reference::Parameter { name, version: written } => {
-                let name = match version.or(written) {
+            Reference::Parameter { name, version: version_in_reference } => {
+                let name = match version.or(version_in_reference) {
                     Some(version) => format!("{name}:{version}"),
                     None => name.to_owned(),
                 };
                 let decrypt = true;
-                let found = read_parameter(&self.aws, &region, &name, decrypt, token.text).await?;
-                let plain = Plaintext::new(found.value);
-                Ok(Fetched { plain, version: Some(found.version.to_string()) })
+                let parameter = read_parameter(&self.aws, &region, &name, decrypt, token.text).await?;
+                let plain = Plaintext::new(parameter.value);
+                Ok(Fetched { plain, version: Some(parameter.version.to_string()) })
             }
         }
     }
@@ -230,20 +230,24 @@ impl SecretReader {
         secret.region.as_ref().map_or_else(|| Ok(self.region.clone()), |region| region.parse())
     }
 
-    /// Returns the complete value of a secret. A cached value is used only if it `suffices`, because the secret may have changed since.
+    /// Returns the complete value of a secret. A cached value is used only if `is_sufficient` accepts it, because the secret may
+    /// have changed since.
     async fn whole_secret(
         &self,
-        whole: &SecretVersion,
+        secret_version: &SecretVersion,
         token: &str,
-        suffices: impl Fn(&str) -> bool,
+        is_sufficient: impl Fn(&str) -> bool,
     ) -> Result<Rc<Fetched>> {
-        if let Some(known) =
-            self.whole_secrets.borrow().get(whole).filter(|known| suffices(known.plain.reveal()))
+        if let Some(known) = self
+            .whole_secrets
+            .borrow()
+            .get(secret_version)
+            .filter(|known| is_sufficient(known.plain.reveal()))
         {
             return Ok(Rc::clone(known));
         }
 
-        let SecretVersion { region, id, stage, version } = whole;
+        let SecretVersion { region, id, stage, version } = secret_version;
         let client = SecretsManager::new(&self.aws.config, region);
         let response = client.value(id, stage.as_deref(), version.as_deref()).await;
         let response = response.map_err(|failure| not_read(failure, token, region))?;
@@ -256,7 +260,7 @@ impl SecretReader {
             .detail("reference", token));
         };
         let fetched = Rc::new(Fetched { plain: Plaintext::new(plain), version: response.version_id });
-        self.whole_secrets.borrow_mut().insert(whole.clone(), Rc::clone(&fetched));
+        self.whole_secrets.borrow_mut().insert(secret_version.clone(), Rc::clone(&fetched));
         Ok(fetched)
     }
 
@@ -264,7 +268,7 @@ impl SecretReader {
     /// (`docs/contributing/decisions/secrets.md#generated-secrets-are-read-on-demand`).
     async fn no_echo_attribute(&self, minted: &GeneratedSecret, region: Region) -> Result<Fetched> {
         let GeneratedSecret { type_name, identifier, attribute } = minted;
-        let gone = || {
+        let not_stored_error = || {
             Error::new(
                 Code::IntrinsicResolutionRefusalError,
                 format!(
@@ -280,22 +284,25 @@ impl SecretReader {
         };
 
         // The handler's response is kept in the resource's attribute store, under the client token of the `call` that it answered.
-        let KeptResponse { call, store: name } = KeptResponse::parse(identifier).ok_or_else(gone)?;
+        let KeptResponse { call, store: name } =
+            KeptResponse::parse(identifier).ok_or_else(not_stored_error)?;
         let has_response = |content: &str| AttributeStore::new(name, content).response(call).is_some();
         let store =
             match self.whole_secret(&SecretVersion::current(region, name), attribute, has_response).await {
-                Err(error) if error.code() == Code::SecretNotFound => return Err(gone()),
+                Err(error) if error.code() == Code::SecretNotFound => return Err(not_stored_error()),
                 fetched => AttributeStore::new(name, fetched?.plain.reveal()),
             };
-        let (execution, kept) = store.response(call).ok_or_else(gone)?;
+        let (execution, response_data) = store.response(call).ok_or_else(not_stored_error)?;
         if execution != self.run.execution && !self.own_stores.contains(name) {
-            return Err(gone());
+            return Err(not_stored_error());
         }
 
-        let mut data: Value = serde_json::from_str(kept).unwrap_or_default();
+        let mut data: Value = serde_json::from_str(response_data).unwrap_or_default();
         let plain = schema::attribute(type_name, &data, attribute).map(value_as_text);
         wipe(&mut data);
-        plain.map(|plain| Fetched { plain: Plaintext::new(plain), version: None }).ok_or_else(gone)
+        plain
+            .map(|plain| Fetched { plain: Plaintext::new(plain), version: None })
+            .ok_or_else(not_stored_error)
     }
 
     /// Reads a secret that AWS has generated, from the resource that has it (requirement S16).
@@ -345,9 +352,9 @@ impl SecretReader {
     ) -> Result<Plaintext> {
         let mut value = self.json_with_plaintexts(node, versions)?;
         finish(&mut value);
-        let live = Plaintext::new(value.to_string());
+        let body_text = Plaintext::new(value.to_string());
         wipe(&mut value);
-        Ok(live)
+        Ok(body_text)
     }
 
     /// Converts a node to JSON with the plaintexts of its secrets. `AWS::NoValue` is left out.
@@ -362,42 +369,46 @@ impl SecretReader {
                     .collect::<Result<_>>()?,
             ),
             Node::Map(map) => {
-                let mut out = Map::new();
+                let mut object = Map::new();
                 for (key, item) in map.iter().filter(|(_, item)| **item != Node::NoValue) {
-                    out.insert(key.clone(), self.json_with_plaintexts(item, versions)?);
+                    object.insert(key.clone(), self.json_with_plaintexts(item, versions)?);
                 }
-                Value::Object(out)
+                Value::Object(object)
             }
-            other => other.stored().map_err(not_known)?,
+            other => other.stored().map_err(unknown_value_error)?,
         })
     }
 
     /// Returns a text with the plaintexts of its secrets, in the given `versions` or else the current ones.
     fn text_with_plaintexts(&self, text: &Text, versions: &BTreeMap<String, String>) -> Result<String> {
         let known = self.known.borrow();
-        let mut out = String::new();
+        let mut resolved_text = String::new();
         for piece in text.pieces() {
             match piece {
-                Piece::Plain(plain) => out.push_str(plain),
+                Piece::Plain(plain) => resolved_text.push_str(plain),
                 Piece::Secret(secret) => {
+                    // A secret that was read without asking for a version is cached under `None`. That entry also serves if it happens
+                    // to have the wanted version.
                     let version = versions.get(&secret.name()).cloned();
-                    let current = (secret.clone(), None);
-                    let found = known.get(&(secret.clone(), version.clone())).or_else(|| {
-                        known.get(&current).filter(|found| version.is_none() || found.version == version)
+                    let without_version = (secret.clone(), None);
+                    let fetched = known.get(&(secret.clone(), version.clone())).or_else(|| {
+                        known
+                            .get(&without_version)
+                            .filter(|fetched| version.is_none() || fetched.version == version)
                     });
-                    let found = found.ok_or_else(|| {
-                        out.zeroize();
+                    let fetched = fetched.ok_or_else(|| {
+                        resolved_text.zeroize();
                         Error::new(
                             Code::InternalError,
                             format!("cdkd needed the secret `{}` before it had read it", secret.token),
                         )
                     })?;
-                    out.push_str(found.plain.reveal());
+                    resolved_text.push_str(fetched.plain.reveal());
                 }
-                Piece::Unknown(reason) => return Err(not_known(reason)),
+                Piece::Unknown(reason) => return Err(unknown_value_error(reason)),
             }
         }
-        Ok(out)
+        Ok(resolved_text)
     }
 
     /// Lends all plaintexts to a [`Redactor`] for the time of `use_redactor`.
@@ -421,21 +432,21 @@ impl SecretReader {
         let whole_secrets = self.whole_secrets.borrow();
 
         // AWS may repeat a whole secret even if only one of its keys was sent.
-        let mut containers: Vec<(Secret, &str)> = Vec::new();
+        let mut whole_secrets_to_redact: Vec<(Secret, &str)> = Vec::new();
         for (SecretVersion { region, id, .. }, fetched) in &*whole_secrets {
             let plain = fetched.plain.reveal();
             if known.values().any(|other| other.plain.reveal() == plain) {
                 continue;
             }
             let token = format!("{}secretsmanager:{id}{}", dynamic_reference::HEAD, dynamic_reference::TAIL);
-            containers.push((Secret::own(token).located_in(None, region.as_str()), plain));
+            whole_secrets_to_redact.push((Secret::own(token).located_in(None, region.as_str()), plain));
         }
 
         let mut secrets = Vec::new();
         for ((secret, _), fetched) in &*known {
             secrets.push(KnownSecret { plain: fetched.plain.reveal(), secret });
         }
-        for (secret, plain) in &containers {
+        for (secret, plain) in &whole_secrets_to_redact {
             secrets.push(KnownSecret { plain, secret });
         }
         use_secrets(&secrets)
@@ -447,14 +458,14 @@ fn value_as_text(value: &Value) -> String {
 }
 
 /// Returns the value of a key in a secret that is a JSON object.
-pub(crate) fn part(secret: &str, key: &str, token: &str) -> Result<String> {
-    let mut document: Value = serde_json::from_str(secret).unwrap_or_default();
+pub(crate) fn part(plaintext: &str, key: &str, token: &str) -> Result<String> {
+    let mut document: Value = serde_json::from_str(plaintext).unwrap_or_default();
     let found = document.get(key).filter(|value| !value.is_null()).map(value_as_text);
     let is_object = document.is_object();
     wipe(&mut document);
     found.ok_or_else(|| {
-        let lacks = if is_object { "has" } else { "is not a JSON object, so it has" };
-        let message = format!("the secret of `{token}` {lacks} no key `{key}`");
+        let verb_phrase = if is_object { "has" } else { "is not a JSON object, so it has" };
+        let message = format!("the secret of `{token}` {verb_phrase} no key `{key}`");
         Error::new(Code::SecretNotFound, message)
             .hint(
                 "add the key to the secret, or correct the key in the \
@@ -496,7 +507,7 @@ pub(crate) fn not_read(failure: Failure, token: &str, region: &Region) -> Error 
     }
 }
 
-fn unreadable(token: &str) -> Error {
+fn unreadable_response_error(token: &str) -> Error {
     Error::new(
         Code::ServiceUnavailable,
         format!("the response of AWS for the secret `{token}` does not have the documented form"),
@@ -504,7 +515,7 @@ fn unreadable(token: &str) -> Error {
     .detail("reference", token)
 }
 
-fn not_known(reason: impl std::fmt::Display) -> Error {
+fn unknown_value_error(reason: impl std::fmt::Display) -> Error {
     Error::new(Code::InternalError, format!("a value that the request to AWS needs is not known: {reason}"))
 }
 
@@ -594,7 +605,7 @@ impl LookupService {
                 response => Ok(Some((lookup.clone(), response?))),
             }
         });
-        let found = try_concurrently(AT_ONCE, reads).await?;
+        let found = try_concurrently(CONCURRENT_READS, reads).await?;
         lookups.extend(found.into_iter().flatten());
         Ok(!asked.is_empty())
     }
@@ -641,8 +652,8 @@ impl LookupService {
 
     /// Looks up what a dynamic reference to `ssm` stands for.
     pub(crate) async fn ssm_reference(&self, region: &Region, text: &str) -> Result<LookupResult> {
-        let found = dynamic_reference::find_all(text);
-        let Some(token) = found.first() else { return Err(unreadable(text)) };
+        let tokens = dynamic_reference::find_all(text);
+        let Some(token) = tokens.first() else { return Err(unreadable_response_error(text)) };
         let home = reference::parse(token)?.home();
         let region = home.map_or_else(|| Ok(region.clone()), |home| home.region.parse())?;
         self.ssm_parameter(&region, token.reference, text).await
@@ -651,14 +662,13 @@ impl LookupService {
     /// Looks up an SSM parameter. `token` is the text that refers to it in the template.
     async fn ssm_parameter(&self, region: &Region, name: &str, token: &str) -> Result<LookupResult> {
         let decrypt = false;
-        let found =
-            read_parameter(&self.aws, region, name, decrypt, token).await.map_err(|error| {
-                match error.code() {
-                    Code::SecretNotFound => error.with_code(Code::ParameterNotFound),
-                    _ => error,
-                }
-            })?;
-        Ok(if found.is_secret() { LookupResult::Secret } else { LookupResult::Text(found.value) })
+        let parameter = read_parameter(&self.aws, region, name, decrypt, token).await.map_err(|error| {
+            match error.code() {
+                Code::SecretNotFound => error.with_code(Code::ParameterNotFound),
+                _ => error,
+            }
+        })?;
+        Ok(if parameter.is_secret() { LookupResult::Secret } else { LookupResult::Text(parameter.value) })
     }
 }
 

@@ -31,7 +31,7 @@ use crate::tasks::try_concurrently;
 use crate::{Aws, Invocation};
 
 /// How many secrets, and how many values of one secret, are read at the same time.
-const AT_ONCE: usize = 8;
+const CONCURRENT_READS: usize = 8;
 
 /// Where a secret is: its region, its service, and its name or ARN.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ struct SecretLocation {
 struct History {
     values: Vec<VersionValue>,
     /// Whether the values are secrets. Those of a parameter that is no `SecureString` are not (requirement S3).
-    secret: bool,
+    is_secret: bool,
 }
 
 /// One version of a secret or parameter.
@@ -67,7 +67,7 @@ struct SearchedValue {
 /// Reads the values of secrets, each secret once.
 pub struct SecretValues {
     aws: Rc<Aws>,
-    known: RefCell<BTreeMap<SecretLocation, Rc<OnceCell<History>>>>,
+    histories: RefCell<BTreeMap<SecretLocation, Rc<OnceCell<History>>>>,
 }
 
 /// Secrets with all of their values, ready to be searched for.
@@ -82,16 +82,16 @@ pub struct SearchedSecrets {
 }
 
 impl SearchedSecrets {
-    /// Returns whether a value is the current value of its secret. `number` is the index of the value in the list with which `redactor`
-    /// was created. The answer is unknown for a secret that AWS has generated.
-    pub fn is_newest(&self, number: usize) -> Option<bool> {
-        self.newest.get(number).copied().flatten()
+    /// Returns whether a value is the current value of its secret. `value_index` is the index of the value in the list with which
+    /// `redactor` was created. The answer is unknown for a secret that AWS has generated.
+    pub fn is_newest(&self, value_index: usize) -> Option<bool> {
+        self.newest.get(value_index).copied().flatten()
     }
 }
 
 impl SecretValues {
     pub fn new(invocation: &Invocation) -> Self {
-        Self { aws: Rc::clone(&invocation.aws), known: RefCell::default() }
+        Self { aws: Rc::clone(&invocation.aws), histories: RefCell::default() }
     }
 
     /// Returns secrets with all values that can be read. `region` is that of the stack, and `generated` are secrets whose
@@ -106,22 +106,22 @@ impl SecretValues {
     ) -> Result<SearchedSecrets> {
         let reads = secrets.iter().map(|secret| async move {
             let Some((location, json_key)) = locate(secret, region)? else { return Ok(None) };
-            let cell = Rc::clone(self.known.borrow_mut().entry(location.clone()).or_default());
-            cell.get_or_try_init(|| self.read_history(&location, &secret.token)).await?;
-            Ok::<_, Error>(Some((secret, cell, json_key)))
+            let history_cell = Rc::clone(self.histories.borrow_mut().entry(location.clone()).or_default());
+            history_cell.get_or_try_init(|| self.read_history(&location, &secret.token)).await?;
+            Ok::<_, Error>(Some((secret, history_cell, json_key)))
         });
-        let read = try_concurrently(AT_ONCE, reads).await?;
+        let located_secrets = try_concurrently(CONCURRENT_READS, reads).await?;
 
         let mut searched: Vec<SearchedValue> = Vec::new();
         // If a reference names one field of a JSON secret, the other fields are searched for too.
         let mut other_fields = Vec::new();
         let mut lost = BTreeSet::new();
         let mut versions = BTreeSet::new();
-        for (secret, cell, json_key) in read.into_iter().flatten() {
-            let Some(history) = cell.get() else { continue };
-            let ids = history.values.iter().map(|value| value.version.clone()).collect();
-            versions.insert(SecretVersions::new(secret, region, history.secret.then_some(ids)));
-            if !history.secret {
+        for (secret, history_cell, json_key) in located_secrets.into_iter().flatten() {
+            let Some(history) = history_cell.get() else { continue };
+            let version_ids = history.values.iter().map(|value| value.version.clone()).collect();
+            versions.insert(SecretVersions::new(secret, region, history.is_secret.then_some(version_ids)));
+            if !history.is_secret {
                 continue;
             }
 
@@ -173,29 +173,29 @@ impl SecretValues {
     /// Answers the lookups of `{{resolve:ssm:…}}` references that the evaluation of a template has asked for. The parameters must have
     /// been read before.
     pub fn looked_up(&self, asked: &BTreeSet<Lookup>, region: &Region) -> Vec<(Lookup, LookupResult)> {
-        let known = self.known.borrow();
-        let response = |lookup: &Lookup| {
+        let histories = self.histories.borrow();
+        let answer_lookup = |lookup: &Lookup| {
             let Lookup::Token(token) = lookup else { return None };
             let (location, _) = locate(&Secret::own(token), region).ok()??;
-            let history = known.get(&location)?.get()?;
+            let history = histories.get(&location)?.get()?;
             let newest = history.values.iter().find(|value| value.newest)?;
-            let response = if history.secret {
+            let response = if history.is_secret {
                 LookupResult::Secret
             } else {
                 LookupResult::Text(newest.plain.reveal().to_owned())
             };
             Some((lookup.clone(), response))
         };
-        asked.iter().filter_map(response).collect()
+        asked.iter().filter_map(answer_lookup).collect()
     }
 
     /// Whether a secret has a version whose value was not searched for. Returns `true` if that cannot be determined, so that the
     /// stacks are examined again and the error is reported there.
-    pub async fn has_new_version(&self, known: &SecretVersions) -> bool {
+    pub async fn has_new_version(&self, searched_versions: &SecretVersions) -> bool {
         // Only a parameter that is not a `SecureString` has no list of versions, and its values are not searched for.
-        let Some(versions) = &known.versions else { return false };
-        let secret = known.secret();
-        let Ok(region) = known.region.parse::<Region>() else { return true };
+        let Some(versions) = &searched_versions.versions else { return false };
+        let secret = searched_versions.secret();
+        let Ok(region) = searched_versions.region.parse::<Region>() else { return true };
         let Ok(Some((location, _))) = locate(&secret, &region) else { return true };
 
         let current_versions = if location.is_parameter {
@@ -220,7 +220,7 @@ impl SecretValues {
         match read {
             Ok(history) => Ok(history),
             // The values of a deleted secret are lost. The template still shows where they were used.
-            Err(failure) if is_missing(&failure) => Ok(History { values: Vec::new(), secret: true }),
+            Err(failure) if is_missing(&failure) => Ok(History { values: Vec::new(), is_secret: true }),
             Err(failure) => Err(not_read(failure, token, &location.region)),
         }
     }
@@ -243,16 +243,16 @@ impl SecretValues {
                 }
             }
         });
-        let values = try_concurrently(AT_ONCE, reads).await?;
-        Ok(History { values: values.into_iter().flatten().collect(), secret: true })
+        let values = try_concurrently(CONCURRENT_READS, reads).await?;
+        Ok(History { values: values.into_iter().flatten().collect(), is_secret: true })
     }
 
     async fn read_parameter_history(&self, location: &SecretLocation) -> Result<History, Failure> {
         let client = ParameterStore::new(&self.aws.config, &location.region);
-        let mut history = History { values: Vec::new(), secret: false };
+        let mut history = History { values: Vec::new(), is_secret: false };
         let input = serde_json::json!({ "Name": location.id, "WithDecryption": true });
         for parameter in client.list("GetParameterHistory", input).await? {
-            history.secret |= parameter.is_secret();
+            history.is_secret |= parameter.is_secret();
             let plain = Plaintext::new(parameter.value);
             history.values.push(VersionValue {
                 version: parameter.version.to_string(),
@@ -260,8 +260,8 @@ impl SecretValues {
                 newest: false,
             });
         }
-        let number = |value: &VersionValue| value.version.parse::<i64>().unwrap_or_default();
-        if let Some(last) = history.values.iter_mut().max_by_key(|value| number(value)) {
+        let version_number = |value: &VersionValue| value.version.parse::<i64>().unwrap_or_default();
+        if let Some(last) = history.values.iter_mut().max_by_key(|value| version_number(value)) {
             last.newest = true;
         }
         Ok(history)

@@ -28,7 +28,7 @@ use crate::clients::failure::{Failure, SdkResult};
 use crate::{Aws, Invocation, system};
 
 /// How many times the settings of a bucket are written again, after pauses of a second, if S3 does not find it.
-const TRIES: u32 = 20;
+const NO_SUCH_BUCKET_RETRIES: u32 = 20;
 /// How long a new state bucket keeps a version that has been replaced, and how many of the last ones it keeps longer.
 const DAYS_OF_OLD_VERSIONS: i32 = 90;
 const KEPT_OLD_VERSIONS: i32 = 10;
@@ -52,7 +52,7 @@ pub struct Bucket<'a> {
     region: Region,
     purpose: Purpose,
     /// The ARN of the key with which it encrypts new objects, if that is not the key of S3.
-    key: Option<&'a str>,
+    kms_key: Option<&'a str>,
 }
 
 /// What [`Bucket::ensure`] did.
@@ -67,7 +67,7 @@ pub struct Ensured {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Setting {
     /// The block of all public access.
-    Access,
+    PublicAccessBlock,
     Versioning,
     Encryption,
     Policy(Value),
@@ -84,7 +84,7 @@ impl<'a> Bucket<'a> {
             account: settings.account.as_str(),
             region: settings.region.clone(),
             purpose: Purpose::State,
-            key: settings.state_key.as_deref(),
+            kms_key: settings.state_key.as_deref(),
         })
     }
 
@@ -96,7 +96,7 @@ impl<'a> Bucket<'a> {
             account,
             region: region.clone(),
             purpose: Purpose::Assets,
-            key: None,
+            kms_key: None,
         }
     }
 
@@ -106,7 +106,7 @@ impl<'a> Bucket<'a> {
         Self { purpose: Purpose::Responses, ..bucket }
     }
 
-    fn title(&self) -> String {
+    fn description_for_errors(&self) -> String {
         match self.purpose {
             Purpose::State => format!("the state bucket `{}`", self.name),
             Purpose::Assets => format!("the asset bucket `{}`", self.name),
@@ -115,7 +115,7 @@ impl<'a> Bucket<'a> {
     }
 
     fn error_for(&self, failure: Failure, doing: &str) -> Error {
-        failure.into_error(&format!("{doing} {}", self.title())).detail("bucket", self.name)
+        failure.into_error(&format!("{doing} {}", self.description_for_errors())).detail("bucket", self.name)
     }
 
     /// Returns the response to a request, or an error that names the bucket.
@@ -123,15 +123,15 @@ impl<'a> Bucket<'a> {
         response.map_err(|error| self.error_for(Failure::from_sdk(&error), doing))
     }
 
-    /// Returns the response to a read of a setting, or `None` if S3 says with the code `absent` that it is not set.
+    /// Returns the response to a read of a setting, or `None` if S3 says with the code `absent_code` that it is not set.
     fn none_if_absent<T>(
         &self,
         response: SdkResult<T, impl ProvideErrorMetadata>,
-        absent: &str,
+        absent_code: &str,
         doing: &str,
     ) -> Result<Option<T>> {
         match response {
-            Err(error) if Failure::from_sdk(&error).code == absent => Ok(None),
+            Err(error) if Failure::from_sdk(&error).code == absent_code => Ok(None),
             response => self.check(response, doing).map(Some),
         }
     }
@@ -148,7 +148,8 @@ impl<'a> Bucket<'a> {
             match self.configure(created, force).await {
                 // S3 may not know a new bucket everywhere yet (terraform-provider-aws issue 12907).
                 Err(error)
-                    if tries < TRIES && error.details().get("awsCode") == Some(&json!("NoSuchBucket")) =>
+                    if tries < NO_SUCH_BUCKET_RETRIES
+                        && error.details().get("awsCode") == Some(&json!("NoSuchBucket")) =>
                 {
                     tries += 1;
                     system::sleep(Duration::from_secs(1)).await;
@@ -184,7 +185,7 @@ impl<'a> Bucket<'a> {
 
         for setting in &missing {
             match setting {
-                Setting::Access => self.block_access().await?,
+                Setting::PublicAccessBlock => self.block_access().await?,
                 Setting::Versioning => self.enable_versioning().await?,
                 Setting::Encryption => self.enable_encryption().await?,
                 Setting::Policy(policy) => self.set_policy(policy).await?,
@@ -257,7 +258,7 @@ impl<'a> Bucket<'a> {
 
     fn wanted_settings(&self) -> Vec<Setting> {
         let versioning = (self.purpose == Purpose::State).then_some(Setting::Versioning);
-        [Setting::Access, Setting::Encryption, Setting::Policy(self.wanted_policy())]
+        [Setting::PublicAccessBlock, Setting::Encryption, Setting::Policy(self.wanted_policy())]
             .into_iter()
             .chain(versioning)
             .collect()
@@ -266,18 +267,20 @@ impl<'a> Bucket<'a> {
     /// Returns the settings to write: those that are not set, and the existing policy if it still has to require
     /// TLS.
     async fn missing_settings(&self) -> Result<Vec<Setting>> {
-        let found = self.read_settings().await?;
+        let current = self.read_settings().await?;
         let mut missing = self.wanted_settings();
         missing.retain(|setting| match setting {
-            Setting::Access => found.access.is_none(),
-            Setting::Versioning => found.versioning.is_none(),
+            Setting::PublicAccessBlock => current.blocks_all_public_access.is_none(),
+            Setting::Versioning => current.versioning.is_none(),
             Setting::Encryption => {
-                found.algorithm.is_none() || self.key.is_some() && self.key != found.key.as_deref()
+                current.algorithm.is_none()
+                    || self.kms_key.is_some() && self.kms_key != current.kms_key.as_deref()
             }
-            Setting::Policy(_) => found.policy.is_none(),
+            Setting::Policy(_) => current.policy.is_none(),
         });
-        missing
-            .extend(found.policy.and_then(|policy| with_tls_only(&policy, &self.arn())).map(Setting::Policy));
+        missing.extend(
+            current.policy.and_then(|policy| with_tls_only(&policy, &self.arn())).map(Setting::Policy),
+        );
         Ok(missing)
     }
 
@@ -388,15 +391,18 @@ impl<'a> Bucket<'a> {
                 NextCommand::destroy_bootstrap(self.region.as_str())
             ),
         };
-        Error::new(Code::BucketUnavailable, format!("{} belongs to another account", self.title()))
-            .hint(hint)
-            .detail("bucket", self.name)
+        Error::new(
+            Code::BucketUnavailable,
+            format!("{} belongs to another account", self.description_for_errors()),
+        )
+        .hint(hint)
+        .detail("bucket", self.name)
     }
 
     fn in_other_region(&self) -> Error {
         Error::new(
             Code::BucketUnavailable,
-            format!("{} is in another region than {}", self.title(), self.region),
+            format!("{} is in another region than {}", self.description_for_errors(), self.region),
         )
         .hint("choose another name for the bucket; Lambda needs its code in a bucket of the same region")
         .detail("bucket", self.name)
@@ -410,8 +416,10 @@ impl<'a> Bucket<'a> {
             )
         };
         let default = ServerSideEncryptionByDefault::builder()
-            .sse_algorithm(self.key.map_or(ServerSideEncryption::Aes256, |_| ServerSideEncryption::AwsKms))
-            .set_kms_master_key_id(self.key.map(str::to_owned))
+            .sse_algorithm(
+                self.kms_key.map_or(ServerSideEncryption::Aes256, |_| ServerSideEncryption::AwsKms),
+            )
+            .set_kms_master_key_id(self.kms_key.map(str::to_owned))
             .build()
             .map_err(build_error)?;
         let rule = ServerSideEncryptionRule::builder()
@@ -435,14 +443,14 @@ impl<'a> Bucket<'a> {
 
     /// Switches EventBridge on and leaves other notifications as they are.
     async fn enable_event_bridge(&self) -> Result<()> {
-        let known = self.notifications().await?;
-        if known.event_bridge_configuration.is_some() {
+        let notifications = self.notifications().await?;
+        if notifications.event_bridge_configuration.is_some() {
             return Ok(());
         }
         let configuration = NotificationConfiguration::builder()
-            .set_topic_configurations(known.topic_configurations)
-            .set_queue_configurations(known.queue_configurations)
-            .set_lambda_function_configurations(known.lambda_function_configurations)
+            .set_topic_configurations(notifications.topic_configurations)
+            .set_queue_configurations(notifications.queue_configurations)
+            .set_lambda_function_configurations(notifications.lambda_function_configurations)
             .event_bridge_configuration(EventBridgeConfiguration::builder().build())
             .build();
         let request =
@@ -457,41 +465,43 @@ impl<'a> Bucket<'a> {
     }
 
     /// Reads the settings of the bucket. Those that are not set are `None`.
-    async fn read_settings(&self) -> Result<Settings> {
-        let mut found = Settings::default();
+    async fn read_settings(&self) -> Result<CurrentSettings> {
+        let mut current = CurrentSettings::default();
         let request = self.s3.get_bucket_versioning().bucket(self.name).expected_bucket_owner(self.account);
         let versioning = self.check(request.send().await, "read the versioning of")?;
-        found.versioning = versioning.status.map(|status| status.as_str().to_owned());
+        current.versioning = versioning.status.map(|status| status.as_str().to_owned());
 
         let request = self.s3.get_bucket_encryption().bucket(self.name).expected_bucket_owner(self.account);
-        let absent = "ServerSideEncryptionConfigurationNotFoundError";
-        let encryption = self.none_if_absent(request.send().await, absent, "read the encryption of")?;
+        let absent_code = "ServerSideEncryptionConfigurationNotFoundError";
+        let encryption = self.none_if_absent(request.send().await, absent_code, "read the encryption of")?;
         let rule = encryption
             .and_then(|response| response.server_side_encryption_configuration?.rules.into_iter().next());
-        found.bucket_key = rule.as_ref().and_then(|rule| rule.bucket_key_enabled).unwrap_or(false);
+        current.bucket_key = rule.as_ref().and_then(|rule| rule.bucket_key_enabled).unwrap_or(false);
         let default = rule.and_then(|rule| rule.apply_server_side_encryption_by_default);
-        found.key = default.as_ref().and_then(|default| default.kms_master_key_id.clone());
-        found.algorithm = default.map(|default| default.sse_algorithm.as_str().to_owned());
+        current.kms_key = default.as_ref().and_then(|default| default.kms_master_key_id.clone());
+        current.algorithm = default.map(|default| default.sse_algorithm.as_str().to_owned());
 
         let request = self.s3.get_public_access_block().bucket(self.name).expected_bucket_owner(self.account);
-        let absent = "NoSuchPublicAccessBlockConfiguration";
-        let access = self.none_if_absent(request.send().await, absent, "read the public access block of")?;
-        found.access = access.and_then(|response| response.public_access_block_configuration).map(|block| {
-            [
-                block.block_public_acls,
-                block.block_public_policy,
-                block.ignore_public_acls,
-                block.restrict_public_buckets,
-            ] == [Some(true); 4]
-        });
+        let absent_code = "NoSuchPublicAccessBlockConfiguration";
+        let access =
+            self.none_if_absent(request.send().await, absent_code, "read the public access block of")?;
+        current.blocks_all_public_access =
+            access.and_then(|response| response.public_access_block_configuration).map(|block| {
+                [
+                    block.block_public_acls,
+                    block.block_public_policy,
+                    block.ignore_public_acls,
+                    block.restrict_public_buckets,
+                ] == [Some(true); 4]
+            });
 
         let request = self.s3.get_bucket_policy().bucket(self.name).expected_bucket_owner(self.account);
         let policy = self.none_if_absent(request.send().await, "NoSuchBucketPolicy", "read the policy of")?;
         let policy =
             policy.and_then(|response| response.policy).map(|text| text.parse::<Value>()).transpose();
         let doing = format!("read the policy of the bucket `{}`", self.name);
-        found.policy = policy.map_err(|_| Failure::unreadable().into_error(&doing))?;
-        Ok(found)
+        current.policy = policy.map_err(|_| Failure::unreadable().into_error(&doing))?;
+        Ok(current)
     }
 
     /// Returns what S3 says about the bucket: its region, versioning, encryption, public access, policy and
@@ -503,15 +513,15 @@ impl<'a> Bucket<'a> {
         let request = self.s3.get_bucket_location().bucket(self.name).expected_bucket_owner(self.account);
         let location = self.check(request.send().await, "read the region of")?;
         let events = self.notifications().await?;
-        let found = self.read_settings().await?;
+        let current = self.read_settings().await?;
         let region = location.location_constraint.map(|constraint| constraint.as_str().to_owned());
         Ok(Some(json!({
             "region": region.filter(|region| !region.is_empty()).unwrap_or_else(|| "us-east-1".to_owned()),
-            "versioning": found.versioning,
-            "encryption": found.algorithm,
-            "bucketKey": found.bucket_key,
-            "publicAccessBlocked": found.access.unwrap_or(false),
-            "deniesOtherAccounts": found.policy.is_some_and(|policy| statements(&policy).contains(&own_account_only(&self.arn(), self.account))),
+            "versioning": current.versioning,
+            "encryption": current.algorithm,
+            "bucketKey": current.bucket_key,
+            "publicAccessBlocked": current.blocks_all_public_access.unwrap_or(false),
+            "deniesOtherAccounts": current.policy.is_some_and(|policy| statements(&policy).contains(&own_account_only(&self.arn(), self.account))),
             "eventBridge": events.event_bridge_configuration.is_some(),
         })))
     }
@@ -554,7 +564,7 @@ impl<'a> Bucket<'a> {
                 let reason = error.message.unwrap_or_default();
                 return Err(Error::new(
                     Code::ProvisioningFailed,
-                    format!("`{key}` of {} could not be deleted: {reason}", self.title()),
+                    format!("`{key}` of {} could not be deleted: {reason}", self.description_for_errors()),
 ).hint("remove what protects the object, such as a bucket policy or an object lock, and run the command again")
                 .detail("bucket", self.name)
                 .detail("awsCode", error.code.unwrap_or_default()));
@@ -575,12 +585,12 @@ impl<'a> Bucket<'a> {
 
 /// The settings of an existing bucket.
 #[derive(Debug, Default)]
-struct Settings {
+struct CurrentSettings {
     versioning: Option<String>,
     algorithm: Option<String>,
-    key: Option<String>,
+    kms_key: Option<String>,
     bucket_key: bool,
     /// Whether all public access is blocked.
-    access: Option<bool>,
+    blocks_all_public_access: Option<bool>,
     policy: Option<Value>,
 }

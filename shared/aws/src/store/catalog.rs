@@ -27,9 +27,9 @@ use crate::{Aws, system};
 pub(crate) const IN_FLIGHT: usize = 256;
 /// How many times records are read again because S3 was too busy, in addition to the retries of the SDK. Each time,
 /// a quarter as many are read at once.
-const ROUNDS: u32 = 4;
+const RETRY_ROUNDS: u32 = 4;
 /// The pause before the first of these repetitions. Each further pause is twice as long.
-const PAUSE: Duration = Duration::from_millis(200);
+const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The records and locks that a listing of the prefix shows.
 #[derive(Clone, Debug, Default)]
@@ -57,9 +57,9 @@ pub enum DeletedRecords<'g> {
 pub struct RegionReferences {
     pub region: Region,
     /// The `ETag` of the `references.json` that was used, if there was one.
-    document: Option<String>,
+    cache_etag: Option<String>,
     /// The number of records that had to be read, because `references.json` did not have them.
-    read: usize,
+    uncached_count: usize,
     /// One element for each record, in the order of their keys.
     pub extracts: Vec<Read>,
 }
@@ -72,7 +72,12 @@ impl RegionReferences {
             let references = lost.last_written.as_ref().map(RecordReferences::from_record);
             (lost.key.clone(), None, references.ok_or_else(|| lost.to_error()))
         };
-        Self { region: region.clone(), document: None, read: 0, extracts: lost.iter().map(extract).collect() }
+        Self {
+            region: region.clone(),
+            cache_etag: None,
+            uncached_count: 0,
+            extracts: lost.iter().map(extract).collect(),
+        }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&RecordKey, std::result::Result<&RecordReferences, &Error>)> {
@@ -113,22 +118,24 @@ impl CatalogStore {
             let mut catalog = StackCatalog::default();
             let mut legacy_records = Vec::new();
             for object in self.aws.store.list(&self.settings.state_bucket, &prefix).await? {
-                let Some(rest) = object.key.strip_prefix(&prefix) else { continue };
+                let Some(relative_key) = object.key.strip_prefix(&prefix) else { continue };
 
                 // Format version 1 stored `{stack}/state.json`. Later versions store `{stack}/{region}/state.json`.
-                if let Some(stack) = rest.strip_suffix("/state.json").filter(|stack| !stack.contains('/')) {
+                if let Some(stack) =
+                    relative_key.strip_suffix("/state.json").filter(|stack| !stack.contains('/'))
+                {
                     legacy_records.extend(stack.parse::<StackName>().map(|stack| (stack, object.etag)));
                     continue;
                 }
 
-                let mut parts = rest.split('/');
-                let (Some(stack), Some(region), Some(document), None) =
+                let mut parts = relative_key.split('/');
+                let (Some(stack), Some(region), Some(file_name), None) =
                     (parts.next(), parts.next(), parts.next(), parts.next())
                 else {
                     continue;
                 };
                 let Ok(key) = RecordKey::parse(stack, region) else { continue };
-                match document {
+                match file_name {
                     "state.json" => catalog.records.push((key, object.etag)),
                     "lock.json" => catalog.locks.push((key, object.etag)),
                     _ => {}
@@ -175,27 +182,27 @@ impl CatalogStore {
             let mut cached_extracts = cached_extracts.unwrap_or_default();
 
             let mut extracts = Vec::with_capacity(listed.len());
-            let mut missing = Vec::new();
+            let mut uncached_keys = Vec::new();
             for (key, etag) in listed {
                 match cached_extracts.take(&key.stack, &etag) {
                     Some(extract) => extracts.push((key, Some(etag), Ok(extract))),
-                    None => missing.push(key),
+                    None => uncached_keys.push(key),
                 }
             }
 
-            let read = missing.len();
-            extracts.extend(self.read_extracts(missing).await);
+            let uncached_count = uncached_keys.len();
+            extracts.extend(self.read_extracts(uncached_keys).await);
             extracts.sort_by(|(a, ..), (b, ..)| a.cmp(b));
-            RegionReferences { region: region.clone(), document: etag, read, extracts }
+            RegionReferences { region: region.clone(), cache_etag: etag, uncached_count, extracts }
         })
     }
 
     /// Reads records, and keeps only what they say about references, so that a whole region fits into memory.
     pub fn read_extracts(&self, mut keys: Vec<RecordKey>) -> Pending<'_, Vec<Read>> {
         Box::pin(async move {
-            let mut found = Vec::with_capacity(keys.len());
+            let mut extracts = Vec::with_capacity(keys.len());
             let mut in_flight = IN_FLIGHT;
-            for round in 0..=ROUNDS {
+            for round in 0..=RETRY_ROUNDS {
                 let reads = keys.drain(..).map(|key| async move {
                     let read = self.read_extract(&key).await;
                     (key, read)
@@ -205,9 +212,11 @@ impl CatalogStore {
                 while let Some((key, read)) = reads.next().await {
                     match read {
                         Ok(None) => {}
-                        Ok(Some((etag, extract))) => found.push((key, etag, Ok(extract))),
-                        Err(error) if error.kind() == Kind::Retryable && round < ROUNDS => to_retry.push(key),
-                        Err(error) => found.push((key, None, Err(error))),
+                        Ok(Some((etag, extract))) => extracts.push((key, etag, Ok(extract))),
+                        Err(error) if error.kind() == Kind::Retryable && round < RETRY_ROUNDS => {
+                            to_retry.push(key)
+                        }
+                        Err(error) => extracts.push((key, None, Err(error))),
                     }
                 }
                 drop(reads);
@@ -217,9 +226,9 @@ impl CatalogStore {
                 }
                 keys = to_retry;
                 in_flight = (in_flight / 4).max(1);
-                system::sleep(settings::jitter(backoff_from(PAUSE, round))).await;
+                system::sleep(settings::jitter(backoff_from(FIRST_RETRY_PAUSE, round))).await;
             }
-            found
+            extracts
         })
     }
 
@@ -255,19 +264,19 @@ impl CatalogStore {
     pub async fn change_references(
         &self,
         region: &Region,
-        read: &[Read],
+        read_records: &[Read],
         deleted: DeletedRecords<'_>,
     ) -> Result<References> {
         let object_key = extract::object_key(&self.settings.prefix, region);
-        let mut known = References::default();
+        let mut updated_references = References::default();
         self.state
             .change_derived(&object_key, async |body| {
-                let found = body.and_then(|body| References::parse(body, region));
+                let stored_references = body.and_then(|body| References::parse(body, region));
 
                 // A document that cannot be parsed is replaced.
-                let mut changed = body.is_some() && found.is_none();
-                let mut references = found.unwrap_or_default();
-                for (key, etag, extract) in read {
+                let mut changed = body.is_some() && stored_references.is_none();
+                let mut references = stored_references.unwrap_or_default();
+                for (key, etag, extract) in read_records {
                     changed |= match (etag, extract) {
                         (Some(etag), Ok(extract)) => references.set(key, etag, extract),
                         // Nothing is known about a record that could not be read.
@@ -282,31 +291,31 @@ impl CatalogStore {
                         }
                     }
                     DeletedRecords::AllOthers => {
-                        changed |= references.retain(read.iter().map(|(key, ..)| &key.stack));
+                        changed |= references.retain(read_records.iter().map(|(key, ..)| &key.stack));
                     }
                 }
 
                 let body = changed.then(|| references.to_bytes(region, settings::now()));
-                known = references;
+                updated_references = references;
                 Ok(body)
             })
             .await?;
-        Ok(known)
+        Ok(updated_references)
     }
 
     /// Writes `references.json` if more than a tenth of the records had to be read, so that the next scan
     /// reads fewer. A failure is ignored. If another writer was faster, its document is as good.
     pub(crate) async fn remember_extracts(&self, extracts: &RegionReferences) {
-        if extracts.read * 10 <= extracts.extracts.len() {
+        if extracts.uncached_count * 10 <= extracts.extracts.len() {
             return;
         }
         let region = &extracts.region;
         let object_key = extract::object_key(&self.settings.prefix, region);
-        let known = extracts
+        let cacheable_extracts = extracts
             .extracts
             .iter()
             .filter_map(|(key, etag, extract)| Some((key, etag.as_deref()?, extract.as_ref().ok()?)));
-        let body = extract::document(region, settings::now(), known);
-        let _ = self.state.replace_derived(&object_key, body, extracts.document.as_deref()).await;
+        let body = extract::document(region, settings::now(), cacheable_extracts);
+        let _ = self.state.replace_derived(&object_key, body, extracts.cache_etag.as_deref()).await;
     }
 }

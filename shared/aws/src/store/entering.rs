@@ -37,7 +37,7 @@ pub(super) async fn enter(
     lease: &Lease,
     journal_hint: Option<u64>,
 ) -> Result<EnteredStack> {
-    let effects = Effects::new(invocation, lease, Mode::Enter, journal_hint);
+    let effects = EnteringEffects::new(invocation, lease, Mode::Enter, journal_hint);
     let entered = drive(&effects, Enter::new(lease.clone())).await?;
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
@@ -45,7 +45,7 @@ pub(super) async fn enter(
 /// Enters a stack for the first time after the run has `taken` its lock. If the stack had a lock (`taken.over`) or a journal already, its
 /// records are also rewritten.
 pub(super) async fn take_over(invocation: &Invocation, lease: &Lease, taken: &Taken) -> Result<EnteredStack> {
-    let effects = Effects::new(invocation, lease, Mode::TakeOver, None);
+    let effects = EnteringEffects::new(invocation, lease, Mode::TakeOver, None);
     let entered = drive(&effects, TakeOver::new(lease.clone(), taken.over)).await?;
     Ok(EnteredStack { entered, records: effects.into_records() })
 }
@@ -61,7 +61,7 @@ enum Mode {
 }
 
 /// Carries out the effects of [`Enter`] and [`TakeOver`].
-struct Effects<'a> {
+struct EnteringEffects<'a> {
     invocation: &'a Invocation,
     lease: &'a Lease,
     mode: Mode,
@@ -73,7 +73,7 @@ struct Effects<'a> {
     records: Mutex<Option<(StackRecordStore, String)>>,
 }
 
-impl<'a> Effects<'a> {
+impl<'a> EnteringEffects<'a> {
     fn new(invocation: &'a Invocation, lease: &'a Lease, mode: Mode, journal_hint: Option<u64>) -> Self {
         Self {
             invocation,
@@ -101,12 +101,13 @@ impl<'a> Effects<'a> {
     }
 }
 
-impl EffectHandler for Effects<'_> {
+impl EffectHandler for EnteringEffects<'_> {
     fn carry_out(&self, effect: Effect) -> Pending<'_, Result<Reply>> {
         Box::pin(async move {
             let invocation = self.invocation;
             let key = &self.lease.key;
 
+            // Note when the fence that is about to be written ends. That limits the time for reading and writing the records.
             if let Effect::WriteJournal { entries, .. } = &effect
                 && let [Entry::Fence { deadline, .. } | Entry::Renewal { deadline, .. }] = entries.as_slice()
             {
@@ -118,21 +119,22 @@ impl EffectHandler for Effects<'_> {
                     .await
                     .map(Reply::Journal),
                 Effect::ReadRecords(journal) => {
-                    let open: Pending<'_, Result<StackRecordStore>> = match self.mode {
+                    let opening_records: Pending<'_, Result<StackRecordStore>> = match self.mode {
                         Mode::TakeOver => {
                             Box::pin(StackRecordStore::open_checked(invocation, key, &journal.changes))
                         }
                         Mode::Enter => StackRecordStore::open(invocation, key, &journal.changes),
                     };
-                    let records = self.within_time_limit(open).await?;
+                    let records = self.within_time_limit(opening_records).await?;
                     let stack_id = journal.stack_id.unwrap_or_else(|| self.lease.stack_id.clone());
                     *self.records.lock().await = Some((records, stack_id));
                     Ok(Reply::Done)
                 }
                 // New `ETag`s make any late write of the previous lock holder fail.
                 Effect::Rewrite => {
-                    let mut read = self.records.lock().await;
-                    let (records, stack_id) = read.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
+                    let mut records_guard = self.records.lock().await;
+                    let (records, stack_id) =
+                        records_guard.as_mut().ok_or_else(|| unknown(&Effect::Rewrite))?;
                     // Resources that are only in the journal get their first record here, which has to be marked as cdkd's.
                     note_first_deploy(records, stack_id);
                     self.within_time_limit(Box::pin(records.rewrite())).await.map(|()| Reply::Done)

@@ -30,30 +30,31 @@ pub async fn read_journal(invocation: &Invocation, key: &RecordKey) -> Result<Jo
     read_journal_with_hint(invocation, key, None).await
 }
 
-/// Does the same as [`read_journal`]. `next` is the number that the next object probably has ([`StackRef::journal`]). The object
-/// before it is read together with the listing, and is used only if the listing shows it last, with the same `ETag`.
+/// Does the same as [`read_journal`]. `next_number_hint` is the number that the next object probably has ([`StackRef::journal`]).
+/// The object before it is read together with the listing, and is used only if the listing shows it last, with the same `ETag`.
 ///
 /// [`StackRef::journal`]: cdkd_core::run::StackRef::journal
 pub async fn read_journal_with_hint(
     invocation: &Invocation,
     key: &RecordKey,
-    next: Option<u64>,
+    next_number_hint: Option<u64>,
 ) -> Result<Journal> {
     let store = &invocation.aws.store;
     let settings = &invocation.settings;
     let folder = key.journal(&settings.prefix);
 
-    let guess = async {
-        let number = next?.checked_sub(1)?;
+    let read_probable_last = async {
+        let number = next_number_hint?.checked_sub(1)?;
         let object = store.get_version(&settings.state_bucket, &journal::key(&folder, number), None).await;
         Some((number, object.ok()??))
     };
-    let (listed, guessed) = futures::join!(store.list(&settings.state_bucket, &folder), Box::pin(guess));
+    let (listed, probable_last) =
+        futures::join!(store.list(&settings.state_bucket, &folder), Box::pin(read_probable_last));
 
-    let numbered = |object: Listed| Some((journal::number(&folder, &object.key)?, object.etag));
-    let mut listed: Vec<(u64, String)> = listed?.into_iter().filter_map(numbered).collect();
+    let number_and_etag = |object: Listed| Some((journal::number(&folder, &object.key)?, object.etag));
+    let mut listed: Vec<(u64, String)> = listed?.into_iter().filter_map(number_and_etag).collect();
     let mut bodies: Vec<(u64, Vec<u8>)> = Vec::new();
-    if let Some((number, object)) = guessed
+    if let Some((number, object)) = probable_last
         && listed.pop_if(|last| *last == (number, object.etag)).is_some()
     {
         bodies.push((number, object.body));
@@ -64,8 +65,8 @@ pub async fn read_journal_with_hint(
     let mut unread = listed.as_slice();
     let mut group_size = 1;
     while !unread.is_empty() && !bodies.iter().any(|(_, body)| journal::has_checkpoint(body)) {
-        let (before, last) = unread.split_at(unread.len().saturating_sub(group_size));
-        let reads = last.iter().map(|(number, _)| {
+        let (older, newest_group) = unread.split_at(unread.len().saturating_sub(group_size));
+        let reads = newest_group.iter().map(|(number, _)| {
             let folder = &folder;
             async move {
                 let object_key = journal::key(folder, *number);
@@ -73,9 +74,9 @@ pub async fn read_journal_with_hint(
                 Ok::<_, Error>(object.map(|object| (*number, object.body)))
             }
         });
-        let read = try_concurrently(UNLIMITED, reads).await?;
-        bodies = read.into_iter().flatten().chain(bodies).collect();
-        unread = before;
+        let group_bodies = try_concurrently(UNLIMITED, reads).await?;
+        bodies = group_bodies.into_iter().flatten().chain(bodies).collect();
+        unread = older;
         group_size = 64.min(group_size * 8);
     }
     journal::read(&bodies)
@@ -88,15 +89,15 @@ pub struct Writer {
     /// The number of the next object.
     next: Cell<u64>,
     /// When the fence ends unless it is renewed.
-    until: Cell<Timestamp>,
+    fence_end: Cell<Timestamp>,
     /// The entries that wait for the next write.
     queue: RefCell<Vec<Entry>>,
     /// The content of the journal, with all entries that were stored.
-    state: RefCell<Journal>,
+    content: RefCell<Journal>,
     /// How many entries have been passed to `append` so far.
-    queued: Cell<u64>,
+    appended_entry_count: Cell<u64>,
     /// How many of those entries are stored.
-    written: Cell<u64>,
+    stored_entry_count: Cell<u64>,
     /// Whether the last object had more than `LARGE_BATCH` entries.
     last_batch_was_large: Cell<bool>,
     /// The error after which the writer refuses all entries.
@@ -106,23 +107,23 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// `state` is the journal with the fence of the invocation, which ends at `until`.
+    /// `content` is the journal with the fence of the invocation, which ends at `fence_end`.
     pub(super) fn new(
         invocation: &Invocation,
         lease: Lease,
-        state: Journal,
+        content: Journal,
         next: u64,
-        until: Timestamp,
+        fence_end: Timestamp,
     ) -> Self {
         Self {
             invocation: invocation.clone(),
             lease,
             next: Cell::new(next),
-            until: Cell::new(until),
+            fence_end: Cell::new(fence_end),
             queue: RefCell::default(),
-            state: RefCell::new(state),
-            queued: Cell::new(0),
-            written: Cell::new(0),
+            content: RefCell::new(content),
+            appended_entry_count: Cell::new(0),
+            stored_entry_count: Cell::new(0),
             last_batch_was_large: Cell::new(false),
             fatal_error: RefCell::new(None),
             write_lock: Mutex::new(()),
@@ -136,11 +137,11 @@ impl Writer {
 
     /// Returns the entry that stands for all entries so far.
     pub(super) fn checkpoint(&self) -> Entry {
-        self.state.borrow().checkpoint()
+        self.content.borrow().checkpoint()
     }
 
     pub(super) fn has_open_calls(&self) -> bool {
-        !self.state.borrow().open.is_empty()
+        !self.content.borrow().open.is_empty()
     }
 
     /// Waits until no object is being written. None is written while the guard exists.
@@ -165,7 +166,7 @@ impl Writer {
         // The entries are applied at once, so that a checkpoint includes them even before they are stored. `write_queued` applies them
         // again, so only entries for which that is harmless may be passed, such as the request token of a call.
         for entry in &entries {
-            self.state.borrow_mut().apply(entry.clone());
+            self.content.borrow_mut().apply(entry.clone());
         }
         self.queue.borrow_mut().extend(entries);
     }
@@ -174,9 +175,9 @@ impl Writer {
     fn write_queued(&self, entries: Vec<Entry>) -> Pending<'_, Result<()>> {
         Box::pin(async move {
             // Queue the entries first. Whoever gets the write lock next writes the whole queue as one object.
-            self.queued.set(self.queued.get() + entries.len() as u64);
+            self.appended_entry_count.set(self.appended_entry_count.get() + entries.len() as u64);
             self.queue.borrow_mut().extend(entries);
-            let own_entries_end = self.queued.get();
+            let own_entries_end = self.appended_entry_count.get();
 
             let _turn = self.write_lock.lock().await;
             if let Some(error) = self.fatal_error.borrow().clone() {
@@ -184,10 +185,10 @@ impl Writer {
             }
             let now = settings::now();
 
-            let mut until = self.until.get();
-            let renewal_due = now >= self.lease.renewal_due(until);
+            let mut fence_end = self.fence_end.get();
+            let is_renewal_due = now >= self.lease.renewal_due(fence_end);
             // The write of another caller may have stored these entries while this one waited for the lock.
-            if self.written.get() >= own_entries_end && !renewal_due {
+            if self.stored_entry_count.get() >= own_entries_end && !is_renewal_due {
                 return Ok(());
             }
             if self.last_batch_was_large.get() {
@@ -196,11 +197,11 @@ impl Writer {
             }
 
             let mut batch = std::mem::take(&mut *self.queue.borrow_mut());
-            let batch_end = self.queued.get();
-            if renewal_due {
-                let (renewal, renewed) = self.lease.renew(now);
+            let batch_end = self.appended_entry_count.get();
+            if is_renewal_due {
+                let (renewal, renewed_fence_end) = self.lease.renew(now);
                 batch.insert(0, renewal);
-                until = renewed;
+                fence_end = renewed_fence_end;
             }
             self.last_batch_was_large.set(batch.len() > LARGE_BATCH);
 
@@ -212,11 +213,11 @@ impl Writer {
             }
 
             self.next.set(self.next.get() + 1);
-            self.written.set(batch_end);
-            self.until.set(until);
-            let mut state = self.state.borrow_mut();
+            self.stored_entry_count.set(batch_end);
+            self.fence_end.set(fence_end);
+            let mut content = self.content.borrow_mut();
             for entry in batch {
-                state.apply(entry);
+                content.apply(entry);
             }
             Ok(())
         })
@@ -224,7 +225,7 @@ impl Writer {
 
     /// Renews the fence if that is due.
     pub(super) async fn renew_if_due(&self) -> Result<()> {
-        if settings::now() < self.lease.renewal_due(self.until.get()) {
+        if settings::now() < self.lease.renewal_due(self.fence_end.get()) {
             return Ok(());
         }
         self.write_queued(Vec::new()).await
@@ -233,9 +234,9 @@ impl Writer {
     /// Renews a lease that has not been used yet. If the lease had already ended, the lock is checked again: another
     /// run may have locked the stack, finished and removed the journal, so that the renewal met no conflict.
     pub(super) async fn resume(&self) -> Result<()> {
-        let until = self.until.get();
+        let fence_end = self.fence_end.get();
         self.renew_if_due().await?;
-        if settings::now() < until {
+        if settings::now() < fence_end {
             return Ok(());
         }
         let effects = LockAndJournal { invocation: &self.invocation, key: &self.lease.key };
@@ -246,16 +247,16 @@ impl Writer {
     pub(super) async fn keep_lease(&self) -> Error {
         loop {
             let now = settings::now();
-            let until = self.until.get();
-            let pause = self.lease.renewal_due(until).since(now);
-            if now >= until {
+            let fence_end = self.fence_end.get();
+            let pause = self.lease.renewal_due(fence_end).since(now);
+            if now >= fence_end {
                 return self.end_lease();
             }
             if pause > Duration::ZERO {
                 system::sleep(pause).await;
                 continue;
             }
-            match system::timeout(until.since(now), self.renew_if_due()).await {
+            match system::timeout(fence_end.since(now), self.renew_if_due()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => return error,
                 Err(_) => return self.end_lease(),
@@ -266,7 +267,7 @@ impl Writer {
     /// Awaits the removal of the journal, but gives up when the lease ends, because the journal may then belong to
     /// another run.
     pub(super) async fn before_lease_ends(&self, removal: impl Future<Output = Result<()>>) -> Result<()> {
-        before(self.until.get(), removal).await.unwrap_or_else(|| Err(self.end_lease()))
+        before(self.fence_end.get(), removal).await.unwrap_or_else(|| Err(self.end_lease()))
     }
 
     /// Returns the error for a lease that has ended, and refuses all further entries.

@@ -31,9 +31,9 @@ use crate::store::{Condition, Written};
 use crate::tasks::{UNLIMITED, try_concurrently};
 
 /// How many of the earlier versions of a record are read. The lifecycle rule of the bucket keeps as many.
-const VERSIONS_READ: usize = 10;
+const MAX_EARLIER_VERSIONS: usize = 10;
 /// How many stacks are examined at the same time.
-const AT_ONCE: usize = 32;
+const CONCURRENT_STACKS: usize = 32;
 
 /// Finds lost records.
 #[derive(Clone, Copy)]
@@ -82,9 +82,9 @@ impl<'a> LostRecords<'a> {
             let versions = self.read_versions(root).await?;
             let log = if traces.need_log(&versions) { Some(self.state.log().await?) } else { None };
 
-            let mut found = Vec::new();
+            let mut lost_records = Vec::new();
             let evidence = Evidence::OfRoot { traces: &traces, log: log.as_ref() };
-            let record = note_if_lost(root, versions, evidence, &mut found);
+            let record = note_if_lost(root, versions, evidence, &mut lost_records);
 
             // Walk the nested stacks. For them, the evidence is that their parent lists them. A record is *intact* if it has a checksum
             // that matches its content.
@@ -94,11 +94,15 @@ impl<'a> LostRecords<'a> {
             while let Some(path) = to_visit.pop() {
                 let key = path.record_key(root);
                 let versions = self.read_versions(&key).await?;
-                let record =
-                    note_if_lost(&key, versions, Evidence::OfParent { is_deployed_by_cdkd }, &mut found);
+                let record = note_if_lost(
+                    &key,
+                    versions,
+                    Evidence::OfParent { is_deployed_by_cdkd },
+                    &mut lost_records,
+                );
                 to_visit.extend(nested_paths(&path, record.as_ref()));
             }
-            Ok(found)
+            Ok(lost_records)
         })
     }
 
@@ -113,26 +117,27 @@ impl<'a> LostRecords<'a> {
         let settings = &self.state.settings;
         let folder = listed_folder(&settings.prefix);
         let names = self.state.aws.store.folders(&settings.state_bucket, &folder).await?;
-        let listed: BTreeSet<&RecordKey> = catalog.records.iter().map(|(key, _)| key).collect();
+        let keys_with_record: BTreeSet<&RecordKey> = catalog.records.iter().map(|(key, _)| key).collect();
 
         let stacks = names.iter().filter_map(|name| name.parse::<StackName>().ok());
         let keys =
             stacks.filter(|stack| !stack.is_nested()).map(|stack| RecordKey::new(stack, region.clone()));
-        let lost = keys.filter(|key| !listed.contains(key)).map(|key| async move {
+        let examinations = keys.filter(|key| !keys_with_record.contains(key)).map(|key| async move {
             let should_have_record = self.traces(&key).await?.contradict(None);
             if should_have_record { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
-        Ok(try_concurrently(AT_ONCE, lost).await?.concat())
+        Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
     }
 
     /// Returns all lost records of the installation.
     pub async fn all(self, catalog: &StackCatalog) -> Result<Vec<LostRecord>> {
-        let mut stacks = self.traces_below(&listed_folder(&self.state.settings.prefix)).await?;
+        let mut trace_objects_by_stack =
+            self.traces_below(&listed_folder(&self.state.settings.prefix)).await?;
         for (key, _) in catalog.records.iter().filter(|(key, _)| !key.stack.is_nested()) {
-            stacks.entry(key.clone()).or_default();
+            trace_objects_by_stack.entry(key.clone()).or_default();
         }
 
-        let lost = stacks.into_iter().map(|(key, objects)| async move {
+        let examinations = trace_objects_by_stack.into_iter().map(|(key, objects)| async move {
             let traces = Traces::new(&key, &self.state.settings.prefix, objects);
             let is_doubtful = match self.state.other_records().tree(&key, &[]).await {
                 Ok(tree) => tree.is_doubtful() || traces.contradict(tree.root()),
@@ -142,7 +147,7 @@ impl<'a> LostRecords<'a> {
             };
             if is_doubtful { self.in_stack(&key).await } else { Ok(Vec::new()) }
         });
-        Ok(try_concurrently(AT_ONCE, lost).await?.concat())
+        Ok(try_concurrently(CONCURRENT_STACKS, examinations).await?.concat())
     }
 
     /// Writes a restored record as the latest version of a lost one. If the restored state is "deleted", that version
@@ -224,11 +229,11 @@ impl<'a> LostRecords<'a> {
     /// Lists a folder, and returns the objects of each stack that is not nested.
     async fn traces_below(self, folder: &str) -> Result<BTreeMap<RecordKey, Vec<(String, Timestamp)>>> {
         let settings = &self.state.settings;
-        let top = listed_folder(&settings.prefix);
+        let traces_folder = listed_folder(&settings.prefix);
 
         let mut stacks: BTreeMap<RecordKey, Vec<_>> = BTreeMap::new();
         for object in self.state.aws.store.list(&settings.state_bucket, folder).await? {
-            let mut segments = object.key.strip_prefix(&top).unwrap_or_default().split('/');
+            let mut segments = object.key.strip_prefix(&traces_folder).unwrap_or_default().split('/');
             if let (Some(stack), Some(region)) = (segments.next(), segments.next())
                 && let Ok(key) = RecordKey::parse(stack, region)
                 && !key.stack.is_nested()
@@ -251,15 +256,15 @@ impl<'a> LostRecords<'a> {
         let earlier = listed.iter().filter(|object| !object.current);
 
         let object_key = &object_key;
-        let read = |object: &StoredObject| {
+        let read_version = |object: &StoredObject| {
             let version = object.version.clone().unwrap_or_default();
             async move {
                 let found = store.get_listed(bucket, object_key, &version).await?;
                 Ok::<_, Error>(found.map(|object| StoredVersion::parse(key, object.etag, &object.body)))
             }
         };
-        let wanted = current.into_iter().chain(earlier.clone().take(VERSIONS_READ));
-        let mut versions = try_concurrently(UNLIMITED, wanted.map(read)).await?.into_iter();
+        let wanted = current.into_iter().chain(earlier.clone().take(MAX_EARLIER_VERSIONS));
+        let mut versions = try_concurrently(UNLIMITED, wanted.map(read_version)).await?.into_iter();
 
         // The current version was read first. If it is gone, somebody has changed the record since the listing.
         let current_version = if current.is_some() { versions.next() } else { None };
@@ -288,12 +293,13 @@ impl<'a> LostRecords<'a> {
     /// Returns when the command line tool has last destroyed a stack, as far as it has left a trace of that.
     async fn removed_by_tool_at(self, key: &RecordKey) -> Result<Option<Timestamp>> {
         let settings = &self.state.settings;
-        let log = format!("{}/{}/{}/{}", settings.prefix, key.stack, key.region, lost::LOG_OF_TOOL);
+        let log_key = format!("{}/{}/{}/{}", settings.prefix, key.stack, key.region, lost::LOG_OF_TOOL);
 
         let (log, locked_at) = futures::try_join!(
-            self.state.aws.store.get(&settings.state_bucket, &log),
+            self.state.aws.store.get(&settings.state_bucket, &log_key),
             self.locked_for_removal_at(key)
         )?;
+        // The tool's log and the old versions of the lock may each show a removal. The later time counts.
         Ok(log.and_then(|log| lost::destroyed_at(&log.body)).max(locked_at))
     }
 
@@ -303,7 +309,7 @@ impl<'a> LostRecords<'a> {
         let bucket = &self.state.settings.state_bucket;
         let locks = self.latest_versions(&key.lock(&self.state.settings.prefix)).await?;
 
-        for lock in locks.iter().filter(|lock| !lock.current).take(VERSIONS_READ) {
+        for lock in locks.iter().filter(|lock| !lock.current).take(MAX_EARLIER_VERSIONS) {
             let version = lock.version.as_deref().unwrap_or_default();
             let found = self.state.aws.store.get_listed(bucket, &lock.key, version).await?;
             if found.is_some_and(|object| lost::is_lock_for_removal(&object.body)) {
@@ -314,18 +320,18 @@ impl<'a> LostRecords<'a> {
     }
 }
 
-/// Adds a record to `found` if it is lost. Returns the version that says which stacks are nested in it.
+/// Adds a record to `lost_records` if it is lost. Returns the version that says which stacks are nested in it.
 fn note_if_lost(
     key: &RecordKey,
     versions: Versions,
     evidence: Evidence<'_>,
-    found: &mut Vec<LostRecord>,
+    lost_records: &mut Vec<LostRecord>,
 ) -> Option<Record> {
     let current = versions.current.as_ref().and_then(StoredVersion::record).cloned();
     let Some(lost) = lost::examine(key, versions, evidence) else { return current };
 
     let last_written = lost.last_written.clone();
-    found.push(lost);
+    lost_records.push(lost);
     last_written
 }
 

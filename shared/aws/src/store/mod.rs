@@ -148,14 +148,15 @@ async fn wait_for_hidden_object(bucket: &str, key: &str, tries: u32) -> Result<(
         ));
     }
     if tries > 0 {
+        // The pause stops growing after the eighth try.
         pause(HIDDEN_PAUSE, tries.min(8)).await;
     }
     Ok(())
 }
 
-/// Waits before another try. `first` is the pause of attempt 0.
-async fn pause(first: Duration, attempt: u32) {
-    system::sleep(settings::jitter(backoff_from(first, attempt))).await;
+/// Waits before another try. `first_pause` is the pause of attempt 0.
+async fn pause(first_pause: Duration, attempt: u32) {
+    system::sleep(settings::jitter(backoff_from(first_pause, attempt))).await;
 }
 
 impl Store {
@@ -240,8 +241,8 @@ impl Store {
         version: Option<&str>,
     ) -> Result<Option<Object>> {
         Ok(match self.read(bucket, key, Read { version, ..Read::default() }).await? {
-            Found::Yes(object, _) => Some(object),
-            Found::No(_) => None,
+            ReadOutcome::Yes(object, _) => Some(object),
+            ReadOutcome::No(_) => None,
         })
     }
 
@@ -249,10 +250,10 @@ impl Store {
     pub(crate) async fn get_if_changed(&self, bucket: &str, key: &str, etag: &str) -> Result<Changed> {
         for tries in 0.. {
             match self.read(bucket, key, Read { if_none_match: Some(etag), ..Read::default() }).await? {
-                Found::Yes(object, _) => return Ok(Changed::Now(object.body)),
-                Found::No(304) => return Ok(Changed::No),
-                Found::No(_) if !Box::pin(self.wait_if_hidden(bucket, key, tries)).await? => break,
-                Found::No(_) => {}
+                ReadOutcome::Yes(object, _) => return Ok(Changed::Now(object.body)),
+                ReadOutcome::No(304) => return Ok(Changed::No),
+                ReadOutcome::No(_) if !Box::pin(self.wait_if_hidden(bucket, key, tries)).await? => break,
+                ReadOutcome::No(_) => {}
             }
         }
         Ok(Changed::Gone)
@@ -266,10 +267,10 @@ impl Store {
         }
         let read = Read { range: Some(Range::From { offset, length }), ..Read::default() };
         Ok(match self.read(bucket, key, read).await? {
-            Found::Yes(object, _) => Some(object.body),
+            ReadOutcome::Yes(object, _) => Some(object.body),
             // The object ends before the range.
-            Found::No(416) => Some(Vec::new()),
-            Found::No(_) => None,
+            ReadOutcome::No(416) => Some(Vec::new()),
+            ReadOutcome::No(_) => None,
         })
     }
 
@@ -290,25 +291,25 @@ impl Store {
         let read =
             Read { if_match: Some(etag), range: Some(Range::From { offset, length }), ..Read::default() };
         match self.read(bucket, key, read).await? {
-            Found::Yes(object, _) => Ok(object.body),
-            Found::No(_) => Err(upload_changed(&format!("s3://{bucket}/{key}"))),
+            ReadOutcome::Yes(object, _) => Ok(object.body),
+            ReadOutcome::No(_) => Err(upload_changed(&format!("s3://{bucket}/{key}"))),
         }
     }
 
     /// Reads the last bytes of an object. Returns them with its `ETag` and its size, or `None` if it does not exist or is empty.
     pub async fn tail(&self, bucket: &str, key: &str, length: u64) -> Result<Option<(Vec<u8>, String, u64)>> {
         let read = Read { range: Some(Range::Last(length)), ..Read::default() };
-        let Found::Yes(object, size) = self.read(bucket, key, read).await? else { return Ok(None) };
+        let ReadOutcome::Yes(object, size) = self.read(bucket, key, read).await? else { return Ok(None) };
         Ok(Some((object.body, object.etag, size)))
     }
 
-    async fn read(&self, bucket: &str, key: &str, read: Read<'_>) -> Result<Found> {
+    async fn read(&self, bucket: &str, key: &str, read: Read<'_>) -> Result<ReadOutcome> {
         match request!(self.get(bucket, key, read)).await {
-            Ok((object, size)) => Ok(Found::Yes(object, size)),
+            Ok((object, size)) => Ok(ReadOutcome::Yes(object, size)),
             Err(Failure { status: Some(status @ (304 | 404 | 412 | 416)), code, .. })
                 if code != "NoSuchBucket" =>
             {
-                Ok(Found::No(status))
+                Ok(ReadOutcome::No(status))
             }
             Err(failure) => Err(object_error(failure, "read", bucket, key)),
         }
@@ -344,13 +345,13 @@ impl Store {
                     Some(409) if failure.code == "ConditionalRequestConflict" && tries < CONFLICT_TRIES => {
                         // Another request for this key was under way. It may have been an earlier try of this
                         // write, which has then succeeded.
-                        if let Some(etag) = self.written_by(bucket, key, &nonce).await? {
+                        if let Some(etag) = self.etag_if_written_with(bucket, key, &nonce).await? {
                             return Ok(Written::Yes(etag));
                         }
                         pause(CONFLICT_PAUSE, tries).await;
                     }
                     Some(412) => {
-                        return Ok(match self.written_by(bucket, key, &nonce).await? {
+                        return Ok(match self.etag_if_written_with(bucket, key, &nonce).await? {
                             Some(etag) => Written::Yes(etag),
                             None => Written::Lost,
                         });
@@ -367,7 +368,7 @@ impl Store {
     }
 
     /// Returns the `ETag` of the object if the write with this nonce has created it.
-    async fn written_by(&self, bucket: &str, key: &str, nonce: &str) -> Result<Option<String>> {
+    async fn etag_if_written_with(&self, bucket: &str, key: &str, nonce: &str) -> Result<Option<String>> {
         let object = self.get(bucket, key).await?;
         Ok(object.filter(|object| object.nonce.as_deref() == Some(nonce)).map(|object| object.etag))
     }
@@ -393,11 +394,12 @@ impl Store {
         &self,
         bucket: &str,
         key: &str,
-        mut known: Option<Object>,
+        mut earlier_read: Option<Object>,
         mut change: impl AsyncFnMut(Option<&[u8]>) -> Result<Option<Vec<u8>>>,
     ) -> Result<bool> {
         for attempt in 0..CHANGE_TRIES {
-            let found = if known.is_some() { known.take() } else { self.get(bucket, key).await? };
+            let found =
+                if earlier_read.is_some() { earlier_read.take() } else { self.get(bucket, key).await? };
             let Some(body) = change(found.as_ref().map(|object| object.body.as_slice())).await? else {
                 return Ok(false);
             };
@@ -441,11 +443,11 @@ impl Store {
             let mut found = Vec::new();
             let mut token = None;
             loop {
-                let (page, next) = request!(self.list(bucket, prefix, None, token))
+                let (page, next_token) = request!(self.list(bucket, prefix, None, token))
                     .await
                     .map_err(|failure| object_error(failure, "list", bucket, prefix))?;
                 found.extend(page);
-                token = next;
+                token = next_token;
                 if token.is_none() {
                     return Ok(found);
                 }
@@ -458,12 +460,13 @@ impl Store {
         let mut names = Vec::new();
         let mut token = None;
         loop {
-            let (page, next) = request!(self.list_folders(bucket, folder, token))
+            let (page, next_token) = request!(self.list_folders(bucket, folder, token))
                 .await
                 .map_err(|failure| object_error(failure, "list", bucket, folder))?;
-            let name = |prefix: &String| Some(prefix.strip_prefix(folder)?.strip_suffix('/')?.to_owned());
-            names.extend(page.iter().filter_map(name));
-            token = next;
+            let folder_name =
+                |prefix: &String| Some(prefix.strip_prefix(folder)?.strip_suffix('/')?.to_owned());
+            names.extend(page.iter().filter_map(folder_name));
+            token = next_token;
             if token.is_none() {
                 return Ok(names);
             }
@@ -492,19 +495,19 @@ impl Store {
         }
     }
 
-    /// Calls `each` for every version of the objects below a prefix, including deleted objects. The versions of a key
+    /// Calls `visit` for every version of the objects below a prefix, including deleted objects. The versions of a key
     /// are consecutive, the newest first (AWS SDK documentation, `ListObjectVersions`). They are not collected, because
     /// there may be hundreds of thousands.
     pub async fn all_versions(
         &self,
         bucket: &str,
         prefix: &str,
-        mut each: impl FnMut(StoredObject),
+        mut visit: impl FnMut(StoredObject),
     ) -> Result<()> {
         let mut after = None;
         loop {
             let page = self.list_versions(bucket, prefix, after).await?;
-            page.versions.into_iter().for_each(&mut each);
+            page.versions.into_iter().for_each(&mut visit);
             after = page.next;
             if after.is_none() {
                 return Ok(());
@@ -573,7 +576,7 @@ impl Store {
 
 /// The response to a read: an object or a part of it with the size of the whole, or the HTTP status that says why there
 /// is none.
-enum Found {
+enum ReadOutcome {
     Yes(Object, u64),
     No(u16),
 }

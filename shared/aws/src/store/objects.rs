@@ -26,7 +26,7 @@ pub struct Parts {
     bucket: String,
     key: String,
     /// The id of the multipart upload.
-    upload: String,
+    upload_id: String,
     /// The metadata of the object, by which it is recognized if the response to its completion is lost.
     nonce: String,
 }
@@ -46,9 +46,11 @@ impl Store {
             .expected_bucket_owner(&self.s3.account)
             .send()
             .await
-            .map_err(|error| refusal(Failure::from_sdk(&error), "s3:ListBucket", "list", bucket, after))?;
-        let more = response.is_truncated == Some(true);
-        Ok((response.contents.unwrap_or_default().into_iter().map(Listed::from).collect(), more))
+            .map_err(|error| {
+                classify_failure(Failure::from_sdk(&error), "s3:ListBucket", "list", bucket, after)
+            })?;
+        let has_more = response.is_truncated == Some(true);
+        Ok((response.contents.unwrap_or_default().into_iter().map(Listed::from).collect(), has_more))
     }
 
     /// Returns the `ETag` of an object, or `None` if it does not exist.
@@ -60,7 +62,7 @@ impl Store {
             Ok(response) => Ok(Some(response.e_tag.unwrap_or_default())),
             // The response has no body, so a missing bucket looks like a missing object. The next write reports it.
             Err(failure) if failure.status == Some(404) => Ok(None),
-            Err(failure) => Err(refusal(failure, "s3:GetObject", "check", bucket, key)),
+            Err(failure) => Err(classify_failure(failure, "s3:GetObject", "check", bucket, key)),
         }
     }
 
@@ -83,14 +85,16 @@ impl Store {
             .send()
             .await
             .map(|response| response.e_tag.unwrap_or_default())
-            .map_err(|error| refusal(Failure::from_sdk(&error), "s3:PutObject", "write", bucket, key))
+            .map_err(|error| {
+                classify_failure(Failure::from_sdk(&error), "s3:PutObject", "write", bucket, key)
+            })
     }
 
     /// Copies an object of up to 5 GB inside S3, if it still has this `ETag`. Returns the `ETag` of the copy.
     pub async fn copy(
         &self,
-        from: &str,
-        from_key: &str,
+        source_bucket: &str,
+        source_key: &str,
         etag: &str,
         bucket: &str,
         key: &str,
@@ -98,7 +102,7 @@ impl Store {
     ) -> Result<String, Refusal> {
         let s3 = self.client(bucket).await.map_err(Refusal::Other)?;
         s3.copy_object()
-            .copy_source(format!("{from}/{}", encode_copy_source(from_key)))
+            .copy_source(format!("{source_bucket}/{}", encode_copy_source(source_key)))
             .copy_source_if_match(etag)
             .expected_source_bucket_owner(&self.s3.account)
             .bucket(bucket)
@@ -114,9 +118,9 @@ impl Store {
             .map(|response| response.copy_object_result.and_then(|copy| copy.e_tag).unwrap_or_default())
             .map_err(|error| match Failure::from_sdk(&error) {
                 failure if failure.status == Some(412) => {
-                    Refusal::Other(upload_changed(&format!("s3://{from}/{from_key}")))
+                    Refusal::Other(upload_changed(&format!("s3://{source_bucket}/{source_key}")))
                 }
-                failure => refusal(failure, "s3:PutObject", "write", bucket, key),
+                failure => classify_failure(failure, "s3:PutObject", "write", bucket, key),
             })
     }
 
@@ -140,13 +144,15 @@ impl Store {
             .expected_bucket_owner(&self.s3.account)
             .send()
             .await
-            .map_err(|error| refusal(Failure::from_sdk(&error), "s3:PutObject", "write", bucket, key))?;
+            .map_err(|error| {
+                classify_failure(Failure::from_sdk(&error), "s3:PutObject", "write", bucket, key)
+            })?;
         Ok(Parts {
             s3,
             account: self.s3.account.clone(),
             bucket: bucket.to_owned(),
             key: key.to_owned(),
-            upload: response.upload_id.unwrap_or_default(),
+            upload_id: response.upload_id.unwrap_or_default(),
             nonce,
         })
     }
@@ -166,14 +172,14 @@ impl Store {
         let now = settings::now();
         for upload in listing.uploads.unwrap_or_default() {
             let began = upload.initiated.and_then(from_sdk).unwrap_or(now);
-            let (Some(found), Some(id)) = (upload.key, upload.upload_id) else { continue };
-            if found == key && are_abandoned(began, now) {
+            let (Some(upload_key), Some(id)) = (upload.key, upload.upload_id) else { continue };
+            if upload_key == key && are_abandoned(began, now) {
                 let parts = Parts {
                     s3: s3.clone(),
                     account: self.s3.account.clone(),
                     bucket: bucket.to_owned(),
-                    key: found,
-                    upload: id,
+                    key: upload_key,
+                    upload_id: id,
                     nonce: String::new(),
                 };
                 parts.give_up().await;
@@ -195,7 +201,7 @@ impl Parts {
             .upload_part()
             .bucket(&self.bucket)
             .key(&self.key)
-            .upload_id(&self.upload)
+            .upload_id(&self.upload_id)
             .part_number(number)
             .checksum_algorithm(ChecksumAlgorithm::Crc32)
             .expected_bucket_owner(&self.account)
@@ -204,7 +210,7 @@ impl Parts {
         let key = self.key.clone();
         async move {
             let response = request.send().await.map_err(|error| {
-                refusal(Failure::from_sdk(&error), "s3:PutObject", "write", &bucket, &key)
+                classify_failure(Failure::from_sdk(&error), "s3:PutObject", "write", &bucket, &key)
             })?;
             Ok(UploadPart(
                 CompletedPart::builder()
@@ -225,7 +231,7 @@ impl Parts {
             .complete_multipart_upload()
             .bucket(&self.bucket)
             .key(&self.key)
-            .upload_id(&self.upload)
+            .upload_id(&self.upload_id)
             .expected_bucket_owner(&self.account)
             .multipart_upload(CompletedMultipartUpload::builder().set_parts(Some(parts)).build())
             .send()
@@ -234,20 +240,21 @@ impl Parts {
             Ok(response) => return Ok(response.e_tag.unwrap_or_default()),
             Err(error) => Failure::from_sdk(&error),
         };
+        // Unless access was denied, S3 may have created the object although the request seems to have failed.
         if failure.status != Some(403)
             && let Some(etag) = self.etag_if_completed().await
         {
             return Ok(etag);
         }
-        Err(refusal(failure, "s3:PutObject", "write", &self.bucket, &self.key))
+        Err(classify_failure(failure, "s3:PutObject", "write", &self.bucket, &self.key))
     }
 
     /// Returns the `ETag` of the object if S3 has created it from these parts, but the response was lost.
     async fn etag_if_completed(&self) -> Option<String> {
         let head = self.s3.head_object().bucket(&self.bucket).key(&self.key);
-        let found = head.expected_bucket_owner(&self.account).send().await.ok()?;
-        let is_ours = found.metadata.as_ref()?.get(NONCE) == Some(&self.nonce);
-        if is_ours { found.e_tag } else { None }
+        let object = head.expected_bucket_owner(&self.account).send().await.ok()?;
+        let is_ours = object.metadata.as_ref()?.get(NONCE) == Some(&self.nonce);
+        if is_ours { object.e_tag } else { None }
     }
 
     /// Removes the parts. A failure is only logged, because nobody can see the parts, and the error that came
@@ -258,7 +265,7 @@ impl Parts {
             .abort_multipart_upload()
             .bucket(&self.bucket)
             .key(&self.key)
-            .upload_id(&self.upload)
+            .upload_id(&self.upload_id)
             .expected_bucket_owner(&self.account)
             .send()
             .await;
@@ -275,7 +282,13 @@ impl Parts {
 }
 
 /// Classifies a failed request. `permission` is the IAM action to name if access was denied.
-fn refusal(failure: Failure, permission: &'static str, verb: &str, bucket: &str, key: &str) -> Refusal {
+fn classify_failure(
+    failure: Failure,
+    permission: &'static str,
+    verb: &str,
+    bucket: &str,
+    key: &str,
+) -> Refusal {
     if failure.status == Some(403) {
         return Refusal::Denied { permission, said: failure.message };
     }
@@ -288,9 +301,9 @@ fn refusal(failure: Failure, permission: &'static str, verb: &str, bucket: &str,
 /// Encodes a key for the header that names the source of a copy. All characters are percent-encoded, except
 /// the slash and those that RFC 3986 does not reserve.
 fn encode_copy_source(key: &str) -> String {
-    const RESERVED: &AsciiSet =
+    const ENCODED_CHARACTERS: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
-    utf8_percent_encode(key, RESERVED).to_string()
+    utf8_percent_encode(key, ENCODED_CHARACTERS).to_string()
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use crate::Invocation;
 
 /// How many records are read at the same time.
-const IN_FLIGHT: usize = 32;
+const CONCURRENT_READS: usize = 32;
 
 /// An existing resource that a run wants to take over, with the stack and the address that it is to get.
 pub struct Wanted {
@@ -61,13 +61,13 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
     }
     check_not_in_cloudformation(invocation, wanted).await?;
 
-    let regions: Vec<_> = wanted.iter().map(|resource| &resource.key.region).collect();
+    let regions: Vec<_> = wanted.iter().map(|wanted_resource| &wanted_resource.key.region).collect();
     let keys = invocation.catalog.list().await?.into_keys();
     let reads = keys.filter(|key| regions.contains(&&key.region)).map(|key| async {
         let record = invocation.state.other_records().read(&key).await?;
         Ok::<_, Error>((key, record))
     });
-    let mut reads = stream::iter(reads).buffer_unordered(IN_FLIGHT);
+    let mut reads = stream::iter(reads).buffer_unordered(CONCURRENT_READS);
     while let Some((key, loaded)) = reads.try_next().await? {
         let Some(loaded) = loaded else { continue };
         check_current_resources(&key, &loaded.record, wanted)?;
@@ -79,20 +79,24 @@ pub async fn check_unowned(invocation: &Invocation, wanted: &[Wanted]) -> Result
 /// Fails if the stack `key` manages one of the `wanted` resources.
 fn check_current_resources(key: &RecordKey, record: &Record, wanted: &[Wanted]) -> Result<()> {
     for (logical_id, state) in record.resource_states() {
-        for resource in wanted {
+        for wanted_resource in wanted {
             // An earlier run may already have taken the resource over.
-            let is_own = *key == resource.key && logical_id == resource.address;
-            if is_own || !resource.is_comparable_to(key, state) {
+            let is_already_taken_over = *key == wanted_resource.key && logical_id == wanted_resource.address;
+            if is_already_taken_over || !wanted_resource.is_comparable_to(key, state) {
                 continue;
             }
 
             // The wanted id is compared with the value of `Ref`, which may differ from the identifier in the record.
-            if Recorded(record).reference(logical_id).as_plain() == Some(&resource.physical_id) {
+            if Recorded(record).reference(logical_id).as_plain() == Some(&wanted_resource.physical_id) {
                 let hint = format!(
                     "release it from that stack first: {}",
                     NextCommand::release_resource(key, &logical_id.logical_id())
                 );
-                return Err(already_owned(resource, &format!("{key}, as `{logical_id}`"), &hint));
+                return Err(already_owned_error(
+                    wanted_resource,
+                    &format!("{key}, as `{logical_id}`"),
+                    &hint,
+                ));
             }
         }
     }
@@ -106,9 +110,11 @@ fn check_pending_deletes(key: &RecordKey, record: &Record, wanted: &[Wanted]) ->
             continue;
         }
 
-        for resource in wanted {
-            let is_other_stack = key.stack.root() != resource.key.stack.root();
-            if is_other_stack && resource.is_comparable_to(key, state) && *state.id() == resource.physical_id
+        for wanted_resource in wanted {
+            let is_other_stack = key.stack.root() != wanted_resource.key.stack.root();
+            if is_other_stack
+                && wanted_resource.is_comparable_to(key, state)
+                && *state.id() == wanted_resource.physical_id
             {
                 let hint = format!(
                     "release it from that stack first: {}",
@@ -116,7 +122,7 @@ fn check_pending_deletes(key: &RecordKey, record: &Record, wanted: &[Wanted]) ->
                 );
                 let owner =
                     format!("{key}, as an old resource of `{logical_id}` that is waiting to be deleted");
-                return Err(already_owned(resource, &owner, &hint));
+                return Err(already_owned_error(wanted_resource, &owner, &hint));
             }
         }
     }
@@ -128,17 +134,21 @@ fn check_pending_deletes(key: &RecordKey, record: &Record, wanted: &[Wanted]) ->
 /// # Errors
 /// Returns `CannotAdopt` with the owner, or the error of a read.
 pub async fn check_not_in_cloudformation(invocation: &Invocation, wanted: &[Wanted]) -> Result<()> {
-    for resource in wanted {
+    for wanted_resource in wanted {
         let owner = invocation
             .cloudformation
-            .owner(&resource.key.region, &resource.type_name, &resource.physical_id)
+            .owner(&wanted_resource.key.region, &wanted_resource.type_name, &wanted_resource.physical_id)
             .await?;
         if let Some(owner) = owner {
             let hint = format!(
                 "adopt the whole stack with {}",
-                NextCommand::adopt_named([owner.as_str()], resource.key.region.as_str())
+                NextCommand::adopt_named([owner.as_str()], wanted_resource.key.region.as_str())
             );
-            return Err(already_owned(resource, &format!("the CloudFormation stack `{owner}`"), &hint));
+            return Err(already_owned_error(
+                wanted_resource,
+                &format!("the CloudFormation stack `{owner}`"),
+                &hint,
+            ));
         }
     }
     Ok(())
@@ -149,7 +159,7 @@ fn is_to_be_deleted(pending: &ResourceState) -> bool {
     pending.destination().is_none() && pending.deletion_policy() != Some(DeletionPolicy::Retain)
 }
 
-fn already_owned(wanted: &Wanted, owner: &str, hint: &str) -> Error {
+fn already_owned_error(wanted: &Wanted, owner: &str, hint: &str) -> Error {
     let Wanted { address: logical_id, physical_id, .. } = wanted;
     let message =
         format!("`{physical_id}` cannot be adopted as `{logical_id}`, because it belongs to {owner}");

@@ -16,7 +16,7 @@ use crate::tasks::concurrently;
 use crate::{Invocation, settings, system};
 
 /// How many effects are carried out at the same time.
-const AT_ONCE: usize = 16;
+const CONCURRENT_EFFECTS: usize = 16;
 
 /// Carries out effects. For an effect that it does not know, it returns the error of [`unknown`].
 pub trait EffectHandler {
@@ -39,19 +39,19 @@ pub async fn drive<M: Machine>(handler: &dyn EffectHandler, machine: M) -> Resul
 
 fn carry_out_all(handler: &dyn EffectHandler, effects: Vec<Effect>) -> Pending<'_, Vec<Reply>> {
     let reply = move |effect| async move { handler.carry_out(effect).await.unwrap_or_else(Reply::Failed) };
-    Box::pin(concurrently(AT_ONCE, effects.into_iter().map(reply)))
+    Box::pin(concurrently(CONCURRENT_EFFECTS, effects.into_iter().map(reply)))
 }
 
 /// Creates the `InternalError` for an effect that the [`EffectHandler`] does not know.
 pub fn unknown(effect: &Effect) -> Error {
     Error::new(
         Code::InternalError,
-        format!("a step requested an operation that this function does not support: {}", name(effect)),
+        format!("a step requested an operation that this function does not support: {}", effect_name(effect)),
     )
 }
 
 /// Returns only the name of an effect, because its fields may contain values of properties.
-fn name(effect: &Effect) -> String {
+fn effect_name(effect: &Effect) -> String {
     let text = format!("{effect:?}");
     text.split(|letter: char| !letter.is_alphanumeric()).next().unwrap_or_default().to_owned()
 }
@@ -70,31 +70,33 @@ impl EffectHandler for LockAndJournal<'_> {
             let store = &invocation.aws.store;
             let settings = &invocation.settings;
             let bucket = &settings.state_bucket;
-            let lock = |key: &RecordKey| key.lock(&settings.prefix);
-            let journal = key.journal(&settings.prefix);
+            let lock_key_of = |key: &RecordKey| key.lock(&settings.prefix);
+            let journal_folder = key.journal(&settings.prefix);
 
             Ok(match effect {
                 Effect::ReadLock(locked_stack) => {
-                    Reply::Lock(store.get(bucket, &lock(&locked_stack)).await?.map(|object| FoundLock {
-                        lock: Lock::parse(&object.body, &locked_stack),
-                        etag: object.etag,
+                    Reply::Lock(store.get(bucket, &lock_key_of(&locked_stack)).await?.map(|object| {
+                        FoundLock { lock: Lock::parse(&object.body, &locked_stack), etag: object.etag }
                     }))
                 }
-                Effect::CreateLock(new) => {
-                    written_reply(store.put(bucket, &lock(key), new.to_bytes(), Condition::Absent).await?)
-                }
-                Effect::ReplaceLock { lock: new, etag } => written_reply(
-                    store.put(bucket, &lock(key), new.to_bytes(), Condition::Matches(&etag)).await?,
+                Effect::CreateLock(new_lock) => written_reply(
+                    store.put(bucket, &lock_key_of(key), new_lock.to_bytes(), Condition::Absent).await?,
+                ),
+                Effect::ReplaceLock { lock: new_lock, etag } => written_reply(
+                    store
+                        .put(bucket, &lock_key_of(key), new_lock.to_bytes(), Condition::Matches(&etag))
+                        .await?,
                 ),
                 Effect::DeleteLock { etag } => {
-                    let deleted = store.delete_matching(bucket, &lock(key), &etag).await?;
+                    let deleted = store.delete_matching(bucket, &lock_key_of(key), &etag).await?;
 
                     // `Some` reports success. A delete has no `ETag` to go with it.
                     Reply::Written(deleted.then(String::new))
                 }
+                // Deletes the old S3 versions of the lock.
                 Effect::ForgetLocks => {
                     let keep_current = true;
-                    store.purge(bucket, &lock(key), keep_current).await?;
+                    store.purge(bucket, &lock_key_of(key), keep_current).await?;
                     Reply::Done
                 }
                 Effect::AskExecution(execution) => {
@@ -102,13 +104,16 @@ impl EffectHandler for LockAndJournal<'_> {
                 }
                 Effect::ReadJournal => Reply::Journal(read_journal(invocation, key).await?),
                 Effect::ListJournal => {
-                    let listed = store.list(bucket, &journal).await?;
+                    let listed = store.list(bucket, &journal_folder).await?;
                     Reply::Last(
-                        listed.iter().filter_map(|object| journal::number(&journal, &object.key)).max(),
+                        listed
+                            .iter()
+                            .filter_map(|object| journal::number(&journal_folder, &object.key))
+                            .max(),
                     )
                 }
                 Effect::WriteJournal { number, entries } => {
-                    let object_key = journal::key(&journal, number);
+                    let object_key = journal::key(&journal_folder, number);
                     written_reply(
                         store
                             .put(bucket, &object_key, journal::to_bytes(&entries), Condition::Absent)
@@ -116,11 +121,12 @@ impl EffectHandler for LockAndJournal<'_> {
                     )
                 }
                 Effect::RemoveEntry { number } => {
-                    store.purge(bucket, &journal::key(&journal, number), false).await?;
+                    // Here and below, `false` is `keep_current`: the current version is deleted too.
+                    store.purge(bucket, &journal::key(&journal_folder, number), false).await?;
                     Reply::Done
                 }
                 Effect::RemoveJournal => {
-                    store.purge(bucket, &journal, false).await?;
+                    store.purge(bucket, &journal_folder, false).await?;
                     Reply::Done
                 }
                 Effect::Wait { until } => {

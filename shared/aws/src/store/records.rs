@@ -63,8 +63,8 @@ impl RecordTree {
     /// Returns the records that need a [`conversion`] with their keys: those that the npm tool `cdkd` has written in a newer format.
     /// Each comes after those nested in it.
     pub fn to_convert(&self, root: &RecordKey) -> Vec<(RecordKey, &Loaded)> {
-        let newer = self.0.iter().rev().filter(|(_, loaded)| conversion::is_needed(&loaded.record));
-        newer.map(|(path, loaded)| (path.record_key(root), loaded)).collect()
+        let in_newer_format = self.0.iter().rev().filter(|(_, loaded)| conversion::is_needed(&loaded.record));
+        in_newer_format.map(|(path, loaded)| (path.record_key(root), loaded)).collect()
     }
 
     /// Returns all records with their paths.
@@ -154,12 +154,12 @@ impl Records<'_> {
     /// Returns the region that the legacy record of a stack names. A record without a region belongs to no region.
     pub(crate) async fn region_of_first_version(self, stack: &StackName) -> Result<Option<Region>> {
         #[derive(Deserialize)]
-        struct Body {
+        struct LegacyRecordRegion {
             region: Option<Region>,
         }
         let object_key = format!("{}/{stack}/state.json", self.state.settings.prefix);
         let object = self.get(&object_key).await?;
-        Ok(object.and_then(|object| serde_json::from_slice::<Body>(&object.body).ok()?.region))
+        Ok(object.and_then(|object| serde_json::from_slice::<LegacyRecordRegion>(&object.body).ok()?.region))
     }
 
     /// Reads a record, unless it still has the `ETag` in `unless`.
@@ -201,33 +201,33 @@ impl Records<'_> {
         Self: 'f,
     {
         Box::pin(async move {
-            let mut records = RecordTree::default();
+            let mut tree = RecordTree::default();
             let mut visited: BTreeSet<StackPath> = BTreeSet::from([StackPath::ROOT]);
-            let mut next = vec![StackPath::ROOT];
-            while !next.is_empty() {
-                let keys = next.iter().map(|path| path.record_key(root)).collect();
-                for (path, (_, loaded)) in next.into_iter().zip(self.load(keys).await) {
+            let mut next_level = vec![StackPath::ROOT];
+            while !next_level.is_empty() {
+                let keys = next_level.iter().map(|path| path.record_key(root)).collect();
+                for (path, (_, loaded)) in next_level.into_iter().zip(self.load(keys).await) {
                     if let Some(loaded) = loaded? {
-                        records.0.insert(path, loaded);
+                        tree.0.insert(path, loaded);
                     }
                 }
 
                 // The next level consists of the nested stacks that the records read so far reveal.
-                let merged = records.merged().unwrap_or_else(|| Record::new(root));
-                let found = journal::nested_paths(&merged, changes);
-                next = found.into_iter().filter(|path| visited.insert(path.clone())).collect();
-                if next.is_empty() {
-                    next = self.left_behind(root, changes, &merged).await?;
-                    next.retain(|path| visited.insert(path.clone()));
+                let merged = tree.merged().unwrap_or_else(|| Record::new(root));
+                let revealed_paths = journal::nested_paths(&merged, changes);
+                next_level = revealed_paths.into_iter().filter(|path| visited.insert(path.clone())).collect();
+                if next_level.is_empty() {
+                    next_level = self.removed_but_still_stored(root, changes, &merged).await?;
+                    next_level.retain(|path| visited.insert(path.clone()));
                 }
             }
-            Ok(records)
+            Ok(tree)
         })
     }
 
     /// Returns the nested stacks that the journal has removed, but whose records still exist. That happens if a run
     /// dies after it has written the parent's record, and before it deletes the nested one.
-    async fn left_behind(
+    async fn removed_but_still_stored(
         self,
         root: &RecordKey,
         changes: &[Change],
@@ -258,9 +258,9 @@ impl Records<'_> {
     /// Whether a stack has a record, or the journal of a run that died before it saved one.
     pub async fn knows(self, key: &RecordKey) -> Result<bool> {
         let settings = &self.state.settings;
-        let journal = key.journal(&settings.prefix);
+        let journal_folder = key.journal(&settings.prefix);
         Ok(self.read(key).await?.is_some()
-            || !self.state.aws.store.list(&settings.state_bucket, &journal).await?.is_empty())
+            || !self.state.aws.store.list(&settings.state_bucket, &journal_folder).await?.is_empty())
     }
 
     /// Returns the regions in which stacks of a name have journals.
@@ -268,8 +268,8 @@ impl Records<'_> {
         let settings = &self.state.settings;
         let folder = format!("{}{name}/", RecordKey::journals(&settings.prefix));
         let objects = self.state.aws.store.list(&settings.state_bucket, &folder).await?;
-        let region = |key: &str| key.strip_prefix(&folder)?.split('/').next()?.parse().ok();
-        Ok(objects.iter().filter_map(|object| region(&object.key)).collect())
+        let region_in_key = |key: &str| key.strip_prefix(&folder)?.split('/').next()?.parse().ok();
+        Ok(objects.iter().filter_map(|object| region_in_key(&object.key)).collect())
     }
 
     /// Reads the lock of a stack. Returns `None` if nobody holds it.

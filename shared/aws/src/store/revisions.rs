@@ -33,7 +33,7 @@ pub struct Revisions<'a> {
     prefix: &'a str,
     key: &'a RecordKey,
     /// How many revisions the stack keeps.
-    kept: usize,
+    kept_count: usize,
 }
 
 /// The objects that have been read, by their keys.
@@ -43,7 +43,7 @@ impl StateBucket {
     pub fn revisions<'a>(&'a self, key: &'a RecordKey) -> Revisions<'a> {
         let bucket = &self.settings.state_bucket;
         let prefix = &self.settings.prefix;
-        Revisions { store: &self.aws.store, bucket, prefix, key, kept: self.settings.kept_revisions }
+        Revisions { store: &self.aws.store, bucket, prefix, key, kept_count: self.settings.kept_revisions }
     }
 }
 
@@ -134,29 +134,30 @@ impl<'a> Revisions<'a> {
         mut listed: Vec<StoredObject>,
         records: &StackRecords,
     ) -> Result<Vec<StoredObject>> {
-        let current = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
-        let history = history::from_object_keys(current, self.prefix).remove(self.key).unwrap_or_default();
+        let current_keys = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
+        let history =
+            history::from_object_keys(current_keys, self.prefix).remove(self.key).unwrap_or_default();
 
         // Split the history into the entries that have expired and those that stay.
-        let (dropped, kept) = match records.revision() {
-            Some(digest) => history.split_expired(&digest, self.kept),
+        let (expired_entries, kept_entries) = match records.revision() {
+            Some(digest) => history.split_expired(&digest, self.kept_count),
             None => (&[][..], &history.entries[..]),
         };
-        if !dropped.is_empty() && !history.is_trimmed {
+        if !expired_entries.is_empty() && !history.is_trimmed {
             let marker = history::trimmed_marker(self.key, self.prefix);
             self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await?;
         }
 
-        let dropped_keys: Vec<String> =
-            dropped.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
+        let expired_keys: Vec<String> =
+            expired_entries.iter().map(|entry| entry.object_key(self.key, self.prefix)).collect();
 
-        // The history needs its own objects, unless they are dropped, and the revisions that its entries name.
+        // The history needs its own objects, unless they have expired, and the revisions that its entries name.
         let history_needs = |object_key: &String| {
             let is_part_of_history = history::owner(object_key, self.prefix).is_some();
             if is_part_of_history {
-                !dropped_keys.contains(object_key)
+                !expired_keys.contains(object_key)
             } else {
-                kept.iter().any(|entry| *object_key == self.key.revision(self.prefix, &entry.before))
+                kept_entries.iter().any(|entry| *object_key == self.key.revision(self.prefix, &entry.before))
             }
         };
 
@@ -172,17 +173,18 @@ impl<'a> Revisions<'a> {
     /// revisions in it stay, so that a rollback can bring the stack back.
     pub async fn delete_all_but_history(self) -> Result<()> {
         let mut listed = self.list_all().await?;
-        let current = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
-        let history = history::from_object_keys(current, self.prefix).remove(self.key).unwrap_or_default();
+        let current_keys = listed.iter().filter(|object| object.current).map(|object| object.key.as_str());
+        let history =
+            history::from_object_keys(current_keys, self.prefix).remove(self.key).unwrap_or_default();
         if history.was_deployed() {
-            let mut kept = vec![history::trimmed_marker(self.key, self.prefix)];
+            let mut kept_keys = vec![history::trimmed_marker(self.key, self.prefix)];
             for entry in &history.entries {
-                kept.extend([
+                kept_keys.extend([
                     entry.object_key(self.key, self.prefix),
                     self.key.revision(self.prefix, &entry.before),
                 ]);
             }
-            listed.retain(|object| !object.current || !kept.contains(&object.key));
+            listed.retain(|object| !object.current || !kept_keys.contains(&object.key));
         }
         self.delete(&listed).await
     }
@@ -196,7 +198,9 @@ impl<'a> Revisions<'a> {
             .await?
             .filter(|object| Digest::compute(&object.body) == *digest);
         let read = found.map(|object| format::read(&object.body)).transpose();
-        read.map_err(|why| why.into_error(&format!("`{object_key}`"), "roll back to another deploy"))
+        read.map_err(|format_error| {
+            format_error.into_error(&format!("`{object_key}`"), "roll back to another deploy")
+        })
     }
 
     /// Lists the history. Its entries are known from their object keys alone, so none is read.
@@ -208,18 +212,19 @@ impl<'a> Revisions<'a> {
     }
 
     /// Writes an entry of the history.
-    pub async fn write_entry(self, key: &EntryKey, entry: &StoredEntry) -> Result<()> {
-        let object_key = key.object_key(self.key, self.prefix);
+    pub async fn write_entry(self, entry_key: &EntryKey, entry: &StoredEntry) -> Result<()> {
+        let object_key = entry_key.object_key(self.key, self.prefix);
         self.store.put(self.bucket, &object_key, format::write(entry), Condition::Always).await.map(drop)
     }
 
     /// Marks the last entry of the history as rolled back, if that entry belongs to this run.
     pub async fn mark_rolled_back(self, run: &str) -> Result<()> {
-        let Some(key) = self.history().await?.entries.pop().filter(|key| key.run == run) else {
+        let Some(entry_key) = self.history().await?.entries.pop().filter(|entry_key| entry_key.run == run)
+        else {
             return Ok(());
         };
-        let entry = self.read_entry(&key).await?;
-        self.write_entry(&key, &StoredEntry { is_rolled_back: true, ..entry }).await
+        let entry = self.read_entry(&entry_key).await?;
+        self.write_entry(&entry_key, &StoredEntry { is_rolled_back: true, ..entry }).await
     }
 
     /// Notes that the last deploy has failed.
@@ -228,7 +233,7 @@ impl<'a> Revisions<'a> {
         self.store.put(self.bucket, &marker, b"{}".to_vec(), Condition::Always).await.map(drop)
     }
 
-    /// Deletes the mark of [`Self::mark_failure`] after a deploy that had nothing to change.
+    /// Deletes all versions of the marker that [`Self::mark_failure`] writes, after a deploy that had nothing to change.
     pub async fn clear_failure(self) -> Result<()> {
         self.store.purge(self.bucket, &history::failure_marker(self.key, self.prefix), false).await
     }
@@ -254,15 +259,16 @@ impl<'a> Revisions<'a> {
     }
 
     /// Reads an entry that a listing has shown.
-    pub async fn read_entry(self, key: &EntryKey) -> Result<StoredEntry> {
-        let object_key = key.object_key(self.key, self.prefix);
+    pub async fn read_entry(self, entry_key: &EntryKey) -> Result<StoredEntry> {
+        let object_key = entry_key.object_key(self.key, self.prefix);
         let Some(object) = self.store.get(self.bucket, &object_key).await? else {
             let message =
                 format!("another run changed the history of {} while cdkd was reading it", self.key);
             return Err(Error::new(Code::PlanOutdated, message).hint("run the command again"));
         };
-        format::read(&object.body)
-            .map_err(|why| why.into_error(&format!("`{object_key}`"), "roll back to a later deploy"))
+        format::read(&object.body).map_err(|format_error| {
+            format_error.into_error(&format!("`{object_key}`"), "roll back to a later deploy")
+        })
     }
 
     /// Deletes versions by their ids. So a request that arrives late cannot delete what a later run has written.

@@ -36,11 +36,11 @@ use crate::store::{Condition, Written};
 use crate::tasks::{UNLIMITED, concurrently, try_concurrently};
 
 /// How many templates of a stack are read or written at the same time.
-const IN_FLIGHT: usize = 32;
+const CONCURRENT_TEMPLATES: usize = 32;
 
 /// A document with more bytes than this is cached in memory. Otherwise each step of each stack would read the list of
 /// all stacks again.
-const LONG: usize = 30_000;
+const LONG_DOCUMENT_BYTES: usize = 30_000;
 
 /// The last long document of each type that a process has read, with its digest.
 #[derive(Default)]
@@ -118,7 +118,7 @@ impl RunDocuments<'_> {
         let body = self.read_body(&key).await?;
         let document = Rc::new(run::read::<D>(&key, &body, digest)?);
         if let Some(digest) = digest
-            && body.len() > LONG
+            && body.len() > LONG_DOCUMENT_BYTES
         {
             self.runs.aws.long_documents.0.borrow_mut().insert(D::NAME, (digest.clone(), document.clone()));
         }
@@ -194,23 +194,23 @@ impl RunDocuments<'_> {
         run::read(key, &self.read_body(key).await?, digest)
     }
 
-    /// Awaits `work`, and meanwhile prefetches the stack's templates and those of its documents whose names are
-    /// `wanted`. Their digests are checked when they are used. `work` never waits for the prefetch: it reads a document
+    /// Awaits `work`, and meanwhile prefetches the stack's templates and those of its documents whose names
+    /// `is_wanted` accepts. Their digests are checked when they are used. `work` never waits for the prefetch: it reads a document
     /// itself if that has not arrived yet.
     pub async fn while_reading_ahead<T>(
         &self,
         stack: &StackRef,
-        wanted: fn(&str) -> bool,
+        is_wanted: fn(&str) -> bool,
         work: impl Future<Output = T>,
     ) -> T {
-        match future::select(pin!(work), pin!(self.read_ahead(stack, wanted))).await {
+        match future::select(pin!(work), pin!(self.read_ahead(stack, is_wanted))).await {
             Either::Left((done, _)) => done,
             Either::Right(((), work)) => work.await,
         }
     }
 
-    /// Prefetches the stack's `wanted` documents, the run's configuration, and the templates that it names.
-    async fn read_ahead(&self, stack: &StackRef, wanted: fn(&str) -> bool) {
+    /// Prefetches the stack's documents that `is_wanted` accepts, the run's configuration, and the templates that it names.
+    async fn read_ahead(&self, stack: &StackRef, is_wanted: fn(&str) -> bool) {
         let templates = async {
             if let Some(config) = self.cached::<RunConfig>() {
                 return self.read_templates_ahead(&config, &stack.key()).await;
@@ -224,7 +224,7 @@ impl RunDocuments<'_> {
                 self.read_templates_ahead(&config, &stack.key()).await;
             }
         };
-        let names = stack.documents.keys().filter(|name| wanted(name));
+        let names = stack.documents.keys().filter(|name| is_wanted(name));
         let documents = concurrently(
             UNLIMITED,
             names.map(|name| self.prefetch(self.run.stack_document(&stack.key(), name))),
@@ -241,7 +241,7 @@ impl RunDocuments<'_> {
             .digests
             .keys()
             .map(|path| self.prefetch(templates.key_of(self.run, &path.record_key(key))));
-        concurrently(IN_FLIGHT, reads).await;
+        concurrently(CONCURRENT_TEMPLATES, reads).await;
     }
 
     /// Reads an object, and keeps it for its first use.
@@ -399,13 +399,14 @@ impl RunDocuments<'_> {
         if self.put_body(&key, body, Condition::Absent).await? {
             return Ok((document, stack.clone().with_document(name, digest)));
         }
-        let found = self.read_body(&key).await?;
-        let (document, changed) = match run::read_own(&key, &found, self.run)? {
+        let stored_body = self.read_body(&key).await?;
+        let (document, must_write) = match run::read_own(&key, &stored_body, self.run)? {
             Some(earlier) => merge(earlier, document),
             // An execution of the other state machine with the same name has written it.
             None => (document, true),
         };
-        let digest = if changed { self.put(&key, &document).await? } else { Digest::compute(&found) };
+        let digest =
+            if must_write { self.put(&key, &document).await? } else { Digest::compute(&stored_body) };
         Ok((document, stack.clone().with_document(name, digest)))
     }
 
@@ -414,7 +415,7 @@ impl RunDocuments<'_> {
         let writes = templates.into_iter().map(|(key, template)| async move {
             self.put_body(&key, template, Condition::Always).await.map(drop)
         });
-        try_concurrently(IN_FLIGHT, writes).await.map(drop)
+        try_concurrently(CONCURRENT_TEMPLATES, writes).await.map(drop)
     }
 
     /// Reads the templates of a stack. The result also has the settings of the stack from `config`.
@@ -432,7 +433,7 @@ impl RunDocuments<'_> {
                 run::check(&object_key, &body, Some(digest))?;
                 Ok::<_, Error>((path.clone(), body))
             });
-            let templates = try_concurrently(IN_FLIGHT, reads).await?;
+            let templates = try_concurrently(CONCURRENT_TEMPLATES, reads).await?;
             StackInputs::new(stack, templates.into_iter().collect())
         })
     }

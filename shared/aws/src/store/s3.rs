@@ -111,7 +111,7 @@ pub struct VersionPage {
 pub(super) struct S3 {
     config: SdkConfig,
     /// The client for the region of the functions.
-    home: Client,
+    home_client: Client,
     pub account: String,
     /// The client for each bucket. The region of a bucket is looked up only once (requirement E9).
     clients: RefCell<BTreeMap<String, Rc<OnceCell<Client>>>>,
@@ -119,15 +119,15 @@ pub(super) struct S3 {
 
 impl S3 {
     pub fn new(config: &SdkConfig, settings: &Settings) -> Self {
-        let home = Client::new(config);
+        let home_client = Client::new(config);
         // These buckets are always in the region of the functions.
-        let known = [settings.runs_bucket.clone(), settings.uploads_bucket()]
-            .map(|bucket| (bucket, Rc::new(OnceCell::new_with(Some(home.clone())))));
+        let clients_of_home_buckets = [settings.runs_bucket.clone(), settings.uploads_bucket()]
+            .map(|bucket| (bucket, Rc::new(OnceCell::new_with(Some(home_client.clone())))));
         Self {
             config: config.clone(),
-            home,
+            home_client,
             account: settings.account.to_string(),
-            clients: RefCell::new(BTreeMap::from(known)),
+            clients: RefCell::new(BTreeMap::from(clients_of_home_buckets)),
         }
     }
 
@@ -138,14 +138,14 @@ impl S3 {
     /// the functions. The request itself then says what is wrong.
     pub fn client<'a>(&'a self, bucket: &'a str) -> Response<'a, Client> {
         Box::pin(async move {
-            let known = self.clients.borrow_mut().entry(bucket.to_owned()).or_default().clone();
-            match known.get_or_try_init(|| self.locate(bucket)).await {
+            let client_cell = self.clients.borrow_mut().entry(bucket.to_owned()).or_default().clone();
+            match client_cell.get_or_try_init(|| self.locate(bucket)).await {
                 Ok(client) => Ok(client.clone()),
                 Err(failure) if failure.unknown() || failure.throttled() => {
                     let message = format!("the region of the bucket is not known: {}", failure.message);
                     Err(Failure { message, ..failure })
                 }
-                Err(_) => Ok(self.home.clone()),
+                Err(_) => Ok(self.home_client.clone()),
             }
         })
     }
@@ -153,7 +153,7 @@ impl S3 {
     /// Returns a client for a region.
     pub(crate) fn client_in(&self, region: &str) -> Client {
         if self.config.region().is_some_and(|own| own.as_ref() == region) {
-            return self.home.clone();
+            return self.home_client.clone();
         }
         Client::from_conf(Builder::from(&self.config).region(Region::new(region.to_owned())).build())
     }
@@ -196,10 +196,12 @@ impl ObjectApi for S3 {
                 .await
                 .map_err(|error| Failure::from_sdk(&error))?;
             // `collect` would need the memory twice.
-            let mut body = Vec::with_capacity(usize::try_from(bytes(response.content_length)).unwrap_or(0));
+            let mut body =
+                Vec::with_capacity(usize::try_from(size_or_zero(response.content_length)).unwrap_or(0));
             while let Some(piece) = response.body.next().await {
                 body.extend_from_slice(&piece.map_err(|error| body_failure(&error))?);
             }
+            // For a part of an object, the header is such as `bytes 0-99/1234`, and ends with the size of the whole.
             let size =
                 response.content_range.as_deref().and_then(|range| range.rsplit('/').next()?.parse().ok());
             let size = size.unwrap_or(body.len() as u64);
@@ -222,7 +224,7 @@ impl ObjectApi for S3 {
             Ok(Listed {
                 key: key.to_owned(),
                 etag: response.e_tag.unwrap_or_default(),
-                size: bytes(response.content_length),
+                size: size_or_zero(response.content_length),
                 modified: timestamp(response.last_modified),
             })
         })
@@ -334,7 +336,7 @@ impl ObjectApi for S3 {
                 key: version.key.unwrap_or_default(),
                 version: Some(version.version_id.unwrap_or_else(|| "null".to_owned())),
                 etag: version.e_tag.unwrap_or_default(),
-                size: bytes(version.size),
+                size: size_or_zero(version.size),
                 modified: timestamp(version.last_modified),
                 current: version.is_latest == Some(true),
                 known: false,
@@ -355,13 +357,13 @@ impl From<aws_sdk_s3::types::Object> for Listed {
         Self {
             key: object.key.unwrap_or_default(),
             etag: object.e_tag.unwrap_or_default(),
-            size: bytes(object.size),
+            size: size_or_zero(object.size),
             modified: timestamp(object.last_modified),
         }
     }
 }
 
-fn bytes(size: Option<i64>) -> u64 {
+fn size_or_zero(size: Option<i64>) -> u64 {
     size.and_then(|size| u64::try_from(size).ok()).unwrap_or(0)
 }
 

@@ -48,7 +48,7 @@ use crate::{Invocation, settings, system};
 const TIME_FOR_OWN_WORK: Duration = Duration::from_secs(2);
 
 /// How many stacks are entered or left, or have their locks renewed, at the same time.
-const AT_ONCE: usize = 16;
+const CONCURRENT_STACKS: usize = 16;
 
 /// How long a scrub or a drift check waits for a stack that another run works on.
 pub const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -113,9 +113,9 @@ impl Session {
         stack: &StackRef,
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<(T, u64)> {
-        let (session, done) = Self::enter_and_work(invocation, run, stack, work).await?;
+        let (session, work_result) = Self::enter_and_work(invocation, run, stack, work).await?;
         session.leave_or_give_up().await?;
-        Ok((done, session.journal.next()))
+        Ok((work_result, session.journal.next()))
     }
 
     /// Does the last work of the run on a stack, as [`Session::work_on`]. If it succeeds, everything has to be on record, because
@@ -126,8 +126,8 @@ impl Session {
         stack: &StackRef,
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<T> {
-        let (session, done) = Self::enter_and_work(invocation, run, stack, work).await?;
-        session.close().await.map(|()| done)
+        let (session, work_result) = Self::enter_and_work(invocation, run, stack, work).await?;
+        session.close().await.map(|()| work_result)
     }
 
     /// Enters the stack, and does the work while the lease is renewed. After a failure, it also leaves the stack.
@@ -138,11 +138,12 @@ impl Session {
         work: impl AsyncFnOnce(&Self) -> Result<T>,
     ) -> Result<(Self, T)> {
         let session = Self::enter(invocation, run, stack).await?;
-        let done = under_lease(std::slice::from_ref(&session), Box::pin(work(&session))).await.flatten();
-        if done.is_err() {
+        let work_result =
+            while_renewing_leases(std::slice::from_ref(&session), Box::pin(work(&session))).await.flatten();
+        if work_result.is_err() {
             session.give_up().await;
         }
-        Ok((session, done?))
+        Ok((session, work_result?))
     }
 
     /// Works on several stacks at the same time, as [`Session::work_on`]. Even if `work` fails, it has to
@@ -157,39 +158,40 @@ impl Session {
         work: impl AsyncFnOnce(&[Self]) -> Result<T>,
     ) -> Result<T> {
         let enter = stacks.iter().map(|stack| Self::enter(invocation, run, stack));
-        let entered = concurrently(AT_ONCE, enter).await;
+        let entered = concurrently(CONCURRENT_STACKS, enter).await;
 
         let mut sessions = Vec::new();
-        let mut failed = Vec::new();
+        let mut errors = Vec::new();
         for result in entered {
             match result {
                 Ok(session) => sessions.push(session),
-                Err(error) => failed.push(error),
+                Err(error) => errors.push(error),
             }
         }
 
-        if failed.is_empty() {
+        if errors.is_empty() {
             // While the last stacks were entered, the leases of the first ones may have ended.
             let resumed =
                 concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.resume())).await;
-            failed.extend(resumed.into_iter().filter_map(Result::err));
+            errors.extend(resumed.into_iter().filter_map(Result::err));
         }
 
-        let done = match Error::first(failed) {
-            Ok(()) => match under_lease(&sessions, Box::pin(work(&sessions))).await {
-                Ok(done) => done,
-                Err(lost) => {
+        let work_result = match Error::first(errors) {
+            Ok(()) => match while_renewing_leases(&sessions, Box::pin(work(&sessions))).await {
+                Ok(work_result) => work_result,
+                Err(lease_error) => {
                     // The work was dropped in the middle, so nobody knows whether everything is on record.
                     concurrently(UNLIMITED, sessions.iter().map(Session::give_up)).await;
-                    return Err(lost);
+                    return Err(lease_error);
                 }
             },
             Err(error) => Err(error),
         };
 
-        let left = concurrently(AT_ONCE, sessions.iter().map(Session::leave_or_give_up)).await;
-        let done = done?;
-        Error::first(left.into_iter().filter_map(Result::err).collect()).map(|()| done)
+        let leave_results =
+            concurrently(CONCURRENT_STACKS, sessions.iter().map(Session::leave_or_give_up)).await;
+        let work_result = work_result?;
+        Error::first(leave_results.into_iter().filter_map(Result::err).collect()).map(|()| work_result)
     }
 
     /// Takes the lock of a stack, works on its documents, and unlocks the stack. What an earlier run left in the journal is
@@ -204,6 +206,7 @@ impl Session {
     ) -> Result<T> {
         let taken = take_lock(invocation, key, &lock_owner(run)?).await?;
         let id = new_stack_id(&invocation.settings.account, key, settings::random()?);
+        // Taking over only enters the stack, with no work of its own. `work` follows below, as the last step.
         let entered = Self::take_over(invocation, run, key, &taken, &id, async |_, _| Ok(())).await;
         if let Err(error) = entered {
             unlock_stack(invocation, key, &run.execution, &taken.nonce).await?;
@@ -228,10 +231,10 @@ impl Session {
         key: &RecordKey,
         work: impl AsyncFn(&Self) -> Result<T>,
     ) -> Result<T> {
-        let until = settings::now() + LOCK_TIMEOUT;
+        let wait_until = settings::now() + LOCK_TIMEOUT;
         loop {
             match Box::pin(Self::alone(invocation, run, key, &work)).await {
-                Err(error) if error.code() == Code::StackLocked && settings::now() < until => {
+                Err(error) if error.code() == Code::StackLocked && settings::now() < wait_until => {
                     system::sleep(settings::jitter(Duration::from_secs(1))).await;
                 }
                 other => return other,
@@ -264,7 +267,7 @@ impl Session {
             let effects = LockAndJournal { invocation: &self.invocation, key: &key };
             let _held = drive(&effects, Hold::by_run(key.clone(), self.run.execution.clone())).await;
         });
-        concurrently(AT_ONCE, renewals).await;
+        concurrently(CONCURRENT_STACKS, renewals).await;
     }
 
     /// Does the first work of a run that has just taken the lock. `work` also gets the records as they are at
@@ -284,13 +287,14 @@ impl Session {
         let entered_stack = entering::take_over(invocation, &lease, taken).await?;
         let session = Self::new(invocation, run, lease, entered_stack);
         let records = session.record().await?;
-        let done = under_lease(std::slice::from_ref(&session), Box::pin(work(&session, records))).await?;
-        if done.is_ok() {
+        let work_result =
+            while_renewing_leases(std::slice::from_ref(&session), Box::pin(work(&session, records))).await?;
+        if work_result.is_ok() {
             session.leave_with_checkpoint().await?;
         } else {
             session.leave_unchanged().await?;
         }
-        Ok((done?, session.journal.next()))
+        Ok((work_result?, session.journal.next()))
     }
 
     fn new(invocation: &Invocation, run: &Run, lease: Lease, entered_stack: EnteredStack) -> Self {
@@ -326,12 +330,12 @@ impl Session {
 
     /// Returns the records. Fails if one is *lost*: somebody has deleted or overwritten the version that cdkd wrote last. That is checked
     /// only if a record looks overwritten, or if the root's is missing although it may have existed.
-    async fn checked_record(&self, may_have_had_one: bool) -> Result<StackRecordStore> {
+    async fn checked_record(&self, may_have_had_record: bool) -> Result<StackRecordStore> {
         let mut records = match self.records.take() {
             Some(records) => records,
             None => StackRecordStore::open(&self.invocation, &self.key, &self.found.changes).await?,
         };
-        if records.is_doubtful || may_have_had_one && records.stored(&StackPath::ROOT).is_none() {
+        if records.is_doubtful || may_have_had_record && records.stored(&StackPath::ROOT).is_none() {
             Box::pin(self.invocation.state.lost_records().refuse(&self.key)).await?;
         }
 
@@ -362,11 +366,11 @@ impl Session {
 
     /// Leaves the stack with a checkpoint, or without one if that fails.
     async fn leave_or_give_up(&self) -> Result<()> {
-        let left = self.leave_with_checkpoint().await;
-        if left.is_err() {
+        let leave_result = self.leave_with_checkpoint().await;
+        if leave_result.is_err() {
             self.give_up().await;
         }
-        left
+        leave_result
     }
 
     /// Stores that a failed invocation has ended. None of its calls is under way, and without this entry the
@@ -380,7 +384,7 @@ impl Session {
     /// without an outcome, and then the lock. See [`Close`].
     async fn close(&self) -> Result<()> {
         self.journal.renew_if_due().await?;
-        let left = if self.journal.has_open_calls() {
+        let remainder = if self.journal.has_open_calls() {
             JournalRemainder::Open {
                 number: self.journal.next(),
                 entries: vec![self.end_entry(), self.journal.checkpoint()],
@@ -389,7 +393,7 @@ impl Session {
             JournalRemainder::Nothing
         };
         let effects = LockAndJournal { invocation: &self.invocation, key: &self.key };
-        let close = Box::pin(drive(&effects, Close::new(self.lease.clone(), left)));
+        let close = Box::pin(drive(&effects, Close::new(self.lease.clone(), remainder)));
         self.journal.before_lease_ends(close).await
     }
 
@@ -403,6 +407,7 @@ impl Session {
         self.journal.renew_if_due().await?;
         let settings = &self.invocation.settings;
         let journal = self.key.journal(&settings.prefix);
+        // `false` is `keep_current`: the current versions are deleted too.
         let purge = self.invocation.aws.store.purge(&settings.state_bucket, &journal, false);
         self.journal.before_lease_ends(purge).await
     }
@@ -410,20 +415,23 @@ impl Session {
 
 /// Does work that needs the leases of these sessions, and renews them meanwhile. Fails if one cannot be renewed in time. The
 /// work is then dropped in the middle, because others may begin to work on the stack.
-async fn under_lease<T>(sessions: &[Session], work: Pin<Box<impl Future<Output = T>>>) -> Result<T> {
+async fn while_renewing_leases<T>(
+    sessions: &[Session],
+    work: Pin<Box<impl Future<Output = T>>>,
+) -> Result<T> {
     let renewals: FuturesUnordered<_> = sessions.iter().map(|session| session.journal.keep_lease()).collect();
     // A renewal that is dropped on its way may still arrive. The next write would then find its number taken.
     let work = pin!(async {
-        let done = work.await;
+        let work_result = work.await;
         concurrently(UNLIMITED, sessions.iter().map(|session| session.journal.idle())).await;
-        done
+        work_result
     });
     // The renewals come first: after a pause of the whole process, no request may leave under a lease that has ended.
     match future::select(renewals.into_future(), work).await {
-        Either::Left(((Some(lost), _), _)) => Err(lost),
+        Either::Left(((Some(lease_error), _), _)) => Err(lease_error),
         // There are no sessions, and so nothing to renew.
         Either::Left(((None, _), work)) => Ok(work.await),
-        Either::Right((done, _)) => Ok(done),
+        Either::Right((work_result, _)) => Ok(work_result),
     }
 }
 

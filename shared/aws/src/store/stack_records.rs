@@ -20,7 +20,7 @@ use crate::{Invocation, settings};
 
 /// The `ETag`s under which a record is stored in S3.
 #[derive(Clone, Debug, Default)]
-struct RecordTags {
+struct RecordEtags {
     etag: Option<String>,
     /// The `ETag` of a record at the old location of format version 1. The next write moves the record.
     legacy: Option<String>,
@@ -33,9 +33,9 @@ struct RecordTags {
 pub struct StackRecordStore {
     invocation: Invocation,
     records: stack_records::StackRecords,
-    tags_by_path: BTreeMap<StackPath, RecordTags>,
+    etags_by_path: BTreeMap<StackPath, RecordEtags>,
     /// The paths of the records that were deleted here.
-    deleted: BTreeSet<StackPath>,
+    deleted_paths: BTreeSet<StackPath>,
     /// Whether the history says that the last deploy has failed. Only the first invocation of a run knows that.
     pub has_failed_deploy: bool,
     /// Whether somebody else may have overwritten one of the records, which still has to be checked.
@@ -94,9 +94,9 @@ impl StackRecordStore {
     fn new(invocation: &Invocation, key: &RecordKey, tree: RecordTree, changes: &[Change]) -> Self {
         let is_doubtful = tree.is_doubtful();
         let mut stored = BTreeMap::new();
-        let mut tags_by_path = BTreeMap::new();
+        let mut etags_by_path = BTreeMap::new();
         for (path, Loaded { record, etag, legacy, .. }) in tree.0 {
-            tags_by_path.insert(path.clone(), RecordTags { etag, legacy });
+            etags_by_path.insert(path.clone(), RecordEtags { etag, legacy });
             stored.insert(path, record);
         }
 
@@ -109,8 +109,8 @@ impl StackRecordStore {
         Self {
             invocation: invocation.clone(),
             records,
-            tags_by_path,
-            deleted: BTreeSet::new(),
+            etags_by_path,
+            deleted_paths: BTreeSet::new(),
             has_failed_deploy: false,
             is_doubtful,
         }
@@ -148,7 +148,7 @@ impl StackRecordStore {
 
     /// Writes or deletes records in the given order. Returns whether there were any.
     async fn carry_out(&mut self, writes: Vec<Write>) -> Result<bool> {
-        let changed = !writes.is_empty();
+        let has_writes = !writes.is_empty();
         for Write { path, record } in writes {
             let written = if let Some(record) = record {
                 Some(self.put(&path, record).await?)
@@ -161,23 +161,23 @@ impl StackRecordStore {
         // Forget the nested stacks that are no longer part of the tree.
         self.records.prune();
         let stored = self.records.all_stored();
-        self.tags_by_path.retain(|path, _| stored.contains_key(path));
-        Ok(changed)
+        self.etags_by_path.retain(|path, _| stored.contains_key(path));
+        Ok(has_writes)
     }
 
     /// Updates the index of exports with the records. A failure is returned as a warning.
     pub fn index(&self) -> Pending<'_, Option<String>> {
         Box::pin(async move {
             let mut records: Vec<(RecordKey, Option<&Record>)> = self
-                .deleted
+                .deleted_paths
                 .iter()
                 .filter(|path| !path.is_root())
                 .map(|path| (self.key_of(path), None))
                 .collect();
             let root_exists = self.stored(&StackPath::ROOT).is_some();
-            for (path, own) in self.all_records() {
+            for (path, own_record) in self.all_records() {
                 let exists = !path.is_root() || root_exists;
-                records.push((self.key_of(path), exists.then_some(own)));
+                records.push((self.key_of(path), exists.then_some(own_record)));
             }
             self.invocation.index.update(&self.key_of(&StackPath::ROOT), &records).await
         })
@@ -195,8 +195,8 @@ impl StackRecordStore {
         let store = &self.invocation.aws.store;
 
         let object_key = key.state(&settings.prefix);
-        let record_tags = self.tags_by_path.entry(path.to_owned()).or_default();
-        let condition = record_tags.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
+        let record_etags = self.etags_by_path.entry(path.to_owned()).or_default();
+        let condition = record_etags.etag.as_deref().map_or(Condition::Absent, Condition::Matches);
         let written = match store.put(&settings.state_bucket, &object_key, record.to_bytes(), condition).await
         {
             // The write may have succeeded although its response was lost. Without the new `ETag`, each later write of
@@ -211,10 +211,10 @@ impl StackRecordStore {
         };
 
         match written {
-            Written::Yes(etag) => record_tags.etag = Some(etag),
-            Written::Lost | Written::Gone => return Err(conflict(&key)),
+            Written::Yes(etag) => record_etags.etag = Some(etag),
+            Written::Lost | Written::Gone => return Err(state_conflict_error(&key)),
         }
-        if let Some(etag) = record_tags.legacy.take() {
+        if let Some(etag) = record_etags.legacy.take() {
             // The record is now at its current location, so the copy at the old one is deleted.
             store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
         }
@@ -223,24 +223,24 @@ impl StackRecordStore {
 
     /// Deletes the record of the stack at a path.
     async fn remove(&mut self, path: &StackPath) -> Result<()> {
-        self.deleted.insert(path.to_owned());
-        let Some(record_tags) = self.tags_by_path.remove(path) else { return Ok(()) };
+        self.deleted_paths.insert(path.to_owned());
+        let Some(record_etags) = self.etags_by_path.remove(path) else { return Ok(()) };
         let key = self.key_of(path);
         let settings = &self.invocation.settings;
         let store = &self.invocation.aws.store;
-        if let Some(etag) = record_tags.etag
+        if let Some(etag) = record_etags.etag
             && !store.delete_matching(&settings.state_bucket, &key.state(&settings.prefix), &etag).await?
         {
-            return Err(conflict(&key));
+            return Err(state_conflict_error(&key));
         }
-        if let Some(etag) = record_tags.legacy {
+        if let Some(etag) = record_etags.legacy {
             store.delete_matching(&settings.state_bucket, &key.legacy_state(&settings.prefix), &etag).await?;
         }
         Ok(())
     }
 }
 
-fn conflict(key: &RecordKey) -> Error {
+fn state_conflict_error(key: &RecordKey) -> Error {
     Error::new(
         Code::StateConflict,
         format!("something else changed cdkd's state of {key} while this command was working on the stack"),

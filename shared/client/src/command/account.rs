@@ -33,40 +33,45 @@ pub fn sign_in_beside_app(config: &Config) -> Result<Client> {
 
 /// Signs in without printing anything. `region` is used only if neither the environment nor the profile has a region.
 pub async fn sign_in(region: Option<&str>, config: &Config) -> Result<Client> {
-    let mut sdk = match &config.profile {
+    let mut sdk_config = match &config.profile {
         Some(name) => Box::pin(config_of_profile(name)).await,
         None => Box::pin(cdkd_client::config()).await,
     };
     if let Some(region) = region
-        && sdk.region().is_none()
+        && sdk_config.region().is_none()
     {
-        sdk = sdk.into_builder().region(Region::new(region.to_owned())).build();
+        sdk_config = sdk_config.into_builder().region(Region::new(region.to_owned())).build();
         if config.is_only_for_this_command("region") {
             config.fallback_region.get_or_init(|| region.to_owned());
         }
     }
     if let Some(role) = config.role_arn.as_ref()
-        && sdk.region().is_some()
+        && sdk_config.region().is_some()
     {
-        let assumed =
-            Box::pin(AssumeRoleProvider::builder(role).session_name("cdkdctl").configure(&sdk).build()).await;
-        sdk = sdk.into_builder().credentials_provider(SharedCredentialsProvider::new(assumed)).build();
+        let role_credentials = Box::pin(
+            AssumeRoleProvider::builder(role).session_name("cdkdctl").configure(&sdk_config).build(),
+        )
+        .await;
+        sdk_config = sdk_config
+            .into_builder()
+            .credentials_provider(SharedCredentialsProvider::new(role_credentials))
+            .build();
     }
-    let client = Box::pin(Client::from_config(&sdk)).await.map_err(with_unreadable_lines);
+    let client = Box::pin(Client::from_config(&sdk_config)).await.map_err(with_unreadable_lines);
     client.map_err(|error| match &config.profile {
-        Some(name) => blame_profile(error, name),
+        Some(name) => with_profile_name(error, name),
         None => error,
     })
 }
 
 /// Adds the unreadable lines of the profile files to an error about credentials, because those lines may hold the missing setting.
 fn with_unreadable_lines(error: Error) -> Error {
-    let mut sentences = [profile_warnings(), quoted_profile_settings()].concat();
-    sentences.retain(|sentence| !error.message.contains(sentence));
-    if sentences.is_empty() || !error.is(Code::NoCredentials) {
+    let mut profile_problems = [profile_warnings(), quoted_profile_settings()].concat();
+    profile_problems.retain(|problem| !error.message.contains(problem));
+    if profile_problems.is_empty() || !error.is(Code::NoCredentials) {
         return error;
     }
-    Error::new(&error.code, format!("{}; {}", error.message, sentences.join("; "))).hint(
+    Error::new(&error.code, format!("{}; {}", error.message, profile_problems.join("; "))).hint(
         "correct that line of the file, or set the region and the credentials with environment variables",
     )
 }
@@ -94,7 +99,7 @@ pub fn announce(client: &Client, config: &Config, terminal: &Terminal) {
 }
 
 /// Names the chosen profile in an error about credentials, because credentials in the environment would not fix that error.
-fn blame_profile(error: Error, name: &str) -> Error {
+fn with_profile_name(error: Error, name: &str) -> Error {
     if !error.is(Code::NoCredentials) {
         return error;
     }

@@ -55,7 +55,7 @@ pub fn split(names: &Names<'_>, config: &Config) -> Result<AppArgument> {
 
     if let Some((first, stacks)) = words.split_first()
         && may_have_app
-        && names_app(first, config)?
+        && is_path_of_app(first, config)?
     {
         return Ok(AppArgument { path: Some(first.into()), stacks: stacks.to_vec() });
     }
@@ -67,13 +67,13 @@ fn is_stack_name(word: &str) -> bool {
 }
 
 /// Whether a word is the path of an app or assembly. If it is also the name of a stack of the current app, the stack wins.
-fn names_app(word: &str, config: &Config) -> Result<bool> {
+fn is_path_of_app(word: &str, config: &Config) -> Result<bool> {
     let path = Path::new(word);
     refuse_template(path)?;
 
-    let has_other_app = is_app(Path::new(".")) || config.app_options.app.is_some();
+    let has_current_app = is_app(Path::new(".")) || config.app_options.app.is_some();
     // The word cannot be a stack of the current app if there is no such app, or if the word looks like a path.
-    if !has_other_app || word.contains(['.', '/']) {
+    if !has_current_app || word.contains(['.', '/']) {
         return Ok(is_app(path) || is_assembly(path));
     }
     if is_app(path) {
@@ -108,7 +108,8 @@ pub fn is_assembly(path: &Path) -> bool {
 fn refuse_template(path: &Path) -> Result<()> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-    let is_template = ["json", "yaml", "yml", "template"].iter().any(|known| extension == *known);
+    let is_template =
+        ["json", "yaml", "yml", "template"].iter().any(|template_extension| extension == *template_extension);
     if !is_template || !path.is_file() || [CDK_JSON, "manifest.json"].contains(&name.as_ref()) {
         return Ok(());
     }

@@ -19,14 +19,14 @@ pub struct AssemblyLock(Option<PathBuf>);
 impl AssemblyLock {
     /// Locks the folder of an assembly. Fails while another process synthesizes into it.
     pub fn for_reading(folder: &Path) -> Result<Self> {
-        let process = std::process::id();
-        let file = folder.join(format!("read.{process}.1.lock"));
+        let process_id = std::process::id();
+        let file = folder.join(format!("read.{process_id}.1.lock"));
         // A zip or a read-only folder gets no lock. The upload still notices if a file changes.
-        let lock = Self(fs::write(&file, process.to_string()).is_ok().then_some(file));
+        let lock = Self(fs::write(&file, process_id.to_string()).is_ok().then_some(file));
 
         // The read lock is written before this check, so a writer that starts now either sees the read lock, or is seen here. This command
         // never reads while it writes, so a write lock with its own process id is a stale one that could not be removed.
-        match running_owner(&folder.join(WRITE_LOCK_FILE)).filter(|writer| *writer != process) {
+        match running_owner(&folder.join(WRITE_LOCK_FILE)).filter(|writer| *writer != process_id) {
             Some(writer) => {
                 let message =
                     format!("another command (process {writer}) is synthesizing into `{}`", folder.display());
@@ -63,7 +63,7 @@ impl AssemblyLock {
 /// or children is about to get, and would then look valid again.
 pub fn remove_stale(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let is_stale = |process: u32| process == std::process::id() || !is_running(process);
+        let is_stale = |process_id: u32| process_id == std::process::id() || !is_running(process_id);
         if is_assembly_lock(&entry.file_name().to_string_lossy())
             && owner(&entry.path()).is_some_and(is_stale)
         {
@@ -72,12 +72,12 @@ pub fn remove_stale(folder: &Path) {
     }
 }
 
-fn owner(lock: &Path) -> Option<u32> {
-    fs::read_to_string(lock).ok()?.trim().parse().ok()
+fn owner(lock_file: &Path) -> Option<u32> {
+    fs::read_to_string(lock_file).ok()?.trim().parse().ok()
 }
 
-fn running_owner(lock: &Path) -> Option<u32> {
-    owner(lock).filter(|process| is_running(*process))
+fn running_owner(lock_file: &Path) -> Option<u32> {
+    owner(lock_file).filter(|process| is_running(*process))
 }
 
 impl Drop for AssemblyLock {
@@ -92,6 +92,7 @@ impl Drop for AssemblyLock {
 fn is_running(process: u32) -> bool {
     use rustix::process::{Pid, test_kill_process};
 
+    // This sends no signal, and only checks the process. `SRCH` means that there is no such process.
     let process = i32::try_from(process).ok().and_then(Pid::from_raw);
     process.is_some_and(|process| test_kill_process(process) != Err(rustix::io::Errno::SRCH))
 }

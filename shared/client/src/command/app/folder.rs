@@ -19,43 +19,54 @@ pub fn is_app(folder: &Path) -> bool {
 
 /// Returns the folder of the app that directly contains the assembly, or whose `cdk.json` points to the assembly.
 pub fn for_assembly(assembly: &Path) -> Option<PathBuf> {
-    let resolved = canonicalize(assembly).ok()?;
-    let parent = resolved.parent()?;
+    let canonical_assembly = canonicalize(assembly).ok()?;
+    let parent = canonical_assembly.parent()?;
     if is_app(parent) {
         return Some(parent.to_owned());
     }
 
     // The output of an app may lie outside of its folder, or be a link to another disk.
-    let unresolved = absolute(assembly).ok()?;
-    let candidates = parent.ancestors().chain(unresolved.ancestors().skip(1)).chain([Path::new(".")]);
+    let absolute_assembly = absolute(assembly).ok()?;
+    let candidates = parent.ancestors().chain(absolute_assembly.ancestors().skip(1)).chain([Path::new(".")]);
     for candidate in candidates {
-        let Ok(app) = canonicalize(candidate) else { continue };
-        if is_app(&app) && outputs_of(&app).iter().any(|output| is_output(&resolved, &app, output)) {
-            return Some(app);
+        let Ok(app_folder) = canonicalize(candidate) else { continue };
+        if is_app(&app_folder)
+            && outputs_of(&app_folder)
+                .iter()
+                .any(|output| is_output(&canonical_assembly, &app_folder, output))
+        {
+            return Some(app_folder);
         }
     }
     None
 }
 
 /// Whether an assembly is this output of an app, or a zip beside it, such as `build/app.zip` beside `build/cdk.out`.
-fn is_output(assembly: &Path, app: &Path, output: &Path) -> bool {
+fn is_output(assembly: &Path, app_folder: &Path, output: &Path) -> bool {
     if canonicalize(output).is_ok_and(|path| path == assembly) {
         return true;
     }
 
     let Some(folder) = assembly.parent() else { return false };
     assembly.is_file()
-        && folder.starts_with(app)
+        && folder.starts_with(app_folder)
         && output.parent().and_then(|parent| canonicalize(parent).ok()).as_deref() == Some(folder)
 }
 
 /// Returns the paths at which the settings of an app expect its assembly. Returns none if the settings cannot be read.
-fn outputs_of(app: &Path) -> Vec<PathBuf> {
-    let Ok(settings) = Settings::read_folder(app) else { return Vec::new() };
+fn outputs_of(app_folder: &Path) -> Vec<PathBuf> {
+    let Ok(settings) = Settings::read_folder(app_folder) else { return Vec::new() };
     let output = settings.text("output").ok().flatten().unwrap_or_else(|| DEFAULT_OUTPUT.to_owned());
-    let mut outputs = vec![app.join(output)];
+    let mut outputs = vec![app_folder.join(output)];
     // The setting `app` is usually a command, but may be the path of an assembly.
-    outputs.extend(settings.app().ok().flatten().map(|named| app.join(named)).filter(|path| path.exists()));
+    outputs.extend(
+        settings
+            .app()
+            .ok()
+            .flatten()
+            .map(|app_setting| app_folder.join(app_setting))
+            .filter(|path| path.exists()),
+    );
     outputs
 }
 

@@ -132,8 +132,9 @@ impl App {
     pub fn commit(&self) -> Option<String> {
         let git = |arguments: &[&str]| {
             let folder = Path::new(".").join(&self.settings.folder);
-            let done = std::process::Command::new("git").args(arguments).current_dir(folder).output().ok()?;
-            done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
+            let git_output =
+                std::process::Command::new("git").args(arguments).current_dir(folder).output().ok()?;
+            git_output.status.success().then(|| String::from_utf8_lossy(&git_output.stdout).trim().to_owned())
         };
         // The second revision only makes the command fail if the commit has no `cdk.json` here. The first line is the commit.
         git(&["rev-parse", "HEAD", &format!("HEAD:./{CDK_JSON}")])?.lines().next().map(str::to_owned)
@@ -143,9 +144,9 @@ impl App {
     fn from_source(source: PathBuf, stacks: Vec<String>, options: AppOptions) -> Result<Self> {
         let settings = Settings::read_folder(&source)?;
         // The CDK CLI synthesizes nothing if the setting `app` is the path of an assembly.
-        let synthesized =
+        let app_setting_as_path =
             if options.app.is_none() { settings.app()?.map(|app| source.join(app)) } else { None };
-        if let Some(assembly) = synthesized.filter(|path| is_assembly(path)) {
+        if let Some(assembly) = app_setting_as_path.filter(|path| is_assembly(path)) {
             return Ok(Self {
                 assembly,
                 source: None,
@@ -161,8 +162,12 @@ impl App {
 
         // Both are the same folder: `assembly` as seen from the current folder, and `output` as seen from the folder of the app.
         let (assembly, output) = match options.output.clone() {
-            Some(given) if canonicalize(&source).ok() == canonicalize(".").ok() => (given.clone(), given),
-            Some(given) => (given.clone(), absolute(&given).map_err(|error| unusable(&given, &error))?),
+            Some(output_flag) if canonicalize(&source).ok() == canonicalize(".").ok() => {
+                (output_flag.clone(), output_flag)
+            }
+            Some(output_flag) => {
+                (output_flag.clone(), absolute(&output_flag).map_err(|error| unusable(&output_flag, &error))?)
+            }
             None => {
                 let output = settings.text("output")?.unwrap_or_else(|| DEFAULT_OUTPUT.to_owned());
                 (source.join(&output), output.into())
@@ -193,7 +198,7 @@ impl App {
         let Some(source) = &self.source else { return Ok(()) };
         terminal.keeping_results_apart().note(&format!("synthesizing {}", source.display()));
 
-        let run = |app: &Self| {
+        let run_listing = |app: &Self| {
             Runner { app, config, client: &|| client.cloned() }.run(&CliCommand::List(Relayed::Errors))
         };
         let with_usual_folder = self.clone();
@@ -204,15 +209,15 @@ impl App {
         self.assembly = self.temporary.insert(Arc::new(folder)).path().join(DEFAULT_OUTPUT);
         // An app that is given an absolute output folder may change its working directory, so the new folder has to be absolute too.
         self.output = self.output.take().filter(|output| output.is_absolute()).map(|_| self.assembly.clone());
-        let listed = run(self);
+        let listing_result = run_listing(self);
 
         // An app with a hard-coded `outdir` ignores the temporary folder, so it runs again with its usual one.
-        if listed.is_err() && with_usual_folder.synthesized_at() != last_synthesis {
+        if listing_result.is_err() && with_usual_folder.synthesized_at() != last_synthesis {
             *self = with_usual_folder;
             assembly_lock::remove_stale(&self.assembly);
-            return run(self);
+            return run_listing(self);
         }
-        listed
+        listing_result
     }
 
     /// Returns the `outdir` that the app is given. An app may write it into a file or append it to another path, so it is spelled as the
@@ -304,19 +309,21 @@ impl App {
 /// Reads the manifests of an assembly and of its stages. `document` returns the file at a path, if there is one.
 pub fn read_stacks(document: impl Fn(&str) -> Result<Option<Vec<u8>>>) -> Result<Assembly> {
     let mut manifests = Vec::new();
-    let mut folders = vec![String::new()];
-    while let Some(folder) = folders.pop() {
+    let mut unread_folders = vec![String::new()];
+    while let Some(folder) = unread_folders.pop() {
         let path = resolve(&folder, "manifest.json")?;
         let bytes = document(&path)?.ok_or_else(|| {
             Error::with_code(Code::InvalidAssembly, format!("the cloud assembly has no `{path}`"))
                 .hint("synthesize the app again, and pass the whole `cdk.out` folder")
         })?;
         let manifest = Manifest::parse(&to_utf8(bytes), &folder)?;
-        let inner = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
+        let stage_folders = manifest.artifacts.values().filter_map(|artifact| match &artifact.kind {
             ArtifactKind::Assembly { folder, .. } => Some(folder.clone()),
             _ => None,
         });
-        folders.extend(inner.filter(|inner| manifests.iter().all(|(known, _)| known != inner)));
+        unread_folders.extend(
+            stage_folders.filter(|stage_folder| manifests.iter().all(|(known, _)| known != stage_folder)),
+        );
         manifests.push((folder, manifest));
     }
     Ok(Assembly::from_manifests(&manifests.into_iter().collect())?)

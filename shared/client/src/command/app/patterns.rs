@@ -40,7 +40,7 @@ pub fn is_exclusion(word: &str) -> bool {
 }
 
 pub fn is_in_account(stack: &AssemblyStack, account: &str) -> bool {
-    stack.artifact.environment.account.as_ref().is_none_or(|own| own == account)
+    stack.artifact.environment.account.as_ref().is_none_or(|stack_account| stack_account == account)
 }
 
 /// Returns the stacks that are in no stage.
@@ -66,12 +66,13 @@ fn indices(assembly: &Assembly, is_selected: impl Fn(&AssemblyStack) -> bool) ->
 /// Compiles a pattern. Returns `None` if it has syntax that the CDK CLI might interpret differently.
 pub fn glob(word: &str) -> Option<GlobMatcher> {
     // Only plain characters, `*`, `?` and lists such as `{a,b}` are accepted.
-    let has_known_signs = word.chars().all(|letter| letter.is_alphanumeric() || "-_/*?{,}".contains(letter));
-    let are_lists = word
+    let has_only_supported_characters =
+        word.chars().all(|letter| letter.is_alphanumeric() || "-_/*?{,}".contains(letter));
+    let are_all_braces_lists = word
         .split('{')
         .skip(1)
         .all(|rest| rest.split_once('}').is_some_and(|(items, _)| items.contains(',')));
-    if !has_known_signs || !are_lists {
+    if !has_only_supported_characters || !are_all_braces_lists {
         return None;
     }
     Some(
@@ -142,17 +143,17 @@ pub fn select(assembly: &Assembly, words: &[String], wildcards: Wildcards) -> Re
 /// Translates the words into the list `stacks` for the input of a deploy. The deploy has simpler rules for patterns, so a word is passed on
 /// only if both rules select the same stacks. Any other word is replaced by the names of its stacks.
 pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result<Vec<String>> {
-    let name = |stack| unambiguous_name(assembly, stack);
+    let name_of = |stack| unambiguous_name(assembly, stack);
 
     if words.iter().any(|word| is_exclusion(word)) {
         let selected = select(assembly, words, Wildcards::OnlyPaths)?;
         // Stacks of other accounts are included only if a word is more specific than `*` or `**`.
-        let names_stacks =
+        let has_specific_word =
             words.iter().any(|word| !is_exclusion(word) && !["*", "**"].contains(&word.as_str()));
         let stacks =
-            stacks_at(assembly, &selected).filter(|stack| names_stacks || is_in_account(stack, account));
+            stacks_at(assembly, &selected).filter(|stack| has_specific_word || is_in_account(stack, account));
 
-        let names: Vec<String> = stacks.map(name).collect();
+        let names: Vec<String> = stacks.map(name_of).collect();
         return if names.is_empty() {
             Err(stack_not_found(assembly, &words.join(" ")).into())
         } else {
@@ -166,7 +167,7 @@ pub fn for_input(assembly: &Assembly, words: &[String], account: &str) -> Result
         if matched.iter().eq(&find_stacks(assembly, word)) {
             names.push(word.clone());
         } else {
-            names.extend(stacks_at(assembly, &matched).map(name));
+            names.extend(stacks_at(assembly, &matched).map(name_of));
         }
     }
     Ok(names)
