@@ -188,7 +188,7 @@ async fn run(command: Command, config: &Config, terminal: &Terminal) -> Result<E
         }
     }
 
-    let done = match command {
+    let outcome = match command {
         Command::Local(arguments) => return Box::pin(arguments.run(config, terminal)).await,
         Command::Verify(arguments) => return Box::pin(arguments.run(config, terminal)).await,
         Command::Deploy(arguments) => Box::pin(arguments.run(config, terminal)).await,
@@ -235,7 +235,7 @@ async fn run(command: Command, config: &Config, terminal: &Terminal) -> Result<E
             Ok(())
         }
     };
-    done.map(|()| ExitCode::SUCCESS)
+    outcome.map(|()| ExitCode::SUCCESS)
 }
 
 /// Reads `NAME=VALUE`.
@@ -249,8 +249,8 @@ fn at_least_one(text: &str) -> std::result::Result<NonZero<u32>, String> {
 }
 
 fn seconds_to_wait(text: &str) -> std::result::Result<u32, String> {
-    let with_unit = || u32::try_from(cdkd_core::text::parse_duration(text)?.as_secs()).ok();
-    let seconds = text.parse().ok().or_else(with_unit).filter(|seconds| *seconds <= LONGEST_WAIT);
+    let parse_with_unit = || u32::try_from(cdkd_core::text::parse_duration(text)?.as_secs()).ok();
+    let seconds = text.parse().ok().or_else(parse_with_unit).filter(|seconds| *seconds <= LONGEST_WAIT);
     seconds.ok_or_else(|| {
         format!("write a number of seconds or a time such as `10m`, at most {LONGEST_WAIT} seconds (one day)")
     })

@@ -18,6 +18,7 @@ pub const TAGS: &str = r#"a list such as `[{"Key": "team", "Value": "shop"}]`"#;
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub folder: PathBuf,
+    /// The path and the content of each file.
     files: Vec<(PathBuf, Value)>,
 }
 
@@ -35,10 +36,12 @@ impl Settings {
         Ok(Self { folder: folder.to_owned(), files })
     }
 
-    /// Returns a setting. `form` describes the expected value for the error message, such as "a string".
-    pub fn get<T: DeserializeOwned>(&self, name: &str, form: &str) -> Result<Option<T>> {
+    /// Returns a setting. `expected_form` describes the expected value for the error message, such as "a string".
+    pub fn get<T: DeserializeOwned>(&self, name: &str, expected_form: &str) -> Result<Option<T>> {
         let Some((file, value)) = self.find(name) else { return Ok(None) };
-        T::deserialize(value).map(Some).map_err(|_| unusable(file, &format!("`{name}` has to be {form}")))
+        T::deserialize(value)
+            .map(Some)
+            .map_err(|_| unusable(file, &format!("`{name}` has to be {expected_form}")))
     }
 
     /// Returns a setting if it has the type `T`, and otherwise `None`. The CDK CLI also ignores some malformed settings.
@@ -80,9 +83,9 @@ impl Settings {
 
     /// Returns a setting with its file. As in the CDK CLI, `null` in the app's file cancels the user's setting.
     fn find(&self, name: &str) -> Option<(&Path, &Value)> {
-        let first =
+        let first_occurrence =
             self.files.iter().find_map(|(file, settings)| Some((file.as_path(), settings.get(name)?)));
-        first.filter(|(_, value)| !value.is_null())
+        first_occurrence.filter(|(_, value)| !value.is_null())
     }
 
     /// Returns the tags of all stacks.

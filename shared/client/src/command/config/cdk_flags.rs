@@ -37,18 +37,18 @@ impl fmt::Display for Advice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Text(text) => f.write_str(text),
-            Self::WithCommand(write) => f.write_str(&write()),
+            Self::WithCommand(build_text) => f.write_str(&build_text()),
         }
     }
 }
 
 /// The flags that every command ignores.
-const IGNORED: &str = "--progress --ec2creds -i --asset-parallelism --asset-prebuild --asset-build-concurrency --change-set \
+const IGNORED_FLAGS: &str = "--progress --ec2creds -i --asset-parallelism --asset-prebuild --asset-build-concurrency --change-set \
     --changeset --change-set-name --toolkit-stack-name --context-lines --processed --include-moves \
     --hotswap-ecs-minimum-healthy-percent --hotswap-ecs-maximum-healthy-percent --hotswap-ecs-stabilization-timeout-seconds";
 
 /// The flags that every command passes on to the CDK CLI.
-const PASSED_ON: &str = "--notices --telemetry --telemetry-file --version-reporting --path-metadata --asset-metadata --lookups \
+const PASSED_ON_FLAGS: &str = "--notices --telemetry --telemetry-file --version-reporting --path-metadata --asset-metadata --lookups \
     --validation --build --unstable --trace --debug --debug-app --debug-cli --plugin";
 
 /// Rules for particular commands, which override the general lists. Each row has flags, commands, and their treatment.
@@ -129,7 +129,7 @@ const RELEASE_RESOURCE: Advice = WithCommand(|| {
 
 /// The flags and settings that would change the result. Each row has the flags, their harmless values, the matching keys of `cdk.json`, and
 /// the advice. Keys that only affect `cdk synth` are not listed, because the CDK CLI reads them itself.
-const REFUSED: &[(&str, &str, &str, Advice)] = &[
+const REFUSED_FLAGS_AND_SETTINGS: &[(&str, &str, &str, Advice)] = &[
     (
         "--ignore-errors",
         "false",
@@ -198,7 +198,7 @@ const REFUSED: &[(&str, &str, &str, Advice)] = &[
 ];
 
 /// The commands of CDK that `cdkdctl` does not have, and what to do instead.
-const COMMANDS: &[(&str, Advice)] = &[
+const CDK_ONLY_COMMANDS: &[(&str, Advice)] = &[
     (
         "refactor",
         WithCommand(|| {
@@ -249,7 +249,7 @@ const COMMANDS: &[(&str, Advice)] = &[
 
 /// Returns what to do instead of a command that only CDK has.
 pub fn instead_of_command(name: &str) -> Option<Advice> {
-    COMMANDS.iter().find(|(names, _)| has(names, name)).map(|(_, instead)| *instead)
+    CDK_ONLY_COMMANDS.iter().find(|(names, _)| has(names, name)).map(|(_, instead)| *instead)
 }
 
 /// Whether a list of words separated by spaces contains a word.
@@ -259,45 +259,48 @@ pub(super) fn has(list: &str, word: &str) -> bool {
 
 /// Returns what a command does with a flag, or `None` if no list has it.
 pub fn use_of(flag: &str, command: &str) -> Option<Use> {
-    for &(flags, commands, usage) in COMMAND_RULES {
+    for &(flags, commands, treatment) in COMMAND_RULES {
         if has(commands, command) && has(flags, flag) {
-            return Some(usage);
+            return Some(treatment);
         }
     }
 
-    if has(IGNORED, flag) {
+    if has(IGNORED_FLAGS, flag) {
         return Some(Use::Ignored);
     }
-    if has(PASSED_ON, flag) {
+    if has(PASSED_ON_FLAGS, flag) {
         return Some(Use::PassedOn);
     }
 
-    let &(_, unless, _, instead) = REFUSED.iter().find(|(flags, ..)| has(flags, flag))?;
+    let &(_, unless, _, instead) = REFUSED_FLAGS_AND_SETTINGS.iter().find(|(flags, ..)| has(flags, flag))?;
     Some(Use::Refused { unless, instead })
 }
 
 /// Refuses the settings with which CDK would reach AWS in another way, or with other credentials.
 pub fn check_connection(settings: &Settings) -> Result<()> {
-    let refused = |setting: &str, instead: &str| {
+    let refusal = |setting: &str, variable_to_set: &str| {
         Error::with_code(Code::InvalidInput, format!("cdkdctl does not use {setting}"))
-            .hint(format!("set the environment variable `{instead}` too"))
+            .hint(format!("set the environment variable `{variable_to_set}` too"))
     };
 
-    for (key, variables) in NETWORK_SETTINGS {
+    for (key, equivalent_variables) in NETWORK_SETTINGS {
         let is_set = settings.get_if_valid::<String>(key).is_some_and(|text| !text.is_empty());
-        if is_set && variables.iter().all(|name| variable(name).is_none()) {
-            return Err(refused(&format!("the setting `{key}` of CDK"), &variables.join("` or `")));
+        if is_set && equivalent_variables.iter().all(|name| variable(name).is_none()) {
+            return Err(refusal(
+                &format!("the setting `{key}` of CDK"),
+                &equivalent_variables.join("` or `"),
+            ));
         }
     }
     if variable("AMAZON_ACCESS_KEY_ID").is_some() && variable("AWS_ACCESS_KEY_ID").is_none() {
-        return Err(refused("credentials from `AMAZON_ACCESS_KEY_ID`, as CDK does", "AWS_ACCESS_KEY_ID"));
+        return Err(refusal("credentials from `AMAZON_ACCESS_KEY_ID`, as CDK does", "AWS_ACCESS_KEY_ID"));
     }
     Ok(())
 }
 
 /// Returns a note for each setting that would change the result in the CDK CLI, but that `cdkdctl` ignores.
 pub fn unused_settings(settings: &Settings) -> Vec<String> {
-    let keys = REFUSED
+    let keys = REFUSED_FLAGS_AND_SETTINGS
         .iter()
         .flat_map(|(_, _, keys, instead)| keys.split_whitespace().map(move |key| (key, instead)));
     keys.filter(|(key, _)| settings.has(key))
@@ -307,21 +310,21 @@ pub fn unused_settings(settings: &Settings) -> Vec<String> {
 
 /// Returns a note for each malformed setting, which both the CDK CLI and `cdkdctl` ignore.
 pub fn malformed_settings(settings: &Settings) -> Vec<String> {
-    let is_switch = |key: &str| settings.get_if_valid::<bool>(key).is_some();
-    let forms = [
+    let is_boolean = |key: &str| settings.get_if_valid::<bool>(key).is_some();
+    let checked_settings = [
         ("tags", settings.get_if_valid::<Vec<Value>>("tags").is_some(), TAGS),
         ("requireApproval", settings.get_if_valid::<Approval>("requireApproval").is_some(), LEVELS),
-        ("rollback", is_switch("rollback"), "true or false"),
-        ("ignoreNoStacks", is_switch("ignoreNoStacks"), "true or false"),
+        ("rollback", is_boolean("rollback"), "true or false"),
+        ("ignoreNoStacks", is_boolean("ignoreNoStacks"), "true or false"),
     ];
 
-    let mut sentences = Vec::new();
-    for (key, is_valid, form) in forms {
+    let mut notes = Vec::new();
+    for (key, is_valid, form) in checked_settings {
         if settings.has(key) && !is_valid {
-            sentences.push(format!("the setting `{key}` has no effect, as in CDK, because it is not {form}; correct it in `cdk.json`"));
+            notes.push(format!("the setting `{key}` has no effect, as in CDK, because it is not {form}; correct it in `cdk.json`"));
         }
     }
-    sentences
+    notes
 }
 
 #[cfg(test)]
@@ -340,8 +343,8 @@ mod tests {
         };
         let accepted = format!(
             "| without effect | {} |\n| and passed on to CDK when it runs the app | {} |\n\n",
-            code(IGNORED),
-            code(PASSED_ON)
+            code(IGNORED_FLAGS),
+            code(PASSED_ON_FLAGS)
         );
         let refused = "`cdkdctl` refuses these flags and their variables. It says that these keys have no effect, and refuses\n\
             `proxy` and `caBundlePath` without the variable that takes their place:\n\n\
@@ -349,10 +352,12 @@ mod tests {
         let row = |(flags, unless, keys, instead): &(&str, &str, &str, Advice)| {
             format!("| {} | {} | {} | {instead} |\n", code(flags), code(unless), code(keys))
         };
-        let rows: Vec<String> = REFUSED.iter().map(row).collect();
+        let rows: Vec<String> = REFUSED_FLAGS_AND_SETTINGS.iter().map(row).collect();
         let (prose, _) = page.split_once(head).unwrap();
-        let commands: Vec<String> =
-            COMMANDS.iter().map(|(names, instead)| format!("| {} | {instead} |\n", code(names))).collect();
+        let commands: Vec<String> = CDK_ONLY_COMMANDS
+            .iter()
+            .map(|(names, instead)| format!("| {} | {instead} |\n", code(names)))
+            .collect();
         let of_cdk = "\n| commands that only CDK has | instead |\n|---|---|\n";
         let page = [prose, head, &accepted, refused, &rows.concat(), of_cdk, &commands.concat()].concat();
         workspace::check_generated("docs/reference/cdk-compatibility.md", &page).unwrap();

@@ -3,7 +3,7 @@
 //! An entry such as `--app|-a=` gives the spellings of one option, and ends with `=` if the option takes a value. `cdk_flags` says how each
 //! option is treated. A test compares the lists with the installed CDK CLI.
 
-const GLOBAL: &str = "--app|-a= --build= --context|-c= --plugin|-p= --trace --strict --lookups --ignore-errors --verbose|-v \
+const GLOBAL_OPTIONS: &str = "--app|-a= --build= --context|-c= --plugin|-p= --trace --strict --lookups --ignore-errors --verbose|-v \
     --debug --debug-app --debug-cli --profile= --region= --proxy= --ca-bundle-path= --ec2creds|-i \
     --version-reporting|--telemetry --path-metadata --asset-metadata --role-arn|-r= --staging --output|-o= \
     --notices --no-color --color --ci --unstable= --telemetry-file= --yes|-y";
@@ -88,8 +88,9 @@ pub fn has_command(command: &str) -> bool {
 
 /// Returns the options of a command, and then the global ones.
 pub fn for_command(command: &str) -> impl Iterator<Item = CdkOption> + use<> {
-    let own = COMMAND_OPTIONS.iter().find(|(name, _)| *name == command).map_or("", |(_, options)| *options);
-    own.split_whitespace().chain(GLOBAL.split_whitespace()).map(CdkOption)
+    let own_options =
+        COMMAND_OPTIONS.iter().find(|(name, _)| *name == command).map_or("", |(_, options)| *options);
+    own_options.split_whitespace().chain(GLOBAL_OPTIONS.split_whitespace()).map(CdkOption)
 }
 
 /// Finds an option of a command, or else of any other command.

@@ -15,7 +15,7 @@ use super::cdk_options::{self, CdkOption};
 use super::origin::{Origin, Setting};
 
 /// These commands change nothing, so they can safely ignore a flag that another command would refuse.
-const READING_COMMANDS: &str = "plan list synth";
+const READ_ONLY_COMMANDS: &str = "plan list synth";
 
 /// A command line, split by who gets its arguments. Variables and keys of `cdk.json` are [added](Self::add) to it as flags.
 pub struct CommandLine<'c> {
@@ -35,9 +35,10 @@ pub struct CommandLine<'c> {
 
 /// Returns the name of the command with its position. It is the first word that is neither a flag nor the value of one.
 fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w str)> {
-    let takes_value = |word: &str| {
+    let takes_next_word_as_value = |word: &str| {
         let flag = Flag::parse(word).filter(|flag| flag.value.is_none());
         flag.is_some_and(|Flag { name, .. }| {
+            // The command is not known yet, so the flag is looked up among the global flags and those of `deploy`.
             let commands = [root].into_iter().chain(root.find_subcommand("deploy"));
             match own_flag(commands, &name) {
                 Some(own_argument) => own_argument.get_action().takes_values(),
@@ -47,7 +48,7 @@ fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w
     };
     let mut words = words.iter().map(|word| word.to_str().unwrap_or_default()).enumerate().skip(1);
     while let Some((position, word)) = words.next() {
-        if takes_value(word) {
+        if takes_next_word_as_value(word) {
             words.next();
         } else if !word.starts_with('-') && parse_bool(word).is_none() {
             return Some((position, word));
@@ -59,10 +60,13 @@ fn find_command<'w>(root: &Command, words: &'w [OsString]) -> Option<(usize, &'w
 /// Finds the flag of `cdkdctl` that has this spelling in any of the commands.
 pub fn own_flag<'c>(commands: impl IntoIterator<Item = &'c Command>, name: &str) -> Option<&'c Arg> {
     commands.into_iter().flat_map(Command::get_arguments).find(|flag| {
-        let longs = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
-        let shorts = flag.get_short().into_iter().chain(flag.get_all_short_aliases().unwrap_or_default());
-        let longs = longs.map(|long| format!("--{long}"));
-        longs.chain(shorts.map(|short| format!("-{short}"))).any(|spelling| spelling == name)
+        let long_spellings = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
+        let short_spellings =
+            flag.get_short().into_iter().chain(flag.get_all_short_aliases().unwrap_or_default());
+        let long_spellings = long_spellings.map(|long| format!("--{long}"));
+        long_spellings
+            .chain(short_spellings.map(|short| format!("-{short}")))
+            .any(|spelling| spelling == name)
     })
 }
 
@@ -92,7 +96,7 @@ impl Flag {
     }
 
     /// Returns whether a boolean flag is on, and consumes a following `true` or `false`. Returns `None` if the value after `=` is neither.
-    fn take_switch_value(&self, rest: &mut Words) -> Option<bool> {
+    fn take_switch_value(&self, rest: &mut RemainingWords) -> Option<bool> {
         let value = match &self.value {
             Some(value) => parse_bool(value)?,
             None => rest.next_if(|word| word == "true" || word == "false").is_none_or(|word| word == "true"),
@@ -113,7 +117,7 @@ fn kebab_case(name: &str) -> String {
     kebab
 }
 
-type Words = Peekable<std::vec::IntoIter<OsString>>;
+type RemainingWords = Peekable<std::vec::IntoIter<OsString>>;
 
 impl<'c> CommandLine<'c> {
     /// Translates a command line, which begins with the name of the program. For a refused flag, the error says what to use instead. Words
@@ -128,8 +132,8 @@ impl<'c> CommandLine<'c> {
                 return Err(format!("`{name}` is a command of CDK that cdkdctl does not have: {instead}"));
             }
             // clap needs the name of the command before its flags.
-            if let Some(found) = root.find_subcommand(name) {
-                command = found;
+            if let Some(subcommand) = root.find_subcommand(name) {
+                command = subcommand;
                 let name = words.remove(position);
                 words.insert(1, name);
             }
@@ -143,7 +147,7 @@ impl<'c> CommandLine<'c> {
             origins: BTreeMap::new(),
             notes: Vec::new(),
         };
-        line.take_words(words, &Origin::Flag)?;
+        line.distribute_words(words, &Origin::Flag)?;
         Ok(line)
     }
 
@@ -158,11 +162,11 @@ impl<'c> CommandLine<'c> {
         }
 
         // The flag has to be inserted before a `--`, because the words after that are not flags.
-        let end = self.own.iter().position(|word| word == "--").unwrap_or(self.own.len());
-        let rest = self.own.split_off(end);
+        let end_of_flags = self.own.iter().position(|word| word == "--").unwrap_or(self.own.len());
+        let words_after_flags = self.own.split_off(end_of_flags);
         let words = values.iter().map(|value| format!("{flag}={value}").into()).collect();
-        self.take_words(words, &origin).map_err(|refusal| format!("{origin} is set, but {refusal}"))?;
-        self.own.extend(rest);
+        self.distribute_words(words, &origin).map_err(|refusal| format!("{origin} is set, but {refusal}"))?;
+        self.own.extend(words_after_flags);
         Ok(())
     }
 
@@ -184,7 +188,7 @@ impl<'c> CommandLine<'c> {
     }
 
     /// Sorts words into `own` and `for_cdk`, and records the origin of each flag.
-    fn take_words(&mut self, words: Vec<OsString>, origin: &Origin) -> Result<(), String> {
+    fn distribute_words(&mut self, words: Vec<OsString>, origin: &Origin) -> Result<(), String> {
         let mut words = words.into_iter().peekable();
         while let Some(word) = words.next() {
             if word == "--" {
@@ -206,9 +210,9 @@ impl<'c> CommandLine<'c> {
     fn record_short_flags(&mut self, word: &str) {
         for letter in word.strip_prefix('-').unwrap_or_default().chars() {
             let flag = format!("-{letter}");
-            let Some(own) = self.find_own_flag(&flag) else { return };
+            let Some(definition) = self.find_own_flag(&flag) else { return };
             self.origins.insert(self.name_of(&flag), Origin::Flag);
-            if own.get_action().takes_values() {
+            if definition.get_action().takes_values() {
                 return;
             }
         }
@@ -220,33 +224,46 @@ impl<'c> CommandLine<'c> {
     }
 
     /// Adds a flag to `own` if `cdkdctl` has it, and returns whether it does. A boolean flag may exist as `--x`, as `--no-x`, or as both.
-    fn take_own_flag(&mut self, flag: &Flag, rest: &mut Words) -> bool {
-        // `on` is the argument `--x`, and `off` is the argument `--no-x`.
-        let on = self.find_own_flag(&flag.name);
-        let off = flag.name.strip_prefix("--").and_then(|long| self.find_own_flag(&format!("--no-{long}")));
-        // A flag with a value cannot be negated. If the value is the next word, `take_words` passes it on like any other word.
-        if on.is_some_and(|on| on.get_action().takes_values()) {
+    fn take_own_flag(&mut self, flag: &Flag, remaining_words: &mut RemainingWords) -> bool {
+        // `positive_flag` is the argument `--x`, and `negative_flag` is the argument `--no-x`.
+        let positive_flag = self.find_own_flag(&flag.name);
+        let negative_flag =
+            flag.name.strip_prefix("--").and_then(|long| self.find_own_flag(&format!("--no-{long}")));
+        // A flag with a value cannot be negated. If the value is the next word, `distribute_words` passes it on like any other word.
+        if positive_flag.is_some_and(|positive_flag| positive_flag.get_action().takes_values()) {
             if !flag.is_negated {
                 let value = flag.value.as_ref().map(|value| format!("={value}")).unwrap_or_default();
                 self.own.push(format!("{}{value}", flag.name).into());
             }
             return !flag.is_negated;
         }
-        let Some(is_on) = on.or(off).and_then(|_| flag.take_switch_value(rest)) else { return false };
-        let [on, off] = [on, off].map(|own| Some(OsString::from(format!("--{}", own?.get_long()?))));
+        let Some(is_on) =
+            positive_flag.or(negative_flag).and_then(|_| flag.take_switch_value(remaining_words))
+        else {
+            return false;
+        };
+        let [positive_spelling, negative_spelling] = [positive_flag, negative_flag]
+            .map(|definition| Some(OsString::from(format!("--{}", definition?.get_long()?))));
         // If a boolean flag is repeated, the last occurrence wins.
-        self.own.retain(|word| ![&on, &off].into_iter().flatten().any(|spelling| spelling == word));
-        self.own.extend(if is_on { on } else { off });
+        self.own.retain(|word| {
+            ![&positive_spelling, &negative_spelling].into_iter().flatten().any(|spelling| spelling == word)
+        });
+        self.own.extend(if is_on { positive_spelling } else { negative_spelling });
         true
     }
 
-    /// Handles a flag that only the CDK CLI has, and returns whether this is such a flag. `word` is the flag as the user typed it.
-    fn take_cdk_flag(&mut self, flag: &Flag, word: &str, rest: &mut Words) -> Result<bool, String> {
+    /// Handles a flag that only the CDK CLI has, and returns whether this is such a flag. `typed_word` is the flag as it was typed.
+    fn take_cdk_flag(
+        &mut self,
+        flag: &Flag,
+        typed_word: &str,
+        remaining_words: &mut RemainingWords,
+    ) -> Result<bool, String> {
         let name = &flag.name;
         // `-j` is the CDK CLI's short form of `--json`.
         if name == "-j" {
-            let json = Flag { name: "--json".to_owned(), is_negated: false, value: flag.value.clone() };
-            return Ok(self.take_own_flag(&json, rest));
+            let json_flag = Flag { name: "--json".to_owned(), is_negated: false, value: flag.value.clone() };
+            return Ok(self.take_own_flag(&json_flag, remaining_words));
         }
 
         let command = self.command();
@@ -254,14 +271,15 @@ impl<'c> CommandLine<'c> {
             return Ok(false);
         };
         // Decide how the flag is treated. The CDK CLI ignores a flag that belongs to another of its commands.
-        let is_of_other_command =
-            cdk_options::has_command(command) && !cdk_options::for_command(command).any(|own| own == option);
-        let mut usage = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
-        if is_of_other_command && has(READING_COMMANDS, command) {
-            usage.take_if(|usage| matches!(usage, Use::Refused { .. }));
+        let is_of_other_command = cdk_options::has_command(command)
+            && !cdk_options::for_command(command).any(|option_of_command| option_of_command == option);
+        let mut treatment = option.spellings().find_map(|spelling| cdk_flags::use_of(spelling, command));
+        if is_of_other_command && has(READ_ONLY_COMMANDS, command) {
+            // The refusal is dropped, so that the flag only gets the note below.
+            treatment.take_if(|treatment| matches!(treatment, Use::Refused { .. }));
         }
-        let usage = match usage {
-            Some(usage) => usage,
+        let treatment = match treatment {
+            Some(treatment) => treatment,
             None if is_of_other_command => {
                 self.notes.push(format!("`{}` has no effect on this command, as in CDK", option.name()));
                 Use::Ignored
@@ -269,34 +287,45 @@ impl<'c> CommandLine<'c> {
             None => return Ok(false),
         };
 
-        // Read its value. `spelling` is the flag in the form `--name=value`.
-        let (value, spelling) = if option.takes_value() && !flag.is_negated {
-            let next =
-                || rest.next_if(|argument| !argument.to_string_lossy().starts_with('-'))?.into_string().ok();
-            let value = flag.value.clone().or_else(next).ok_or_else(|| format!("`{name}` needs a value"))?;
+        // Read its value. `flag_with_value` is the flag in the form `--name=value`.
+        let (value, flag_with_value) = if option.takes_value() && !flag.is_negated {
+            let take_next_word = || {
+                remaining_words
+                    .next_if(|argument| !argument.to_string_lossy().starts_with('-'))?
+                    .into_string()
+                    .ok()
+            };
+            let value = flag
+                .value
+                .clone()
+                .or_else(take_next_word)
+                .ok_or_else(|| format!("`{name}` needs a value"))?;
             (value.clone(), format!("{name}={value}"))
         } else {
             let is_on = flag
-                .take_switch_value(rest)
+                .take_switch_value(remaining_words)
                 .ok_or_else(|| format!("the value of `{name}` must be true or false"))?;
             (is_on.to_string(), format!("{name}={is_on}"))
         };
-        match usage {
+        match treatment {
             Use::Ignored => {}
-            Use::PassedOn => self.for_cdk.push(spelling),
+            Use::PassedOn => self.for_cdk.push(flag_with_value),
             // The flag has a harmless value, such as `--execute=true`.
             Use::Refused { unless, .. }
-                if unless.split(' ').any(|spelling| spelling == value && !spelling.is_empty()) => {}
+                if unless
+                    .split(' ')
+                    .any(|harmless_value| harmless_value == value && !harmless_value.is_empty()) => {}
             Use::Refused { unless, instead } => {
                 // The message shows the flag without a value if no value is harmless, or if it is a switch that was typed without one,
                 // such as `--no-staging`. Otherwise the value is the problem, as in `--method=prepare-change-set`.
-                let shown =
-                    if unless.is_empty() || !word.contains('=') && value == (!flag.is_negated).to_string() {
-                        word.split('=').next().unwrap_or_default()
-                    } else {
-                        &spelling
-                    };
-                return Err(format!("cdkdctl has no `{shown}`: {instead}"));
+                let shown_flag = if unless.is_empty()
+                    || !typed_word.contains('=') && value == (!flag.is_negated).to_string()
+                {
+                    typed_word.split('=').next().unwrap_or_default()
+                } else {
+                    &flag_with_value
+                };
+                return Err(format!("cdkdctl has no `{shown_flag}`: {instead}"));
             }
         }
         Ok(true)

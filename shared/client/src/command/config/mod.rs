@@ -200,7 +200,7 @@ pub fn parse(line: impl IntoIterator<Item = OsString>) -> std::result::Result<Ar
     let root = definition();
     let line = CommandLine::translate(&root, line)
         .map_err(|refusal| clap::Error::raw(ErrorKind::UnknownArgument, format!("{refusal}\n")))?;
-    read(&line)
+    parse_with_clap(&line)
 }
 
 /// Parses the command line together with the variables and the settings files that apply to it.
@@ -210,40 +210,40 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
         .map_err(|refusal| Error::with_code(Code::InvalidInput, refusal))?;
     let command = line.command();
     if has("explain completions", command) {
-        return read_with_settings(&line);
+        return parse_with_added_settings(&line);
     }
 
-    let mut added = origin::from_variables(&line, &variables::all());
-    add_all(&mut line, &added)?;
+    let mut added_settings = origin::from_variables(&line, &variables::all());
+    add_settings_as_flags(&mut line, &added_settings)?;
 
     // A first parse is needed to find the app, and so the `cdk.json` that applies.
-    let mut first_parse = read_with_settings(&line)?;
-    let argument = argument::split(&first_parse.command.names(), &first_parse.config)?;
-    first_parse.config.set_app(&argument);
+    let mut first_parse = parse_with_added_settings(&line)?;
+    let app_argument = argument::split(&first_parse.command.names(), &first_parse.config)?;
+    first_parse.config.set_app(&app_argument);
     let app = first_parse.config.app().ok();
-    let settings = match &app {
+    let settings_files = match &app {
         Some(app) => app.settings.clone(),
-        None => Settings::read_folder(argument.path.as_deref().unwrap_or(Path::new(".")))?,
+        None => Settings::read_folder(app_argument.path.as_deref().unwrap_or(Path::new(".")))?,
     };
 
     // CDK reads the `cdk.json` of the current folder, also if `--app` names the assembly of another app.
-    let here = Path::new(".");
-    if argument.path.is_none() && first_parse.config.app_options.app.is_some() && is_app(here) {
-        added.extend(origin::from_keys(command, &Settings::read_folder(here)?)?);
+    let current_folder = Path::new(".");
+    if app_argument.path.is_none() && first_parse.config.app_options.app.is_some() && is_app(current_folder) {
+        added_settings.extend(origin::from_keys(command, &Settings::read_folder(current_folder)?)?);
     }
-    added.extend(origin::from_keys(command, &settings)?);
-    added.extend(origin::from_amazon_variables(variable));
-    add_all(&mut line, &added)?;
+    added_settings.extend(origin::from_keys(command, &settings_files)?);
+    added_settings.extend(origin::from_amazon_variables(variable));
+    add_settings_as_flags(&mut line, &added_settings)?;
     if !has("list synth local", command) {
-        cdk_flags::check_connection(&settings)?;
+        cdk_flags::check_connection(&settings_files)?;
     }
 
-    let mut arguments = read_with_settings(&line)?;
+    let mut arguments = parse_with_added_settings(&line)?;
     let config = &mut arguments.config;
-    config.set_app(&argument);
+    config.set_app(&app_argument);
 
     // A command without `--region` still has to find cdkd where a deploy does.
-    if let Some(setting) = added.into_iter().find(|setting| setting.flag == "--region")
+    if let Some(setting) = added_settings.into_iter().find(|setting| setting.flag == "--region")
         && config.region.is_none()
     {
         config.region = setting.values.into_iter().next();
@@ -251,8 +251,8 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
     }
 
     if has("deploy watch plan import publish-assets destroy", command) {
-        config.notes.extend(cdk_flags::unused_settings(&settings));
-        config.notes.extend(cdk_flags::malformed_settings(&settings));
+        config.notes.extend(cdk_flags::unused_settings(&settings_files));
+        config.notes.extend(cdk_flags::malformed_settings(&settings_files));
     }
     if app.is_some_and(|app| app.source.is_none()) && !config.app_options.context.is_empty() {
         config.notes.push(
@@ -264,7 +264,7 @@ pub fn resolve(line: impl IntoIterator<Item = OsString>) -> Result<Arguments> {
 }
 
 /// Adds settings to the command line as flags. A flag that the line already has is kept, so the first source wins.
-fn add_all(line: &mut CommandLine<'_>, settings: &[Setting]) -> Result<()> {
+fn add_settings_as_flags(line: &mut CommandLine<'_>, settings: &[Setting]) -> Result<()> {
     for setting in settings {
         if setting.applies_to(line) {
             line.add(setting.clone()).map_err(|refusal| Error::with_code(Code::InvalidInput, refusal))?;
@@ -274,10 +274,11 @@ fn add_all(line: &mut CommandLine<'_>, settings: &[Setting]) -> Result<()> {
 }
 
 /// Parses a command line to which settings were added. The line was valid without them, so the hint of an error names their origins.
-fn read_with_settings(line: &CommandLine<'_>) -> Result<Arguments> {
-    read(line).map_err(|error| {
-        let text = error.to_string();
-        let problem = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+fn parse_with_added_settings(line: &CommandLine<'_>) -> Result<Arguments> {
+    parse_with_clap(line).map_err(|error| {
+        let clap_message = error.to_string();
+        // The first paragraph of clap's message says what is wrong. The rest is dropped.
+        let problem = clap_message.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
 
         let mut origins = Vec::new();
         for (name, origin) in line.origins.iter().filter(|(_, origin)| **origin != Origin::Flag) {
@@ -288,7 +289,7 @@ fn read_with_settings(line: &CommandLine<'_>) -> Result<Arguments> {
 }
 
 /// Parses the line with clap, and fills in the fields of [`Config`] that clap skips.
-fn read(line: &CommandLine<'_>) -> std::result::Result<Arguments, clap::Error> {
+fn parse_with_clap(line: &CommandLine<'_>) -> std::result::Result<Arguments, clap::Error> {
     let matches = help::arrange(definition()).try_get_matches_from(&line.own)?;
     let Arguments { command, mut config } = Arguments::from_arg_matches(&matches)?;
 

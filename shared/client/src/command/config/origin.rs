@@ -24,7 +24,7 @@ const COMMON_FLAGS: &str =
     "--profile --region --app --context --output --verbose --ci --color --no-color --proxy --ca-bundle-path";
 
 /// The flags for which an empty variable cancels the key of `cdk.json`. For all other flags, an empty variable is ignored.
-const MAY_BE_EMPTY: &str = "--profile --tags --outputs-file";
+const FLAGS_THAT_MAY_BE_EMPTY: &str = "--profile --tags --outputs-file";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -80,7 +80,7 @@ pub fn from_variables(line: &CommandLine<'_>, variables: &[FlagVariable]) -> Vec
         for FlagVariable { name, value, .. } in
             variables.iter().filter(|variable| option.is_spelled(&variable.flag))
         {
-            if value.is_empty() && option.takes_value() && !has(MAY_BE_EMPTY, option.name()) {
+            if value.is_empty() && option.takes_value() && !has(FLAGS_THAT_MAY_BE_EMPTY, option.name()) {
                 continue;
             }
 
@@ -97,43 +97,58 @@ pub fn from_variables(line: &CommandLine<'_>, variables: &[FlagVariable]) -> Vec
 
 /// Returns the flags for which `cdk.json` or `~/.cdk.json` has a key. [`crate::app::App`] reads the keys about the app itself.
 pub fn from_keys(command: &str, settings: &Settings) -> Result<Vec<Setting>> {
-    let mut found = Vec::new();
-    let mut add = |flag: &'static str, name: &'static str, values: Vec<String>| {
+    let mut settings_from_keys = Vec::new();
+    let mut add_if_key_is_set = |flag: &'static str, name: &'static str, values: Vec<String>| {
         if let Some(file) = settings.file_with(name)
             && !values.is_empty()
         {
-            found.push(Setting { flag, values, origin: Origin::Key { name, file: file.to_owned() } });
+            settings_from_keys.push(Setting {
+                flag,
+                values,
+                origin: Origin::Key { name, file: file.to_owned() },
+            });
         }
     };
 
-    add("--profile", "profile", Vec::from_iter(settings.text("profile")?));
-    add("--region", "region", Vec::from_iter(settings.text("region")?));
+    add_if_key_is_set("--profile", "profile", Vec::from_iter(settings.text("profile")?));
+    add_if_key_is_set("--region", "region", Vec::from_iter(settings.text("region")?));
 
     if has("deploy watch plan import", command) {
-        add("--tags", "tags", settings.tags()?.iter().map(|(key, value)| format!("{key}={value}")).collect());
+        add_if_key_is_set(
+            "--tags",
+            "tags",
+            settings.tags()?.iter().map(|(key, value)| format!("{key}={value}")).collect(),
+        );
     }
 
     if has("deploy watch", command) {
         if settings.get_if_valid::<Approval>("requireApproval").is_some() {
-            add("--require-approval", "requireApproval", Vec::from_iter(settings.text("requireApproval")?));
+            add_if_key_is_set(
+                "--require-approval",
+                "requireApproval",
+                Vec::from_iter(settings.text("requireApproval")?),
+            );
         }
 
-        let file = settings.text("outputsFile")?.map(|file| settings.folder.join(file).display().to_string());
-        add("--outputs-file", "outputsFile", Vec::from_iter(file));
+        let outputs_file = settings
+            .text("outputsFile")?
+            .map(|outputs_file| settings.folder.join(outputs_file).display().to_string());
+        add_if_key_is_set("--outputs-file", "outputsFile", Vec::from_iter(outputs_file));
 
         for (flag, name) in [("--rollback", "rollback"), ("--ignore-no-stacks", "ignoreNoStacks")] {
             let is_on: Option<bool> = settings.get_if_valid(name);
-            add(flag, name, is_on.iter().map(bool::to_string).collect());
+            add_if_key_is_set(flag, name, is_on.iter().map(bool::to_string).collect());
         }
     }
-    Ok(found)
+    Ok(settings_from_keys)
 }
 
 /// Returns the region from `AMAZON_REGION` or `AMAZON_DEFAULT_REGION`, which the CDK CLI reads and the AWS SDK does not.
-pub fn from_amazon_variables(variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
+pub fn from_amazon_variables(read_variable: impl Fn(&str) -> Option<String>) -> Option<Setting> {
     // The first variable that is set wins. If its name begins with `AWS`, the SDK reads it by itself.
-    let names = ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"];
-    let (name, region) = names.into_iter().find_map(|name| Some((name, variable(name)?)))?;
+    let names_by_precedence = ["AWS_REGION", "AMAZON_REGION", "AWS_DEFAULT_REGION", "AMAZON_DEFAULT_REGION"];
+    let (name, region) =
+        names_by_precedence.into_iter().find_map(|name| Some((name, read_variable(name)?)))?;
 
     let origin = Origin::Variable(name.to_owned());
     name.starts_with("AMAZON").then(|| Setting { flag: "--region", values: vec![region], origin })
@@ -150,7 +165,7 @@ mod tests {
         let (name, value) = assignment.split_once('=').unwrap();
 
         let settings = from_variables(&line, FlagVariable::parse(name, value).as_slice());
-        match crate::config::add_all(&mut line, &settings) {
+        match crate::config::add_settings_as_flags(&mut line, &settings) {
             Ok(()) => line.own[1..].join(" ".as_ref()).into_string().unwrap(),
             Err(error) => error.message.split(':').next().unwrap().to_owned(),
         }

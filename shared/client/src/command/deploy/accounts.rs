@@ -41,22 +41,22 @@ impl Installations {
         only_plans: bool,
     ) -> Result<(Self, Option<Error>)> {
         let is_denied = |error: &Error| error.is(Code::AccessDenied);
-        let connect = async |account: &Account| {
+        let connect_to_account = async |account: &Account| {
             if account.as_str() == home.account {
                 return (account.clone(), Ok(home.clone()));
             }
-            let assume = async |role: &str| {
+            let assume_role_named = async |role: &str| {
                 Box::pin(home.assume_role(account.as_str(), &format!("{role_path}{role}"))).await
             };
-            let client = match assume("cdkd-deployer").await {
-                Err(error) if only_plans && is_denied(&error) => assume("cdkd-planner").await,
+            let client = match assume_role_named("cdkd-deployer").await {
+                Err(error) if only_plans && is_denied(&error) => assume_role_named("cdkd-planner").await,
                 other => other,
             };
             (account.clone(), client)
         };
         let mut clients = BTreeMap::new();
         let mut denied_accounts = Vec::new();
-        for (account, client) in join_all(accounts.into_iter().map(connect)).await {
+        for (account, client) in join_all(accounts.into_iter().map(connect_to_account)).await {
             match client {
                 Err(error) if is_denied(&error) => denied_accounts.push(account.to_string()),
                 client => drop(clients.insert(account, client?)),
@@ -84,13 +84,13 @@ impl Installations {
     }
 
     pub fn client(&self, account: &Account) -> Result<&Client> {
-        let unknown = || {
+        let not_signed_in = || {
             Error::with_code(
                 Code::InternalError,
                 format!("cdkdctl did not sign in to account {account}, which the plan needs"),
             )
         };
-        self.0.get(account).ok_or_else(unknown)
+        self.0.get(account).ok_or_else(not_signed_in)
     }
 
     /// Plans each account after the accounts that it depends on, so that its plan knows which of their outputs will change.
@@ -101,11 +101,13 @@ impl Installations {
         upload: &Upload,
         terminal: &Terminal,
     ) -> Result<Ended> {
-        let start = |run: &AccountRun, earlier: &Results| {
-            let mut input = DeployRequest { start: input_of(run, &input.start), ..input.clone() };
+        let plan_account = |run: &AccountRun, earlier_results: &Results| {
+            let mut input = DeployRequest { start: input_for_account(run, &input.start), ..input.clone() };
             // The records of the other accounts still have the old values of the outputs that will change, so the plan treats these
             // outputs as unknown.
-            for (account, planned) in earlier.iter().filter(|(account, _)| run.needs.contains(account)) {
+            for (account, planned) in
+                earlier_results.iter().filter(|(account, _)| run.needs.contains(account))
+            {
                 input.start.pending_outputs.add(account.as_str(), planned.shown());
             }
             let account = run.account.clone();
@@ -119,12 +121,13 @@ impl Installations {
         };
         // A plan that has failed only because of `--fail` is still complete.
         let is_usable = |ended: &Ended| ended.error.is_none() || !ended.shown().is_empty();
-        let mut results = in_order(runs, |run| (&run.account, &run.needs), start, is_usable).await?;
+        let mut results =
+            run_in_dependency_order(runs, |run| (&run.account, &run.needs), plan_account, is_usable).await?;
         // Collect the ids of the saved plans. Joined, they are the plan id of the whole deploy, provided that no account is missing.
-        let mut plans = Vec::new();
+        let mut saved_plans = Vec::new();
         for run in runs {
             let Some(planned) = results.get_mut(&run.account) else { continue };
-            plans.extend(planned.plan_id().map(|id| AccountPlan {
+            saved_plans.extend(planned.plan_id().map(|id| AccountPlan {
                 account: run.account.clone(),
                 id: id.to_owned(),
                 needs: run.needs.clone(),
@@ -138,8 +141,9 @@ impl Installations {
         };
         let covers_all_accounts =
             runs.iter().all(|run| results.get(&run.account).is_some_and(is_saved_or_empty));
-        let id = (covers_all_accounts && !plans.is_empty()).then(|| AccountPlan::join(&plans));
-        Ok(merge(runs.iter().map(|run| &run.account), results, id.as_deref()))
+        let joined_plan_id =
+            (covers_all_accounts && !saved_plans.is_empty()).then(|| AccountPlan::join(&saved_plans));
+        Ok(merge(runs.iter().map(|run| &run.account), results, joined_plan_id.as_deref()))
     }
 
     /// Deploys without saved plans, each account as soon as its dependencies have succeeded. Each run makes its own plan, and checks it
@@ -151,8 +155,8 @@ impl Installations {
         upload: &Upload,
         terminal: &Terminal,
     ) -> Result<Ended> {
-        let start = |run: &AccountRun, _: &Results| {
-            let mut input = DeployRequest { start: input_of(run, &input.start), ..input.clone() };
+        let deploy_account = |run: &AccountRun, _: &Results| {
+            let mut input = DeployRequest { start: input_for_account(run, &input.start), ..input.clone() };
             let account = run.account.clone();
             let terminal = terminal.for_account(account.as_str());
             async move {
@@ -162,8 +166,13 @@ impl Installations {
             }
         };
 
-        let results =
-            in_order(runs, |run| (&run.account, &run.needs), start, |ended| ended.error.is_none()).await?;
+        let results = run_in_dependency_order(
+            runs,
+            |run| (&run.account, &run.needs),
+            deploy_account,
+            |ended| ended.error.is_none(),
+        )
+        .await?;
         Ok(merge(runs.iter().map(|run| &run.account), results, None))
     }
 
@@ -174,7 +183,7 @@ impl Installations {
         input: &DeployRequest,
         terminal: &Terminal,
     ) -> Result<Ended> {
-        let start = |plan: &AccountPlan, _: &Results| {
+        let deploy_account = |plan: &AccountPlan, _: &Results| {
             let mut input = input.clone();
             input.start.plan_id = Some(plan.id.clone());
             let input = json!(input);
@@ -185,9 +194,13 @@ impl Installations {
                 follow(client, &client.start(Machine::Deploy, &input).await?, &terminal).await
             }
         };
-        let results =
-            in_order(plans, |plan| (&plan.account, &plan.needs), start, |ended| ended.error.is_none())
-                .await?;
+        let results = run_in_dependency_order(
+            plans,
+            |plan| (&plan.account, &plan.needs),
+            deploy_account,
+            |ended| ended.error.is_none(),
+        )
+        .await?;
         Ok(merge(plans.iter().map(|plan| &plan.account), results, None))
     }
 }
@@ -197,23 +210,23 @@ impl Installations {
 ///
 /// # Errors
 /// Fails only if the user stops waiting, with Ctrl-C. Any other error becomes the result of its account.
-async fn in_order<T, Work: Future<Output = Result<Ended>>>(
-    all: &[T],
+async fn run_in_dependency_order<T, Work: Future<Output = Result<Ended>>>(
+    runs: &[T],
     account_and_needs: fn(&T) -> (&Account, &BTreeSet<Account>),
-    start: impl Fn(&T, &Results) -> Work,
+    start_run: impl Fn(&T, &Results) -> Work,
     is_usable: fn(&Ended) -> bool,
 ) -> Result<Results> {
-    let mut waiting = Vec::from_iter(all);
+    let mut waiting = Vec::from_iter(runs);
     let mut results = Results::new();
     let mut running = FuturesUnordered::new();
     loop {
         let is_ready = |run: &mut &T| {
             let (_, needs) = account_and_needs(run);
-            needs.iter().all(|need| results.get(need).is_some_and(is_usable))
+            needs.iter().all(|needed_account| results.get(needed_account).is_some_and(is_usable))
         };
-        for ready in waiting.extract_if(.., is_ready) {
-            let work = Box::pin(start(ready, &results));
-            running.push(async move { (account_and_needs(ready).0.clone(), work.await) });
+        for ready_run in waiting.extract_if(.., is_ready) {
+            let work = Box::pin(start_run(ready_run, &results));
+            running.push(async move { (account_and_needs(ready_run).0.clone(), work.await) });
         }
         let Some((account, ended)) = running.next().await else { return Ok(results) };
         let ended = match ended {
@@ -226,7 +239,7 @@ async fn in_order<T, Work: Future<Output = Result<Ended>>>(
 }
 
 /// Returns the stack in a key such as `STACK:NAME`.
-fn stack_of(key: &str) -> &str {
+fn stack_in_key(key: &str) -> &str {
     key.split_once(':').map_or(key, |(stack, _)| stack)
 }
 
@@ -251,12 +264,12 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
         return Err(Error::with_code(Code::InvalidInput, message)
             .hint(format!("write `STACK.{id}`, or its construct path")));
     }
-    let adopted = match &input.adopt {
+    let adoption_keys = match &input.adopt {
         Some(Adoption::Resources(resources)) => resources.keys().collect(),
         _ => Vec::new(),
     };
-    let mut stacks = input.parameters.keys().chain(adopted).map(|key| stack_of(key));
-    if let Some(name) = stacks.find(|name| !runs.iter().any(|run| has_stack(run, name))) {
+    let mut mentioned_stacks = input.parameters.keys().chain(adoption_keys).map(|key| stack_in_key(key));
+    if let Some(name) = mentioned_stacks.find(|name| !runs.iter().any(|run| has_stack(run, name))) {
         let message = format!(
             "parameters or resources to adopt are given for stack `{name}`, which is not part of this deploy"
         );
@@ -267,10 +280,10 @@ pub fn check_input(runs: &[AccountRun], input: &StartDeploy) -> Result<()> {
 }
 
 /// Returns the part of an input that belongs to one account, so that no account sees the parameter values of another.
-fn input_of(run: &AccountRun, whole: &StartDeploy) -> StartDeploy {
+fn input_for_account(run: &AccountRun, whole_input: &StartDeploy) -> StartDeploy {
     let keep_own_stacks =
-        |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_of(key)));
-    let mut input = whole.clone();
+        |values: &mut Map<String, Value>| values.retain(|key, _| has_stack(run, stack_in_key(key)));
+    let mut input = whole_input.clone();
     input.stacks = run.stacks.iter().map(|stack| stack.name_in_input.clone()).collect();
     // A run takes a stack that names no account for one of its own. So it may add the producers of missing exports only in the caller's
     // account, or if all stacks name their accounts.
@@ -292,11 +305,11 @@ fn explain_included_stacks(run: &AccountRun, result: &mut Value) {
             let notice = format!("stack `{}` is included: other stacks depend on it", stack.display_name);
             notices.push(json!(notice));
         }
-        let is_stack = |plan: &&mut Value| {
+        let is_plan_of_stack = |plan: &&mut Value| {
             let plan: StackView = view(plan);
             plan.stack == stack.key.stack.as_str() && plan.region == stack.key.region.as_str()
         };
-        let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_stack);
+        let plan = result["shown"].as_array_mut().into_iter().flatten().find(is_plan_of_stack);
         if let Some((plan, stage)) = plan.zip(stack.unnamed_stage.as_ref()) {
             plan["unnamedStage"] = json!(stage);
         }

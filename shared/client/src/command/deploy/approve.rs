@@ -31,14 +31,14 @@ const MAX_FRUITLESS_PLANS: usize = 3;
 const MAX_PLANS: usize = 50;
 
 /// A reason to ask: the deploy has reached the front of the queue once, and has to queue again.
-const LOST_PLACE: &str = "newer deploys of the same stacks are now ahead of it in the queue, and this deploy will run after \
+const CONCERN_LOST_PLACE: &str = "newer deploys of the same stacks are now ahead of it in the queue, and this deploy will run after \
      them and overwrite their changes";
 
 /// A reason to ask: the user has confirmed a different plan earlier in this command.
-const OTHER_PLAN: &str = "the plan changed after you approved it";
+const CONCERN_PLAN_CHANGED: &str = "the plan changed after you approved it";
 
 /// A reason to ask: the plan offers to move resources instead of recreating them, but the move is impossible.
-const CANNOT_MOVE: &str =
+const CONCERN_CANNOT_MOVE: &str =
     "some resources look renamed, but cannot be moved, so it would delete and recreate them";
 
 /// Parses an approval level, such as the value of `--require-approval`.
@@ -59,7 +59,7 @@ pub struct Approver {
 
 /// What happened in this command before its latest plan, as far as that affects the question.
 #[derive(Clone, Copy)]
-struct Earlier<'p> {
+struct EarlierEvents<'p> {
     /// Whether an earlier run of this command has already waited in line.
     has_lost_place: bool,
     /// Whether a person has agreed to a plan that does not cover the latest one.
@@ -99,14 +99,14 @@ impl Approver {
     }
 
     /// Whether the user has set no approval level. The deploy then needs an approval only if it would take a stack from its app.
-    const fn is_undecided(self) -> bool {
+    const fn has_no_approval_setting(self) -> bool {
         self.approval.is_none() && !self.has_yes_flag
     }
 
     /// Returns the input of a run that refuses by itself whatever would need an approval.
     fn guarded_input(self, request: &Request, terminal: &Terminal) -> DeployRequest {
         let mut input = request.whole_input();
-        input.keep_owners = self.is_undecided();
+        input.keep_owners = self.has_no_approval_setting();
         input.start.options.require_approval = self.demanded();
 
         if self.asks(terminal) {
@@ -122,36 +122,36 @@ impl Approver {
     }
 
     /// Fails unless the plan may be deployed. Shows it if it needs an approval.
-    fn approve(self, planned: &Ended, earlier: Earlier<'_>, terminal: &Terminal) -> Result<Consent> {
-        let show = || terminal.announce_plan(&planned.plan_to_approve(terminal));
+    fn approve(self, planned: &Ended, earlier: EarlierEvents<'_>, terminal: &Terminal) -> Result<Consent> {
+        let show_plan = || terminal.announce_plan(&planned.plan_to_approve(terminal));
         let (predictions, refusals): (Vec<_>, Vec<_>) =
             planned.refusals().into_iter().partition(is_prediction);
         // No approval helps if the deploy would certainly be refused.
         if let Some(refusal) = refusals.into_iter().next() {
-            show();
+            show_plan();
             return Err(refusal.into());
         }
         // The installation's rule `SavedPlanStacks` may demand that a person confirms this very plan. `--yes` does not satisfy it.
-        let rule = saved_plans::reason(planned);
-        if let Some(rule) = &rule
+        let saved_plan_reason = saved_plans::reason(planned);
+        if let Some(saved_plan_reason) = &saved_plan_reason
             && !saved_plans::can_be_confirmed(self.has_yes_flag, terminal)
         {
-            show();
-            return Err(saved_plans::refusal(rule, NextCommand::deploy(), planned.plan_id()));
+            show_plan();
+            return Err(saved_plans::refusal(saved_plan_reason, NextCommand::deploy(), planned.plan_id()));
         }
         // Nobody is asked, so a plan that needs an approval is an error.
-        if rule.is_none() && !self.asks(terminal) {
-            let reason = if self.is_undecided() {
+        if saved_plan_reason.is_none() && !self.asks(terminal) {
+            let reason = if self.has_no_approval_setting() {
                 approval::change_of_owner(planned.shown())
             } else {
                 approval::reason(planned.shown(), self.demanded())
             };
             let Some(reason) = reason else { return Ok(Consent::NotNeeded) };
-            show();
+            show_plan();
             let message = format!("the deploy needs an approval, because {reason}");
             let hint = match planned.plan_id().map(|id| NextCommand::deploy().with_plan(id)) {
-                Some(deploy) => format!(
-                    "there is no terminal to prompt on; to approve the plan above, run {deploy}, or add `--yes`"
+                Some(deploy_command) => format!(
+                    "there is no terminal to prompt on; to approve the plan above, run {deploy_command}, or add `--yes`"
                 ),
                 None => {
                     "there is no terminal to prompt on; to approve the plan above, add `--yes`".to_owned()
@@ -161,28 +161,28 @@ impl Approver {
         }
         // A person can answer. Collect the reasons to ask, and deploy without a question if there is none.
         let mut concerns = approval::concerns(planned.shown(), self.approval);
-        concerns.extend(rule);
+        concerns.extend(saved_plan_reason);
         if !predictions.is_empty() {
             concerns.push(approval::PREDICTED_REFUSAL.to_owned());
         }
         if earlier.has_lost_place {
-            concerns.push(LOST_PLACE.to_owned());
+            concerns.push(CONCERN_LOST_PLACE.to_owned());
         }
         if earlier.has_confirmed_other_plan && planned.shown().iter().any(|plan| plan.changes) {
-            concerns.push(OTHER_PLAN.to_owned());
+            concerns.push(CONCERN_PLAN_CHANGED.to_owned());
         }
         if matches!(earlier.moves, Moves::Impossible) {
-            concerns.push(CANNOT_MOVE.to_owned());
+            concerns.push(CONCERN_CANNOT_MOVE.to_owned());
         }
         if let Moves::Offered { without } = earlier.moves {
-            show();
+            show_plan();
             return ask_about_moves(planned, without, &concerns, terminal);
         }
         if concerns.is_empty() {
             return Ok(Consent::NotNeeded);
         }
 
-        show();
+        show_plan();
         announce_concerns(&concerns, terminal);
         if terminal.confirm("Deploy it?")? { Ok(Consent::Confirmed) } else { Err(not_approved()) }
     }
@@ -191,12 +191,12 @@ impl Approver {
     async fn plan_and_approve(
         self,
         request: &mut Request,
-        mut earlier: Earlier<'_>,
+        mut earlier: EarlierEvents<'_>,
         terminal: &Terminal,
     ) -> Result<(Ended, Consent)> {
         // This terminal hides the id of the dry run unless it fails, so that the command shows only the id of the deploy.
-        let planning = &terminal.for_tentative_run();
-        let planned = request.plan(planning).await?.succeeded()?;
+        let planning_terminal = &terminal.for_tentative_run();
+        let planned = request.plan(planning_terminal).await?.succeeded()?;
         // Only an old installation returns plans without saving them.
         if planned.plan_id().is_none()
             && !planned.shown().is_empty()
@@ -208,23 +208,23 @@ impl Approver {
         }
 
         if offers_moves(&planned) && self.asks(terminal) {
-            let as_given = request.input.move_resources.clone();
+            let moves_as_given = request.input.move_resources.clone();
             request.input.move_resources.get_or_insert_default().auto = true;
-            let with_moves = request.plan(planning).await?.succeeded()?;
+            let with_moves = request.plan(planning_terminal).await?.succeeded()?;
 
             let cannot_move =
                 with_moves.refusals().iter().any(|refusal| refusal.code == Code::CannotMove.name());
             if !cannot_move {
-                let offer = Earlier { moves: Moves::Offered { without: &planned }, ..earlier };
+                let offer = EarlierEvents { moves: Moves::Offered { without: &planned }, ..earlier };
                 let consent = self.approve(&with_moves, offer, terminal)?;
                 if consent != Consent::WithoutMoves {
                     return Ok((with_moves, consent));
                 }
-                request.input.move_resources = as_given;
+                request.input.move_resources = moves_as_given;
                 return Ok((planned, Consent::Confirmed));
             }
             earlier.moves = Moves::Impossible;
-            request.input.move_resources = as_given;
+            request.input.move_resources = moves_as_given;
         }
 
         let consent = self.approve(&planned, earlier, terminal)?;
@@ -247,26 +247,27 @@ fn not_approved() -> Error {
     Error::with_code(Code::NotConfirmed, "the deploy was not approved")
 }
 
-/// Asks once whether to deploy with the moves, without them, or not at all. The plan `with` the moves has just been shown, and `concerns`
+/// Asks once whether to deploy with the moves, without them, or not at all. `plan_with_moves` has just been shown, and `concerns`
 /// are the reasons why it needs an approval.
 fn ask_about_moves(
-    with: &Ended,
-    without: &Ended,
+    plan_with_moves: &Ended,
+    plan_without_moves: &Ended,
     concerns: &[String],
     terminal: &Terminal,
 ) -> Result<Consent> {
-    let can_recreate = without.refusals().iter().all(is_prediction);
+    let can_recreate = plan_without_moves.refusals().iter().all(is_prediction);
     if can_recreate {
         terminal.announce_plan(&format!(
             "\n{}\n",
-            without_moves(with.shown(), without.shown(), terminal.width())
+            without_moves(plan_with_moves.shown(), plan_without_moves.shown(), terminal.width())
         ));
     }
     announce_concerns(concerns, terminal);
 
     let yes_or_no = if concerns.is_empty() { "Y/n" } else { "y/N" };
-    let other = if can_recreate { " (r recreates them instead)" } else { "" };
-    let answer = terminal.ask(&format!("Move the identical resources, and deploy?{other} [{yes_or_no}] "))?;
+    let recreate_choice = if can_recreate { " (r recreates them instead)" } else { "" };
+    let answer = terminal
+        .ask(&format!("Move the identical resources, and deploy?{recreate_choice} [{yes_or_no}] "))?;
     match answer.to_lowercase().as_str() {
         "r" | "recreate" if can_recreate => Ok(Consent::WithoutMoves),
         "" if concerns.is_empty() => Ok(Consent::Confirmed),
@@ -277,8 +278,9 @@ fn ask_about_moves(
 
 /// Whether an input relies on something that an earlier installation would ignore with a warning.
 fn needs_recent_installation(input: &StartDeploy) -> bool {
-    let guards = input.options.on_data_loss == OnDataLoss::Refuse || !input.allow_data_loss.is_empty();
-    guards || input.move_resources.is_some() || !input.recreate.is_empty()
+    let has_data_loss_options =
+        input.options.on_data_loss == OnDataLoss::Refuse || !input.allow_data_loss.is_empty();
+    has_data_loss_options || input.move_resources.is_some() || !input.recreate.is_empty()
 }
 
 /// Deploys a request. It starts the run at once if the run can enforce the approval rules itself, and otherwise shows a plan first.
@@ -291,9 +293,11 @@ pub async fn deploy(request: &mut Request, approver: Approver, terminal: &Termin
     }
 
     // Without a terminal, the run id is printed at once, because a CI job may be killed at any time.
-    let first_try = &if approver.asks(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
+    let first_run_terminal =
+        &if approver.asks(terminal) { terminal.for_tentative_run() } else { terminal.clone() };
     let ended =
-        Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), first_try)).await?;
+        Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), first_run_terminal))
+            .await?;
     let is_guarded = approver.asks(terminal) || has_guards(request, approver);
     match &ended.error {
         Some(refusal) if is_explained_by_plan(refusal) && changed_stacks(&ended).is_empty() => {
@@ -346,7 +350,7 @@ async fn plan_and_deploy(
     terminal: &Terminal,
 ) -> Result<Ended> {
     let mut attempts = Attempts::default();
-    let mut changed = failed_run.map(changed_stacks).unwrap_or_default();
+    let mut stacks_changed_so_far = failed_run.map(changed_stacks).unwrap_or_default();
 
     // If a guard has refused that run and nobody can be asked, the refusal is kept. It is returned below if the new plan raises no
     // objection itself. Any other error is dropped.
@@ -355,13 +359,14 @@ async fn plan_and_deploy(
 
     let mut has_confirmed = false;
     loop {
-        let earlier = Earlier {
-            has_lost_place: request.waits_in_line() && attempts.all > 0,
+        let earlier = EarlierEvents {
+            has_lost_place: request.waits_in_line() && attempts.total > 0,
             has_confirmed_other_plan: has_confirmed,
             moves: Moves::NotOffered,
         };
         let outcome = Box::pin(approver.plan_and_approve(request, earlier, terminal)).await;
-        let (planned, consent) = outcome.map_err(|error| with_changed_stacks(&changed, &error))?;
+        let (planned, consent) =
+            outcome.map_err(|error| with_changed_stacks(&stacks_changed_so_far, &error))?;
         has_confirmed |= consent == Consent::Confirmed && approver.asks(terminal);
         if let Some(refusal) = refusal.take()
             && consent == Consent::NotNeeded
@@ -370,13 +375,13 @@ async fn plan_and_deploy(
         }
 
         // If the plan was not saved, the run has to plan again by itself.
-        let Some(id) = planned.plan_id() else { return request.deploy(terminal).await };
+        let Some(plan_id) = planned.plan_id() else { return request.deploy(terminal).await };
         // A saved plan would be outdated after a wait in line. If nobody had to confirm it, the run plans again when its turn comes.
         let replans_after_waiting = consent == Consent::NotNeeded && request.waits_in_line();
         let mut ended = if replans_after_waiting {
             Box::pin(request.deploy_guarded(approver.guarded_input(request, terminal), terminal)).await?
         } else {
-            Box::pin(deploy_plan(request, id, terminal)).await?
+            Box::pin(deploy_plan(request, plan_id, terminal)).await?
         };
 
         if consent == Consent::Confirmed {
@@ -392,11 +397,11 @@ async fn plan_and_deploy(
             return Ok(ended);
         }
 
-        let stacks = changed_stacks(&ended);
-        if !stacks.is_empty() {
+        let newly_changed_stacks = changed_stacks(&ended);
+        if !newly_changed_stacks.is_empty() {
             terminal.announce(show::summary(&ended.view, terminal).trim_end());
         }
-        changed.extend(stacks);
+        stacks_changed_so_far.extend(newly_changed_stacks);
         terminal.note(&error.message);
         terminal.note("something changed since the plan was made, so cdkd is planning again");
     }
@@ -405,9 +410,9 @@ async fn plan_and_deploy(
 /// Deploys the saved plan with this id, and leaves the input of the request as it was.
 pub async fn deploy_plan(request: &mut Request, id: &str, terminal: &Terminal) -> Result<Ended> {
     let input_for_plan = input_for_plan(&request.input, id);
-    let input = std::mem::replace(&mut request.input, input_for_plan);
+    let original_input = std::mem::replace(&mut request.input, input_for_plan);
     let ended = request.deploy(terminal).await;
-    request.input = input;
+    request.input = original_input;
     ended
 }
 
@@ -429,32 +434,32 @@ fn changed_stacks(ended: &Ended) -> Vec<String> {
 /// The plans of one command that were deployed, or found out of date.
 #[derive(Default)]
 struct Attempts {
-    all: usize,
+    total: usize,
     /// How many of them deployed no stack.
     fruitless: usize,
 }
 
 impl Attempts {
     fn record(&mut self, has_deployed: bool) {
-        self.all += 1;
+        self.total += 1;
         if !has_deployed {
             self.fruitless += 1;
         }
     }
 
     const fn are_used_up(&self) -> bool {
-        self.fruitless >= MAX_FRUITLESS_PLANS || self.all >= MAX_PLANS
+        self.fruitless >= MAX_FRUITLESS_PLANS || self.total >= MAX_PLANS
     }
 }
 
 /// Adds to an error which stacks the earlier runs of this command have already changed.
 fn with_changed_stacks(changed: &[String], error: &Error) -> Error {
-    let done = match changed {
+    let message_suffix = match changed {
         [] if error.is(Code::NotConfirmed) => ", and nothing was changed".to_owned(),
         [] => String::new(),
         _ => format!("; this command has already changed {}", changed.join(", ")),
     };
-    Cause { message: format!("{}{done}", error.message), ..Cause::clone(error) }.into()
+    Cause { message: format!("{}{message_suffix}", error.message), ..Cause::clone(error) }.into()
 }
 
 fn offers_moves(planned: &Ended) -> bool {
@@ -486,9 +491,9 @@ mod tests {
         let plans_until_used_up = |has_deployed: fn(usize) -> bool| {
             let mut attempts = Attempts::default();
             while !attempts.are_used_up() {
-                attempts.record(has_deployed(attempts.all));
+                attempts.record(has_deployed(attempts.total));
             }
-            attempts.all
+            attempts.total
         };
         assert_eq!(plans_until_used_up(|_| false), MAX_FRUITLESS_PLANS);
         assert_eq!(plans_until_used_up(|plan| plan < 5), 5 + MAX_FRUITLESS_PLANS);

@@ -37,7 +37,7 @@ pub struct Cancel {
 }
 
 /// A deploy or destroy that has not ended.
-struct Running {
+struct ActiveRun {
     execution: Execution,
     stacks: Vec<String>,
     started_by: String,
@@ -45,20 +45,20 @@ struct Running {
     has_begun: bool,
 }
 
-impl Running {
-    fn name(&self) -> &str {
+impl ActiveRun {
+    fn short_name(&self) -> &str {
         show::short(self.execution.name())
     }
 
     fn describe(&self) -> String {
         let kind = if self.execution.machine == Machine::Destroy { "destroy" } else { "deploy" };
         let stacks = if self.stacks.is_empty() { "an app".to_owned() } else { self.stacks.join(", ") };
-        let waits = if self.has_begun { "" } else { ", not begun" };
-        format!("`{}` ({kind} of {stacks}{waits})", self.name())
+        let not_begun_suffix = if self.has_begun { "" } else { ", not begun" };
+        format!("`{}` ({kind} of {stacks}{not_begun_suffix})", self.short_name())
     }
 
     /// Whether the run is stopped instead of cancelled, because it has nothing to roll back.
-    fn is_only_stopped(&self) -> bool {
+    fn has_nothing_to_roll_back(&self) -> bool {
         !self.has_begun || self.execution.machine == Machine::Destroy
     }
 }
@@ -66,15 +66,16 @@ impl Running {
 impl Cancel {
     pub async fn run(self, config: &Config, terminal: &Terminal) -> Result<()> {
         let client = connect(config, terminal).await?;
-        let runs = running(&client).await?;
+        let runs = active_runs(&client).await?;
 
         // If the target is the name of a run, the app does not have to be synthesized to resolve it.
-        let is_run = |target: &String| {
-            runs.iter()
-                .any(|run| [&run.execution.arn, run.execution.name(), run.name()].contains(&target.as_str()))
+        let names_a_run = |target: &String| {
+            runs.iter().any(|run| {
+                [&run.execution.arn, run.execution.name(), run.short_name()].contains(&target.as_str())
+            })
         };
         let mut stack = None;
-        if !runs.is_empty() && !self.target.as_ref().is_none_or(is_run) {
+        if !runs.is_empty() && !self.target.as_ref().is_none_or(names_a_run) {
             stack = Some(Deployed { client: &client, config, terminal }.name().await?.0);
         }
 
@@ -83,7 +84,7 @@ impl Cancel {
                 Box::pin(self.nothing_in_progress(Deployed { client: &client, config, terminal })).await
             );
         };
-        let execution = &run.execution.arn;
+        let execution_arn = &run.execution.arn;
         if config.print {
             print::command(config, terminal, &aws_command(&client, &run));
             return Ok(());
@@ -98,22 +99,22 @@ impl Cancel {
         }
 
         terminal.note(&format!("cancelling {}", run.describe()));
-        if !run.is_only_stopped() {
+        if !run.has_nothing_to_roll_back() {
             terminal.note(DURATION_NOTICE);
         }
         // `cancel` writes a marker to S3 for which the deploy looks, and `stop` aborts the execution. A deploy that has not begun gets
         // both, and an error of `cancel` is then ignored.
         if run.execution.machine == Machine::Deploy {
-            let cancelled = client.cancel(execution).await;
+            let cancelled = client.cancel(execution_arn).await;
             if run.has_begun {
                 cancelled?;
             }
         }
-        if run.is_only_stopped() {
-            client.stop(execution).await?;
+        if run.has_nothing_to_roll_back() {
+            client.stop(execution_arn).await?;
         }
 
-        let ended = Box::pin(follow_as_onlooker(&client, execution, terminal)).await?;
+        let ended = Box::pin(follow_as_onlooker(&client, execution_arn, terminal)).await?;
         // After the question above, the rollback command is only printed, so that the user is not asked twice.
         let terminal = &if asks_first { terminal.without_questions() } else { terminal.clone() };
         Box::pin(report_result(&client, &run, ended, config, terminal)).await
@@ -143,27 +144,30 @@ impl Cancel {
 
 /// Adds to the error of a cancelled run who cancelled it. The run itself only knows that it was cancelled.
 pub async fn name_canceller(client: &Client, run: &str, error: &mut Error) {
-    let anonymous = cancellation::error();
-    if error.message.contains(anonymous.message())
+    let anonymous_error = cancellation::error();
+    if error.message.contains(anonymous_error.message())
         && let Ok(Some(caller)) = client.cancelled_by(run).await
     {
-        let named = format!("{} cancelled the deploy", one_line(show::person(&caller)));
-        *error = Cause { message: error.message.replace(anonymous.message(), &named), ..Cause::clone(error) }
-            .into();
+        let message_with_canceller = format!("{} cancelled the deploy", one_line(show::person(&caller)));
+        *error = Cause {
+            message: error.message.replace(anonymous_error.message(), &message_with_canceller),
+            ..Cause::clone(error)
+        }
+        .into();
     }
 }
 
-fn aws_command(client: &Client, run: &Running) -> String {
-    let execution = &run.execution.arn;
-    if run.is_only_stopped() {
-        return format!("aws stepfunctions stop-execution --execution-arn {execution}");
+fn aws_command(client: &Client, run: &ActiveRun) -> String {
+    let execution_arn = &run.execution.arn;
+    if run.has_nothing_to_roll_back() {
+        return format!("aws stepfunctions stop-execution --execution-arn {execution_arn}");
     }
 
-    let (bucket, key) = client.cancellation_marker(execution);
+    let (bucket, key) = client.cancellation_marker(execution_arn);
     format!("aws s3api put-object --bucket {bucket} --key {}", print::quoted(&key))
 }
 
-async fn running(client: &Client) -> Result<Vec<Running>> {
+async fn active_runs(client: &Client) -> Result<Vec<ActiveRun>> {
     let (deploys, destroys) =
         futures::join!(client.running(Machine::Deploy), client.running(Machine::Destroy));
     let mut executions = deploys?;
@@ -173,13 +177,14 @@ async fn running(client: &Client) -> Result<Vec<Running>> {
         destroys => executions.extend(destroys?),
     }
 
-    let found =
-        futures::future::try_join_all(executions.into_iter().map(|execution| describe(client, execution)));
+    let found = futures::future::try_join_all(
+        executions.into_iter().map(|execution| read_active_run(client, execution)),
+    );
     Ok(found.await?.into_iter().flatten().collect())
 }
 
 /// Reads the stacks and the starter of an execution. Returns `None` for a dry run.
-async fn describe(client: &Client, execution: Execution) -> Result<Option<Running>> {
+async fn read_active_run(client: &Client, execution: Execution) -> Result<Option<ActiveRun>> {
     let folder = folder_of(&execution.arn);
     let (described, selected) =
         futures::try_join!(client.describe(&execution.arn), stacks_of_run(client, &folder))?;
@@ -194,32 +199,33 @@ async fn describe(client: &Client, execution: Execution) -> Result<Option<Runnin
         None => show::items(&input["stacks"]).map(show::plain).collect(),
     };
     let started_by = input["startedBy"].as_str().unwrap_or_default().to_owned();
-    Ok(Some(Running { execution, stacks, started_by, has_begun }))
+    Ok(Some(ActiveRun { execution, stacks, started_by, has_begun }))
 }
 
 /// Finds the running deploy or destroy that the user means. `stack` is the target resolved to a stack name, if it is one.
-fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> Result<Option<Running>> {
+fn choose(mut runs: Vec<ActiveRun>, target: Option<&str>, stack: Option<&str>) -> Result<Option<ActiveRun>> {
     if let Some(target) = target {
-        let has_stack = |run: &Running| run.stacks.iter().any(|name| Some(name.as_str()) == stack);
-        // The first of these readings of the target that matches any run is used.
-        let readings: [&dyn Fn(&Running) -> bool; 4] = [
+        let has_stack = |run: &ActiveRun| run.stacks.iter().any(|name| Some(name.as_str()) == stack);
+        // The first of these interpretations of the target that matches any run is used.
+        let interpretations: [&dyn Fn(&ActiveRun) -> bool; 4] = [
             &|run| run.execution.arn == target || run.execution.name() == target,
             &|run| has_stack(run) && run.has_begun,
             &has_stack,
             &|run| !target.is_empty() && run.execution.name().starts_with(target),
         ];
-        let reading = readings.into_iter().find(|fits| runs.iter().any(fits));
-        runs.retain(|run| reading.is_some_and(|fits| fits(run)));
+        let first_matching_interpretation =
+            interpretations.into_iter().find(|matches_run| runs.iter().any(matches_run));
+        runs.retain(|run| first_matching_interpretation.is_some_and(|matches_run| matches_run(run)));
     }
 
     if runs.len() > 1 {
-        let names: Vec<String> = runs.iter().map(Running::describe).collect();
+        let names: Vec<String> = runs.iter().map(ActiveRun::describe).collect();
         let message = format!(
             "several runs are in progress, and only one can be cancelled at a time: {}",
             names.join(", ")
         );
         let commands: Vec<String> =
-            runs.iter().map(|run| NextCommand::cancel(run.name()).to_string()).collect();
+            runs.iter().map(|run| NextCommand::cancel(run.short_name()).to_string()).collect();
         return Err(Error::with_code(Code::InvalidInput, message)
             .hint(format!("name one of them: {}", commands.join(" or "))));
     }
@@ -228,7 +234,7 @@ fn choose(mut runs: Vec<Running>, target: Option<&str>, stack: Option<&str>) -> 
 
 /// Returns how to undo the stacks that had finished before a deploy was cancelled: by a rollback, or by a destroy if the deploy has
 /// created all of them.
-async fn way_back(client: &Client, run: &Running, ended: &Ended) -> Option<WayBack> {
+async fn way_back(client: &Client, run: &ActiveRun, ended: &Ended) -> Option<WayBack> {
     let detail = ended.error.as_ref().and_then(|error| error.details.get(WayBack::DETAIL));
     if let Some(way_back) = detail.and_then(|detail| serde_json::from_value(detail.clone()).ok()) {
         return Some(show::with_short_run(way_back));
@@ -243,14 +249,16 @@ async fn way_back(client: &Client, run: &Running, ended: &Ended) -> Option<WayBa
 
     // An earlier version of cdkd writes no such detail, and the caller may not be allowed to read the history.
     let stacks = cancellation::to_roll_back(ended.view.stacks.iter().map(|stack| &stack.summary));
-    (!stacks.is_empty())
-        .then(|| WayBack::Rollback { stacks: stacks.into_iter().collect(), before: run.name().to_owned() })
+    (!stacks.is_empty()).then(|| WayBack::Rollback {
+        stacks: stacks.into_iter().collect(),
+        before: run.short_name().to_owned(),
+    })
 }
 
 /// Prints the state in which the run has left its stacks, and how to roll back those that had finished.
 async fn report_result(
     client: &Client,
-    run: &Running,
+    run: &ActiveRun,
     ended: Ended,
     config: &Config,
     terminal: &Terminal,
@@ -279,14 +287,16 @@ async fn report_result(
         Some(_) => "Cancelled.",
     };
     // The error's hint is printed if it has extra facts: an earlier run is incomplete, or there is no earlier deploy to return to.
-    let destroy = way_back.as_ref().filter(|way| matches!(way, WayBack::Destroy { .. }));
+    let way_back_by_destroy = way_back.as_ref().filter(|way| matches!(way, WayBack::Destroy { .. }));
     let hint = match &ended.error {
-        Some(error) if error.details.contains_key("incompleteRun") || destroy.is_some() => error.hint.clone(),
+        Some(error) if error.details.contains_key("incompleteRun") || way_back_by_destroy.is_some() => {
+            error.hint.clone()
+        }
         Some(_) => None,
-        None => destroy.map(WayBack::advice),
+        None => way_back_by_destroy.map(WayBack::advice),
     };
-    let rollback = way_back.as_ref().filter(|way| matches!(way, WayBack::Rollback { .. }));
-    let command = rollback.map(|way| way.command().line());
+    let way_back_by_rollback = way_back.as_ref().filter(|way| matches!(way, WayBack::Rollback { .. }));
+    let command = way_back_by_rollback.map(|way| way.command().line());
 
     if config.json {
         let Execution { arn, .. } = &run.execution;
@@ -337,8 +347,12 @@ fn outcomes_in_words(summaries: &[&StackSummary], offers_rollback: bool) -> Stri
     if !finished.is_empty() {
         let them = if finished.len() == 1 { "it" } else { "them" };
         let too = if rolled_back.is_empty() { "" } else { " too" };
-        let end = if offers_rollback { format!("; to roll {them} back{too}, run:") } else { ".".to_owned() };
-        sentences.push(format!(" {} had already finished{end}", abridged(&finished, MAX_NAMED_STACKS, ", ")));
+        let sentence_end =
+            if offers_rollback { format!("; to roll {them} back{too}, run:") } else { ".".to_owned() };
+        sentences.push(format!(
+            " {} had already finished{sentence_end}",
+            abridged(&finished, MAX_NAMED_STACKS, ", ")
+        ));
     } else if offers_rollback {
         sentences.push(" To return to the last complete deploy, run:".to_owned());
     }
@@ -351,7 +365,7 @@ mod tests {
 
     fn chosen(target: Option<&str>) -> Result<String> {
         let table = [("abc1", "Web", false), ("abc2", "Web", true), ("Web7", "Db", false)];
-        let runs = table.map(|(name, stack, has_begun)| Running {
+        let runs = table.map(|(name, stack, has_begun)| ActiveRun {
             execution: Execution {
                 arn: format!("arn:aws:states:eu-west-1:123456789012:execution:cdkd-deploy:{name}"),
                 machine: Machine::Deploy,

@@ -5,8 +5,8 @@
 //! imports an export of a destroyed stack, and blocks the destroy. A *reader* uses `Fn::GetStackOutput`, and only causes a warning.
 //!
 //! The user is asked in one of two ways. Usually `confirm` lists the resources from the state records. If the installation's parameter
-//! `SavedPlanStacks` covers a stack, a person has to confirm the saved plan of a dry run instead, in `confirm_plan`. That happens before
-//! the run (`plan_confirmed_in_advance`), or after the run was refused for lack of a plan (`confirmed_plan`).
+//! `SavedPlanStacks` covers a stack, a person has to confirm the saved plan of a dry run instead, in `ask_to_confirm_plan`. That happens
+//! before the run (`confirm_plan_before_run`), or after the run was refused for lack of a plan (`confirm_plan_after_refusal`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
@@ -95,9 +95,9 @@ impl Destroy {
         let client = connect(config, terminal).await?;
         let waits_for_queued_deploys =
             self.yes && !self.dry_run && self.wait_in_line.is_some_and(|seconds| seconds > 0);
-        let among = if waits_for_queued_deploys { Stacks::AlsoAwaited } else { Stacks::OnRecord };
+        let stacks_to_search = if waits_for_queued_deploys { Stacks::AlsoAwaited } else { Stacks::OnRecord };
         let deployed = Deployed { client: &client, config, terminal };
-        let existing = Box::pin(deployed.existing(self.all, among)).await?;
+        let existing = Box::pin(deployed.existing(self.all, stacks_to_search)).await?;
         // `Guessed` means that the app failed to synthesize or differs from the deployed one, so the arguments were taken as names in AWS.
         // A name may then hit the wrong stack, and with `--yes` nobody would notice.
         if matches!(existing, Existing::Guessed(_))
@@ -120,12 +120,12 @@ impl Destroy {
         }
 
         // There is more than one run only if a selected name is deployed in several regions.
-        let found = existing.runs();
-        if found.is_empty() {
+        let stacks_per_run = existing.runs();
+        if stacks_per_run.is_empty() {
             print_nothing_to_destroy(config, terminal);
             return Ok(());
         }
-        if found.len() > 1
+        if stacks_per_run.len() > 1
             && (self.plan.is_some() || !self.retain.is_empty() || !self.allow_data_loss.is_empty())
         {
             let message = "`--plan`, `--retain` and `--allow-data-loss` work in one region at a time, and these stacks are in several regions";
@@ -133,31 +133,31 @@ impl Destroy {
                 .hint("add `--region`, and run the command once for each region"));
         }
         let mut runs = Vec::new();
-        for NamedStacks { stacks, region } in found {
+        for NamedStacks { stacks, region } in stacks_per_run {
             runs.push(Self { stacks, region, ..self.clone() }.with_resources(&client, config).await?);
         }
         if config.print {
             for (run, _) in &runs {
-                run.print(&client, config, terminal).await?;
+                run.print_aws_command(&client, config, terminal).await?;
             }
             return Ok(());
         }
-        let all: Vec<&Self> = runs.iter().map(|(run, _)| run).collect();
+        let all_runs: Vec<&Self> = runs.iter().map(|(run, _)| run).collect();
         if self.dry_run {
-            for run in &all {
-                Box::pin(run.plan_only(&client, config, terminal)).await?;
+            for run in &all_runs {
+                Box::pin(run.run_dry(&client, config, terminal)).await?;
             }
             return Ok(());
         }
         if let [(run, resources)] = runs.as_slice()
-            && let Some(plan) = Box::pin(run.plan_confirmed_in_advance(&client, terminal)).await?
+            && let Some(plan_id) = Box::pin(run.confirm_plan_before_run(&client, terminal)).await?
         {
-            let confirmed = Self { plan: Some(plan), ..run.clone() };
+            let confirmed = Self { plan: Some(plan_id), ..run.clone() };
             return Box::pin(confirmed.destroy(&client, resources, config, terminal)).await;
         }
         if self.yes {
-            Box::pin(warn_of_readers(&client, &all, terminal)).await;
-        } else if !Box::pin(confirm(&client, &all, terminal)).await? {
+            Box::pin(warn_of_readers(&client, &all_runs, terminal)).await;
+        } else if !Box::pin(confirm(&client, &all_runs, terminal)).await? {
             return Err(Error::with_code(
                 Code::NotConfirmed,
                 "the destroy was not approved, and nothing was changed",
@@ -171,7 +171,9 @@ impl Destroy {
                     if error.is(Code::StackNotFound) && (are_found_in_app || run.stacks != self.stacks) =>
                 {
                     match run.without_missing_stacks(&client).await? {
-                        Some(rest) => Box::pin(rest.destroy(&client, resources, config, terminal)).await?,
+                        Some(remaining_destroy) => {
+                            Box::pin(remaining_destroy.destroy(&client, resources, config, terminal)).await?
+                        }
                         None => print_nothing_to_destroy(config, terminal),
                     }
                 }
@@ -184,9 +186,9 @@ impl Destroy {
     /// Returns a copy of this destroy with only the stacks that still exist, or `None` if there are none.
     async fn without_missing_stacks(&self, client: &Client) -> Result<Option<Self>> {
         let deployed = client.stacks().await?;
-        let mut rest = self.clone();
-        rest.stacks.retain(|name| deployed.iter().any(|stack| stack.key.stack.as_str() == name));
-        Ok((!rest.stacks.is_empty()).then_some(rest))
+        let mut remaining_destroy = self.clone();
+        remaining_destroy.stacks.retain(|name| deployed.iter().any(|stack| stack.key.stack.as_str() == name));
+        Ok((!remaining_destroy.stacks.is_empty()).then_some(remaining_destroy))
     }
 
     /// Reads the deployed resources if their names are needed, and replaces construct paths in `--retain` by logical ids.
@@ -206,7 +208,7 @@ impl Destroy {
         Ok((self, resources))
     }
 
-    fn names(&self, with_region: bool) -> String {
+    fn joined_stack_names(&self, with_region: bool) -> String {
         match &self.region {
             Some(region) if with_region => format!("{} ({region})", self.stacks.join(", ")),
             _ => self.stacks.join(", "),
@@ -235,7 +237,7 @@ impl Destroy {
         }
     }
 
-    async fn print(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
+    async fn print_aws_command(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
         if self.dry_run && client.plans_destroys().await == Ok(false) {
             let message = "the installed version of cdkd has no dry run for a destroy, so the printed command would really destroy the stacks";
             return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
@@ -249,7 +251,7 @@ impl Destroy {
     }
 
     /// Carries out `--dry-run`. If the installation has no dry run for a destroy, only lists the stacks.
-    async fn plan_only(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
+    async fn run_dry(&self, client: &Client, config: &Config, terminal: &Terminal) -> Result<()> {
         let Some(execution) = start_dry_run(client, &json!(self.input(client)), terminal).await? else {
             return list_stacks(client, &[self], terminal).await;
         };
@@ -264,14 +266,15 @@ impl Destroy {
         config: &Config,
         terminal: &Terminal,
     ) -> Result<()> {
-        let start = async |input: StartDestroy| {
+        let start_and_follow = async |input: StartDestroy| {
             let execution = client.start(Machine::Destroy, &json!(input)).await?;
             follow_with(client, &execution, constructs_of(resources), terminal).await
         };
-        let mut ended = Box::pin(start(self.input(client))).await?;
+        let mut ended = Box::pin(start_and_follow(self.input(client))).await?;
         if let Some(refusal) = ended.error.clone().filter(saved_plans::is_demanded_by) {
-            let plan_id = Box::pin(self.confirmed_plan(client, refusal, terminal)).await?;
-            ended = Box::pin(start(StartDestroy { plan_id: Some(plan_id), ..self.input(client) })).await?;
+            let plan_id = Box::pin(self.confirm_plan_after_refusal(client, refusal, terminal)).await?;
+            ended = Box::pin(start_and_follow(StartDestroy { plan_id: Some(plan_id), ..self.input(client) }))
+                .await?;
         }
         if let Some(error) = ended.error {
             return Err(self.with_indirect_consumers(client, error).await);
@@ -282,11 +285,7 @@ impl Destroy {
 
     /// If the installation's rule `SavedPlanStacks` requires a saved plan, asks about that plan right away, so that the user is not asked
     /// twice. Returns the id of the confirmed plan.
-    async fn plan_confirmed_in_advance(
-        &self,
-        client: &Client,
-        terminal: &Terminal,
-    ) -> Result<Option<String>> {
+    async fn confirm_plan_before_run(&self, client: &Client, terminal: &Terminal) -> Result<Option<String>> {
         if self.plan.is_some() || !saved_plans::can_be_confirmed(self.yes, terminal) {
             return Ok(None);
         }
@@ -299,13 +298,18 @@ impl Destroy {
         let Some(notice) = saved_plans::reason(&planned) else { return Ok(None) };
         // The notice ends with the advice to add `--plan`, which does not apply when the user is asked here.
         let reason = notice.split(": add `--plan").next().unwrap_or_default();
-        self.confirm_plan(&planned, Error::with_code(Code::RefusedByRule, reason), terminal).map(Some)
+        self.ask_to_confirm_plan(&planned, Error::with_code(Code::RefusedByRule, reason), terminal).map(Some)
     }
 
     /// Prints the plan of a destroy that was refused without one. Returns its id if a person confirms it.
-    async fn confirmed_plan(&self, client: &Client, refusal: Error, terminal: &Terminal) -> Result<String> {
+    async fn confirm_plan_after_refusal(
+        &self,
+        client: &Client,
+        refusal: Error,
+        terminal: &Terminal,
+    ) -> Result<String> {
         let planned = self.plan_for_question(client, terminal).await?;
-        self.confirm_plan(&planned, refusal, terminal)
+        self.ask_to_confirm_plan(&planned, refusal, terminal)
     }
 
     async fn plan_for_question(&self, client: &Client, terminal: &Terminal) -> Result<Ended> {
@@ -315,22 +319,22 @@ impl Destroy {
     }
 
     /// Shows the saved plan of a destroy, and returns its id if the user confirms it. `refusal` says why a plan is needed.
-    fn confirm_plan(&self, planned: &Ended, refusal: Error, terminal: &Terminal) -> Result<String> {
+    fn ask_to_confirm_plan(&self, planned: &Ended, refusal: Error, terminal: &Terminal) -> Result<String> {
         if planned.destroy_text(terminal).is_none() {
             return Err(refusal);
         }
         terminal.announce_plan(&planned.plan_to_approve(terminal));
-        if let Some(other) = planned.view.destroy.refusals.first() {
-            return Err(other.clone().into());
+        if let Some(other_refusal) = planned.view.destroy.refusals.first() {
+            return Err(other_refusal.clone().into());
         }
-        let Some(id) = planned.plan_id() else { return Err(refusal) };
+        let Some(plan_id) = planned.plan_id() else { return Err(refusal) };
         if !saved_plans::can_be_confirmed(self.yes, terminal) {
-            return Err(saved_plans::refusal(&refusal.message, self.command(), Some(id)));
+            return Err(saved_plans::refusal(&refusal.message, self.command(), Some(plan_id)));
         }
 
         terminal.announce(&format!("This destroy needs your approval, because {}.", refusal.message));
-        if terminal.confirm(&format!("Destroy {}?", self.names(false)))? {
-            Ok(id.to_owned())
+        if terminal.confirm(&format!("Destroy {}?", self.joined_stack_names(false)))? {
+            Ok(plan_id.to_owned())
         } else {
             Err(Error::with_code(Code::NotConfirmed, "the plan of the destroy was not approved"))
         }
@@ -339,7 +343,7 @@ impl Destroy {
     /// Returns the command that destroys the same stacks in the same way, without a question.
     fn command(&self) -> NextCommand {
         let stacks = self.stacks.iter().map(String::as_str);
-        let mut command = self.with_retained(NextCommand::destroy_named(stacks, self.region.as_deref()));
+        let mut command = self.with_retain_flags(NextCommand::destroy_named(stacks, self.region.as_deref()));
         for name in &self.allow_data_loss {
             command = command.allowing_data_loss(name);
         }
@@ -347,7 +351,7 @@ impl Destroy {
     }
 
     /// Adds the flags without which a command would delete what was meant to stay.
-    fn with_retained(&self, mut command: NextCommand) -> NextCommand {
+    fn with_retain_flags(&self, mut command: NextCommand) -> NextCommand {
         for id in &self.retain {
             command = command.retaining(id);
         }
@@ -355,9 +359,9 @@ impl Destroy {
     }
 
     /// Returns the named stacks that cdkd has a state record for. As in the run, missing stacks are an error only if all are missing.
-    async fn deployed(&self, client: &Client, terminal: &Terminal) -> Result<Vec<RecordKey>> {
+    async fn deployed_keys(&self, client: &Client, terminal: &Terminal) -> Result<Vec<RecordKey>> {
         let mut keys = Vec::new();
-        let mut missing = Vec::new();
+        let mut not_found_errors = Vec::new();
         for stack in &self.stacks {
             let root = stack.parse::<StackName>()?.root();
             if root.as_str() != stack {
@@ -370,11 +374,11 @@ impl Destroy {
                 other => other,
             };
             match found {
-                Err(error) if error.is(Code::StackNotFound) => missing.push(error),
+                Err(error) if error.is(Code::StackNotFound) => not_found_errors.push(error),
                 found => keys.push(found?),
             }
         }
-        for error in missing {
+        for error in not_found_errors {
             if keys.is_empty() {
                 return Err(error);
             }
@@ -407,10 +411,12 @@ impl Destroy {
 
     /// Explains that the consumers have to go before or together with the stacks that were named.
     async fn consumers_error(&self, client: &Client, consumers: &BTreeSet<RecordKey>) -> Error {
-        let names: Vec<&str> = consumers.iter().map(|key| key.stack.as_str()).collect();
-        let stacks = self.stacks.join(" ");
-        let names = names.join(" ");
-        let message = format!("{stacks} cannot be destroyed while other stacks import from it: {names}");
+        let consumer_names: Vec<&str> = consumers.iter().map(|key| key.stack.as_str()).collect();
+        let destroyed_names = self.stacks.join(" ");
+        let consumer_names = consumer_names.join(" ");
+        let message = format!(
+            "{destroyed_names} cannot be destroyed while other stacks import from it: {consumer_names}"
+        );
         let hint = match Blockers::find(client, consumers).await {
             Ok(blockers) => self.hint_to_destroy_together(client, &blockers).await,
             Err(error) => {
@@ -436,14 +442,14 @@ impl Destroy {
 
     /// Returns a hint with the command that destroys the named stacks together with all that are in their way.
     async fn hint_to_destroy_together(&self, client: &Client, blockers: &Blockers) -> String {
-        if let Some(foreign) = blockers.in_cloudformation_only.first() {
+        if let Some(foreign_stack) = blockers.in_cloudformation_only.first() {
             return format!(
-                "{foreign} is a CloudFormation stack: remove its `Fn::ImportValue` and deploy it, or delete it in CloudFormation"
+                "{foreign_stack} is a CloudFormation stack: remove its `Fn::ImportValue` and deploy it, or delete it in CloudFormation"
             );
         }
-        let others = blockers.stacks.iter().map(|key| key.stack.as_str());
-        let others = others.filter(|name| !self.stacks.iter().any(|named| named == name));
-        let names: Vec<&str> = others.chain(self.stacks.iter().map(String::as_str)).collect();
+        let further_stacks = blockers.stacks.iter().map(|key| key.stack.as_str());
+        let further_stacks = further_stacks.filter(|name| !self.stacks.iter().any(|named| named == name));
+        let names: Vec<&str> = further_stacks.chain(self.stacks.iter().map(String::as_str)).collect();
         let mut region = self.region.as_deref();
         for key in &blockers.stacks {
             // The name may be deployed in other regions, too.
@@ -451,7 +457,10 @@ impl Destroy {
                 region = Some(key.region.as_str());
             }
         }
-        format!("destroy them together: {}", self.with_retained(NextCommand::destroy_named(names, region)))
+        format!(
+            "destroy them together: {}",
+            self.with_retain_flags(NextCommand::destroy_named(names, region))
+        )
     }
 
     /// Returns lines about the `Deny` statements that are deleted with a stack, while the resources that they restrict stay.
@@ -461,33 +470,36 @@ impl Destroy {
         for resource in resources.iter().filter(|resource| !resource.is_pending_delete) {
             record.put_resource(ResourceAddress::borrowed(&resource.logical_id), resource.state.clone());
         }
-        let listed: Vec<_> = self.retain.iter().filter_map(|id| id.parse().ok()).collect();
-        let Ok(plan) = stack_plan::destroy(key, &record, &Retained { listed: &listed, all: self.retain_all })
-        else {
+        let retained_addresses: Vec<_> = self.retain.iter().filter_map(|id| id.parse().ok()).collect();
+        let Ok(plan) = stack_plan::destroy(
+            key,
+            &record,
+            &Retained { listed: &retained_addresses, all: self.retain_all },
+        ) else {
             return Vec::new();
         };
         let paths = resources
             .iter()
             .filter_map(|resource| Some((resource.address().clone(), resource.path.clone()?)))
             .collect();
-        let shown = view(&plan, &ViewContext { paths, ..ViewContext::default() });
-        if shown.permissions.is_empty() {
+        let stack_view = view(&plan, &ViewContext { paths, ..ViewContext::default() });
+        if stack_view.permissions.is_empty() {
             return Vec::new();
         }
-        security(&[shown]).trim_end().lines().map(|line| format!("  {line}")).collect()
+        security(&[stack_view]).trim_end().lines().map(|line| format!("  {line}")).collect()
     }
 
     /// Returns a line for each stateful resource, and for the first few stateless ones.
-    fn list(&self, resources: &[DeployedResource], terminal: &Terminal) -> Vec<String> {
+    fn resource_lines(&self, resources: &[DeployedResource], terminal: &Terminal) -> Vec<String> {
         let is_retained = |address: ResourceAddress| {
-            let has_policy = |resource: &DeployedResource| {
+            let is_retained_by_policy = |resource: &DeployedResource| {
                 resource.logical_id == address
                     && resource.state.deletion_policy().is_some_and(DeletionPolicy::retains)
             };
             self.retain.iter().any(|retained| *retained == address || *retained == address.logical_id())
-                || resources.iter().any(has_policy)
+                || resources.iter().any(is_retained_by_policy)
         };
-        let line = |resource: &DeployedResource| {
+        let line_for_resource = |resource: &DeployedResource| {
             let type_name = resource.state.type_name();
             let name = one_line(resource.name());
             let stays = self.retain_all
@@ -499,47 +511,52 @@ impl Destroy {
             let warning = if has_data(resource) { "  ! holds data" } else { "" };
             terminal.paint_result(Color::Red, &format!("  - {name}  {type_name}{warning}"))
         };
-        let (with_data, others): (Vec<_>, Vec<_>) = resources.iter().partition(|resource| has_data(resource));
-        let more = others.len().saturating_sub(MAX_LISTED_RESOURCES);
+        let (with_data, without_data): (Vec<_>, Vec<_>) =
+            resources.iter().partition(|resource| has_data(resource));
+        let unlisted_count = without_data.len().saturating_sub(MAX_LISTED_RESOURCES);
 
-        let mut lines: Vec<String> = others.into_iter().take(MAX_LISTED_RESOURCES).map(line).collect();
-        if more > 0 {
-            lines.push(format!("  and {more} more without data"));
+        let mut lines: Vec<String> =
+            without_data.into_iter().take(MAX_LISTED_RESOURCES).map(line_for_resource).collect();
+        if unlisted_count > 0 {
+            lines.push(format!("  and {unlisted_count} more without data"));
         }
-        lines.extend(with_data.into_iter().map(line));
+        lines.extend(with_data.into_iter().map(line_for_resource));
         lines
     }
 
-    /// Describes what is deleted with a stack, and who imports from it. `all` are the stacks that are destroyed together. Also returns the
-    /// consumers that are not among them.
+    /// Describes what is deleted with a stack, and who imports from it. Also returns the consumers that are not among the
+    /// stacks that are `destroyed_together`.
     async fn describe(
         &self,
         client: &Client,
         key: &RecordKey,
-        all: &[RecordKey],
+        destroyed_together: &[RecordKey],
         terminal: &Terminal,
     ) -> Result<(String, BTreeSet<RecordKey>)> {
         let resources = client.resources(key).await?;
         let (consumers, warnings) = client.consumers(key).await?;
         let mut lines = vec![format!("{key}: {}", several(resources.len(), "resource"))];
-        lines.extend(self.list(&resources, terminal));
+        lines.extend(self.resource_lines(&resources, terminal));
         lines.extend(
             self.lifted_denials(key, &resources)
                 .iter()
                 .map(|line| terminal.paint_result(Color::Yellow, line)),
         );
-        let mut imports: BTreeMap<RecordKey, BTreeSet<&str>> = BTreeMap::new();
+        let mut imports_by_consumer: BTreeMap<RecordKey, BTreeSet<&str>> = BTreeMap::new();
         for consumer in &consumers {
-            imports.entry(root_of(consumer)?).or_default().insert(&consumer.export);
+            imports_by_consumer
+                .entry(root_stack_of_consumer(consumer)?)
+                .or_default()
+                .insert(&consumer.export);
         }
-        imports.retain(|consumer, _| !all.contains(consumer));
-        lines.extend(imports.iter().map(|(consumer, exports)| {
+        imports_by_consumer.retain(|consumer, _| !destroyed_together.contains(consumer));
+        lines.extend(imports_by_consumer.iter().map(|(consumer, exports)| {
             let count = exports.len();
             let exports = if count == 1 { "an export".to_owned() } else { format!("{count} exports") };
             terminal.paint_result(Color::Yellow, &format!("  ! {consumer} imports {exports}"))
         }));
         lines.extend(warnings.iter().map(|warning| terminal.fit_result(&format!("  {warning}"))));
-        Ok((lines.join("\n"), imports.into_keys().collect()))
+        Ok((lines.join("\n"), imports_by_consumer.into_keys().collect()))
     }
 }
 
@@ -585,21 +602,22 @@ fn print_nothing_to_destroy(config: &Config, terminal: &Terminal) {
 async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<()> {
     let mut keys_of_runs = Vec::new();
     for run in runs {
-        keys_of_runs.push(run.deployed(client, terminal).await?);
+        keys_of_runs.push(run.deployed_keys(client, terminal).await?);
     }
-    let all = keys_of_runs.concat();
+    let destroyed_together = keys_of_runs.concat();
     let reads = output_reads(client, terminal).await;
     for (run, keys) in runs.iter().zip(&keys_of_runs) {
         let mut consumers = BTreeSet::new();
         for key in keys {
-            let (lines, others) = run.describe(client, key, &all, terminal).await?;
-            terminal.print_prose(&lines);
-            for reader in remaining_readers(&reads, key, &all) {
+            let (description, outside_consumers) =
+                run.describe(client, key, &destroyed_together, terminal).await?;
+            terminal.print_prose(&description);
+            for reader in remaining_readers(&reads, key, &destroyed_together) {
                 terminal.print(
                     &terminal.paint_result(Color::Yellow, &terminal.fit_result(&format!("  ! {reader}"))),
                 );
             }
-            consumers.extend(others);
+            consumers.extend(outside_consumers);
         }
         if !consumers.is_empty() {
             return Err(run.consumers_error(client, &consumers).await);
@@ -610,22 +628,22 @@ async fn list_stacks(client: &Client, runs: &[&Destroy], terminal: &Terminal) ->
 
 /// Lists the stacks, and asks whether to destroy them. Asks again if a deploy has added resources in the meantime.
 async fn confirm(client: &Client, runs: &[&Destroy], terminal: &Terminal) -> Result<bool> {
-    let names: Vec<String> = runs.iter().map(|run| run.names(runs.len() > 1)).collect();
+    let names: Vec<String> = runs.iter().map(|run| run.joined_stack_names(runs.len() > 1)).collect();
     let question = format!("Destroy {} in account {}?", names.join(", "), client.account);
 
-    let mut listed = deleted_resources(client, runs).await;
+    let mut listed_resources = deleted_resources(client, runs).await;
     loop {
         list_stacks(client, runs, terminal).await?;
         if !terminal.confirm(&question)? {
             return Ok(false);
         }
 
-        let latest = deleted_resources(client, runs).await;
-        if latest.is_subset(&listed) {
+        let latest_resources = deleted_resources(client, runs).await;
+        if latest_resources.is_subset(&listed_resources) {
             return Ok(true);
         }
         terminal.note("somebody deployed after the list above was made, so here is the current list");
-        listed = latest;
+        listed_resources = latest_resources;
     }
 }
 
@@ -671,28 +689,28 @@ async fn output_reads(client: &Client, terminal: &Terminal) -> OutputReads {
     reads.unwrap_or_default()
 }
 
-/// Returns a sentence for each stack that reads from a destroyed one and stays. `all` are the stacks that go together.
-fn remaining_readers(reads: &OutputReads, key: &RecordKey, all: &[RecordKey]) -> Vec<String> {
-    let mut outputs: BTreeMap<RecordKey, usize> = BTreeMap::new();
+/// Returns a sentence for each stack that reads from a destroyed one and stays. Those in `destroyed_together` do not stay.
+fn remaining_readers(reads: &OutputReads, key: &RecordKey, destroyed_together: &[RecordKey]) -> Vec<String> {
+    let mut output_count_by_reader: BTreeMap<RecordKey, usize> = BTreeMap::new();
     for (reader, _) in reads.for_producer(key) {
-        *outputs.entry(root_stack_of(reader)).or_default() += 1;
+        *output_count_by_reader.entry(root_stack_of(reader)).or_default() += 1;
     }
-    outputs.retain(|reader, _| !all.contains(reader));
+    output_count_by_reader.retain(|reader, _| !destroyed_together.contains(reader));
     let sentence = |(reader, count)| {
         format!(
             "{reader} reads {} of {key}, and cannot be deployed after that stack is destroyed until you remove the reference",
             several(count, "output")
         )
     };
-    outputs.into_iter().map(sentence).collect()
+    output_count_by_reader.into_iter().map(sentence).collect()
 }
 
 /// Returns the names for the progress of a destroy, which has no app to take them from.
 fn constructs_of(resources: &[DeployedResource]) -> Constructs {
     let mut constructs = Constructs::default();
     for (resource, path) in resources.iter().filter_map(|resource| Some((resource, resource.path.clone()?))) {
-        let of_stack = constructs.stacks.entry(id_in_run(&resource.stack)).or_default();
-        of_stack.insert(resource.address().clone(), Construct { path, source: None });
+        let constructs_of_stack = constructs.stacks.entry(id_in_run(&resource.stack)).or_default();
+        constructs_of_stack.insert(resource.address().clone(), Construct { path, source: None });
     }
     constructs
 }
@@ -723,7 +741,7 @@ impl Blockers {
                 continue;
             }
             for consumer in client.consumers(&key).await?.0 {
-                to_visit.insert(root_of(&consumer)?);
+                to_visit.insert(root_stack_of_consumer(&consumer)?);
             }
         }
         Ok(found)
@@ -731,13 +749,15 @@ impl Blockers {
 }
 
 /// Returns the root stack of a consumer, because a nested stack can only be destroyed with its root.
-fn root_of(consumer: &Consumer) -> Result<RecordKey> {
+fn root_stack_of_consumer(consumer: &Consumer) -> Result<RecordKey> {
     Ok(RecordKey::new(consumer.stack.parse::<StackName>()?.root(), consumer.region.parse()?))
 }
 
 /// Reads the list of consumers in the details of a refusal.
 fn consumers_in(list: &Value) -> BTreeSet<RecordKey> {
-    show::items(list).filter_map(|consumer| root_of(&Consumer::deserialize(consumer).ok()?).ok()).collect()
+    show::items(list)
+        .filter_map(|consumer| root_stack_of_consumer(&Consumer::deserialize(consumer).ok()?).ok())
+        .collect()
 }
 
 /// Starts the dry run of a destroy. Returns `None` if the installation has none, or if the caller may not start it.
@@ -746,7 +766,7 @@ async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> R
         Ok(true) => client.start(Machine::Destroy, input).await.map(Some),
         other => other.map(|_| None),
     };
-    let why = match started {
+    let reason_without_dry_run = match started {
         Ok(None) => format!(
             "the installed version of cdkd has no dry run for a destroy; upgrade it with {}",
             NextCommand::upgrade()
@@ -755,7 +775,7 @@ async fn start_dry_run(client: &Client, input: &Value, terminal: &Terminal) -> R
         other => return other,
     };
     terminal.note(&format!(
-        "this dry run only lists the resources and checks the imports, so the real destroy may still be refused: {why}"
+        "this dry run only lists the resources and checks the imports, so the real destroy may still be refused: {reason_without_dry_run}"
     ));
     Ok(None)
 }

@@ -24,29 +24,29 @@ pub struct FileChanges {
     app: PathBuf,
     snapshots: UnboundedReceiver<Result<Snapshot>>,
     /// The files as they were when the last deploy began.
-    deployed: Snapshot,
+    at_last_deploy: Snapshot,
     /// Whether the last deploy was started only because of an edit that had already been undone.
-    was_precaution: bool,
+    was_for_undone_edit: bool,
 }
 
 impl FileChanges {
     pub fn watch(files: WatchedFiles) -> Self {
         let app = files.app.clone();
-        let deployed = files.snapshot(&Snapshot::default());
+        let initial_snapshot = files.snapshot(&Snapshot::default());
 
         let (sender, snapshots) = unbounded_channel();
-        let first = deployed.clone();
+        let snapshot_for_thread = initial_snapshot.clone();
         thread::spawn(move || {
-            if let Err(error) = send_snapshots(&files, first, &sender) {
+            if let Err(error) = send_snapshots(&files, snapshot_for_thread, &sender) {
                 let _may_have_ended = sender.send(Err(error));
             }
         });
-        Self { app, snapshots, deployed, was_precaution: false }
+        Self { app, snapshots, at_last_deploy: initial_snapshot, was_for_undone_edit: false }
     }
 
     /// Returns the number of watched files.
     pub fn count(&self) -> usize {
-        self.deployed.files.len()
+        self.at_last_deploy.files.len()
     }
 
     /// Waits until there is something to deploy, and returns a file that has changed. The last deploy has ended at `idle_since`.
@@ -61,14 +61,17 @@ impl FileChanges {
 
             // The last synthesis may have read an edit that was undone since, so that also causes a deploy. But not twice in a row, because
             // then the synthesis itself makes the edit.
-            let changed = changed_file(&self.deployed, &latest, idle_since);
-            let undone_edit =
-                if self.was_precaution { None } else { edited_file(&self.deployed, &intermediate) };
+            let changed = changed_file(&self.at_last_deploy, &latest, idle_since);
+            let undone_edit = if self.was_for_undone_edit {
+                None
+            } else {
+                temporarily_edited_file(&self.at_last_deploy, &intermediate)
+            };
 
             if let Some(file) = changed.or(undone_edit) {
                 let name = file.strip_prefix(&self.app).unwrap_or(file).display().to_string();
-                self.was_precaution = changed.is_none();
-                self.deployed = latest;
+                self.was_for_undone_edit = changed.is_none();
+                self.at_last_deploy = latest;
                 return Ok(name);
             }
         }
@@ -94,7 +97,7 @@ fn changed_file<'s>(before: &'s Snapshot, after: &'s Snapshot, idle_since: Syste
 }
 
 /// Returns a file whose content was different in one of the intermediate snapshots.
-fn edited_file<'s>(before: &Snapshot, intermediate: &'s [Snapshot]) -> Option<&'s Path> {
+fn temporarily_edited_file<'s>(before: &Snapshot, intermediate: &'s [Snapshot]) -> Option<&'s Path> {
     for snapshot in intermediate {
         for (path, state) in &snapshot.files {
             if before.files.get(path).is_some_and(|old| old.size_and_checksum() != state.size_and_checksum())
@@ -109,33 +112,33 @@ fn edited_file<'s>(before: &Snapshot, intermediate: &'s [Snapshot]) -> Option<&'
 /// Sends a snapshot whenever the files have changed and then stayed the same for a moment.
 fn send_snapshots(
     files: &WatchedFiles,
-    mut sent: Snapshot,
+    mut last_sent: Snapshot,
     sender: &UnboundedSender<Result<Snapshot>>,
 ) -> Result<()> {
-    let mut last = sent.clone();
+    let mut last_seen = last_sent.clone();
 
     while !sender.is_closed() {
         // Folders come and go, so each round subscribes again. The next snapshot catches any change between two subscriptions.
-        let (_watcher, events) = subscribe(&last).map_err(|error| {
+        let (_watcher, events) = subscribe(&last_seen).map_err(|error| {
             unusable(&files.app, &error).hint("leave large folders out with `watch.exclude` in `cdk.json`")
         })?;
         thread::sleep(SETTLE_TIME);
 
-        let now = files.snapshot(&last);
+        let current = files.snapshot(&last_seen);
         // The files are still changing.
-        if now != last {
-            last = now;
+        if current != last_seen {
+            last_seen = current;
             continue;
         }
-        if now != sent {
-            sent = now.clone();
-            let _may_have_ended = sender.send(Ok(now));
+        if current != last_sent {
+            last_sent = current.clone();
+            let _may_have_ended = sender.send(Ok(current));
         }
 
         // Blocks until the next event that is not a mere read.
         let _first_write =
             events.iter().find(|event| !event.as_ref().is_ok_and(|event| event.kind.is_access()));
-        last = files.snapshot(&last);
+        last_seen = files.snapshot(&last_seen);
     }
     Ok(())
 }

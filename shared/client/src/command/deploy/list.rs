@@ -42,38 +42,39 @@ impl List {
         let mut app = config.app()?;
         app.list(None, config, terminal)?;
         let assembly = app.all_stacks()?;
-        let listed =
+        let listed_indexes =
             with_dependencies(&assembly, patterns::select(&assembly, &app.stacks, Wildcards::AlsoNames)?);
-        let mut rows = Vec::new();
+        let mut json_rows = Vec::new();
         for AssemblyStack { artifact, dependencies, .. } in
-            listed.into_iter().filter_map(|index| assembly.stacks.get(index))
+            listed_indexes.into_iter().filter_map(|index| assembly.stacks.get(index))
         {
             let path = &artifact.display_name;
             let name = &artifact.name;
             let environment = &artifact.environment;
-            let mut row = json!({
+            let mut json_row = json!({
                 "path": path, "stack": name, "account": environment.account, "region": environment.region,
                 "id": path, "name": name, "environment": environment_of_cdk(environment),
             });
-            let mut line = if *name == artifact.id { path.clone() } else { format!("{path} ({name})") };
+            let mut text_line = if *name == artifact.id { path.clone() } else { format!("{path} ({name})") };
             if self.long {
                 let [account, region] =
                     [&environment.account, &environment.region].map(|part| part.as_deref().unwrap_or("any"));
-                line = format!("{line}  {account}  {region}");
+                text_line = format!("{text_line}  {account}  {region}");
             }
             if self.show_dependencies {
-                let needed = dependencies.iter().filter_map(|index| assembly.stacks.get(*index));
-                let needed: Vec<&str> = needed.map(|stack| stack.artifact.display_name.as_str()).collect();
-                line.extend(needed.iter().flat_map(|path| ["\n  depends on ", path]));
-                row["dependencies"] = json!(needed);
+                let dependency_stacks = dependencies.iter().filter_map(|index| assembly.stacks.get(*index));
+                let dependency_paths: Vec<&str> =
+                    dependency_stacks.map(|stack| stack.artifact.display_name.as_str()).collect();
+                text_line.extend(dependency_paths.iter().flat_map(|path| ["\n  depends on ", path]));
+                json_row["dependencies"] = json!(dependency_paths);
             }
-            rows.push(row);
+            json_rows.push(json_row);
             if !config.json {
-                terminal.print(&line);
+                terminal.print(&text_line);
             }
         }
         if config.json {
-            terminal.print(&format!("{:#}", Value::from(rows)));
+            terminal.print(&format!("{:#}", Value::from(json_rows)));
         }
         Ok(())
     }

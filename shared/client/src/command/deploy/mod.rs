@@ -50,7 +50,7 @@ use crate::screen::follow::follow;
 use crate::screen::show;
 use crate::screen::terminal::Terminal;
 
-const HOTSWAP: &str = "`--hotswap` is not needed, and is ignored: each deploy sends new code of a function straight to \
+const HOTSWAP_IS_IGNORED_NOTE: &str = "`--hotswap` is not needed, and is ignored: each deploy sends new code of a function straight to \
  Lambda. Unlike CDK's hotswap, it also deploys all other changes.";
 
 #[derive(Args)]
@@ -133,7 +133,7 @@ impl Deploy {
             ));
         }
         if self.hotswap || self.hotswap_fallback {
-            terminal.note(HOTSWAP);
+            terminal.note(HOTSWAP_IS_IGNORED_NOTE);
         }
         if self.watch {
             Box::pin(watch(&self, config, terminal)).await
@@ -146,17 +146,17 @@ impl Deploy {
 
     /// Deploys once, and prints the result. Returns the client and the result, or `None` if no run was started.
     ///
-    /// Two arguments serve `watch`: `standby` may hold a synthesis that it has started in advance, and `earlier` is the client of its
-    /// previous deploy.
+    /// Two arguments serve `watch`: `standby` may hold a synthesis that it has started in advance, and `previous_client` is the client of
+    /// its previous deploy.
     pub async fn once(
         &self,
         standby: &Standby,
-        earlier: Option<&Client>,
+        previous_client: Option<&Client>,
         config: &Config,
         terminal: &Terminal,
     ) -> Result<Option<(Client, ResultView)>> {
         let mut request = match self.plan.clone() {
-            Some(id) => Box::pin(self.planning.request_of_plan(id, config, terminal)).await?,
+            Some(plan_id) => Box::pin(self.planning.request_of_plan(plan_id, config, terminal)).await?,
             None => match Box::pin(self.request_of_app(standby, config, terminal)).await? {
                 Some(request) => request,
                 None => return Ok(None),
@@ -165,8 +165,8 @@ impl Deploy {
         let mut approver = self.apply_execution_options(&mut request, config);
         // Before it relies on guards, a deploy checks that the installed version of cdkd obeys them. `watch` skips that check if the
         // previous deploy used the same installation, which the ARN of the state machine identifies.
-        approver.is_installation_proven = earlier.is_some_and(|earlier| {
-            earlier.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
+        approver.is_installation_proven = previous_client.is_some_and(|previous_client| {
+            previous_client.machine(Machine::Deploy) == request.client.machine(Machine::Deploy)
         });
         if self.has_run.get() {
             // `--recreate` applies only to the first deploy of `watch`. Even a failed run may have replaced the resources, and they may
@@ -202,18 +202,20 @@ impl Deploy {
             notices.extend(warnings.extract_if(.., |warning| is_warning_of_expiry(warning)));
         }
         self.has_run.set(true);
-        let written = match self.outputs_file() {
+        let outputs_file_result = match self.outputs_file() {
             Some(file) => outputs_file::write(file, ended.view.clone(), &request, terminal).await,
             None => Ok(()),
         };
         if let Some(error) = ended.error {
             // The outcome of each stack is printed first, so that the error is the last thing on the screen.
             terminal.note(show::summary(&ended.view, terminal).trim_end());
-            let run = ended.result["run"]["name"].as_str().unwrap_or_default();
-            return Err(Box::pin(after_rollback(&request.client, run, error, terminal)).await);
+            let run_name = ended.result["run"]["name"].as_str().unwrap_or_default();
+            return Err(
+                Box::pin(with_outcome_of_alarm_rollback(&request.client, run_name, error, terminal)).await
+            );
         }
         terminal.print(&show::result(&ended, config.json, terminal));
-        written.map(|()| Some((request.client, ended.view)))
+        outputs_file_result.map(|()| Some((request.client, ended.view)))
     }
 
     /// Returns the path of `--outputs-file`. An empty path cancels the setting in `cdk.json`.
@@ -229,14 +231,14 @@ impl Deploy {
         terminal: &Terminal,
     ) -> Result<Option<Request>> {
         let app = config.app()?;
-        let before = app.synthesized_at();
+        let previous_synthesis_time = app.synthesized_at();
         let request = self.planning.request_with(standby, config, terminal).await;
 
         // The request fails both for an app without stacks and for a broken app. Only the former has just written a new assembly. Without
         // a `source`, the user has given a synthesized assembly, which counts as current.
-        let is_current = app.source.is_none() || app.synthesized_at() != before;
+        let is_assembly_current = app.source.is_none() || app.synthesized_at() != previous_synthesis_time;
         if self.ignore_no_stacks
-            && is_current
+            && is_assembly_current
             && app.all_stacks().is_ok_and(|assembly| assembly.stacks.is_empty())
         {
             terminal.print(if config.json {
@@ -261,13 +263,13 @@ impl Deploy {
         // `--prune` destroys stacks, so its approval level is `destructive`, as for `destroy`. The command line can choose any other level,
         // but `cdk.json` or a variable only the stricter `any-change`.
         let level_for_prune = self.planning.prune.then_some(Approval::Destructive);
-        let applies = |approval: &Approval| {
+        let may_override_prune_level = |approval: &Approval| {
             level_for_prune.is_none()
                 || *approval == Approval::AnyChange
                 || config.is_on_command_line("require-approval")
         };
         Approver {
-            approval: self.require_approval.filter(applies).or(level_for_prune),
+            approval: self.require_approval.filter(may_override_prune_level).or(level_for_prune),
             has_yes_flag: self.yes,
             is_installation_proven: false,
         }
@@ -277,7 +279,12 @@ impl Deploy {
 /// Follows the rollback that an alarm has started, if there is one, and adds its outcome to the error of the deploy.
 ///
 /// Only earlier versions of cdkd roll back in a separate run. In later ones, the error already has the outcome.
-async fn after_rollback(client: &Client, run: &str, error: Error, terminal: &Terminal) -> Error {
+async fn with_outcome_of_alarm_rollback(
+    client: &Client,
+    run_name: &str,
+    error: Error,
+    terminal: &Terminal,
+) -> Error {
     let Some(execution) = error.details.get("rollback").and_then(|rollback| rollback.as_str()) else {
         return error;
     };
@@ -289,10 +296,12 @@ async fn after_rollback(client: &Client, run: &str, error: Error, terminal: &Ter
     let Ok(ended) = follow(client, execution, terminal).await else { return error };
     terminal.note(show::summary(&ended.view, terminal).trim_end());
     let stacks: Vec<RecordKey> = ended.view.stacks.iter().map(|stack| stack.summary.key()).collect();
-    let again = before_run(&stacks, run);
+    let retry_command = before_run(&stacks, run_name);
     let hint = ended.error.map_or_else(
         || RollbackReport::SUCCESS.to_owned(),
-        |why| format!("the rollback failed: {}; to try it again, run {again}", why.message),
+        |rollback_error| {
+            format!("the rollback failed: {}; to try it again, run {retry_command}", rollback_error.message)
+        },
     );
     error.hint(hint)
 }

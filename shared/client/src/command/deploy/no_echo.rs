@@ -27,19 +27,20 @@ impl GivenParameters<'_> {
             return Ok(());
         }
 
-        let checked = app.inspect(zip, |assembly, documents| {
-            let names = |stack: &AssemblyStack| {
+        let checked = app.inspect(zip, |assembly, read_document| {
+            let names_of = |stack: &AssemblyStack| {
                 [&stack.artifact.name, &stack.artifact.id, &stack.artifact.display_name].map(String::clone)
             };
             for stack in &assembly.stacks {
                 // A value for an unknown stack is checked against every stack, because a typo does not make it less secret.
-                let applies_to_stack = |given: &str| {
-                    let has_name = |stack: &AssemblyStack| names(stack).iter().any(|name| name == given);
-                    has_name(stack) || !assembly.stacks.iter().any(has_name)
+                let applies_to_stack = |given_stack: &str| {
+                    let has_given_name =
+                        |stack: &AssemblyStack| names_of(stack).iter().any(|name| name == given_stack);
+                    has_given_name(stack) || !assembly.stacks.iter().any(has_given_name)
                 };
                 self.check(
                     &stack.artifact.name,
-                    &parse(documents(&stack.artifact.template)),
+                    &parse_template_or_null(read_document(&stack.artifact.template)),
                     applies_to_stack,
                 )?;
             }
@@ -49,20 +50,28 @@ impl GivenParameters<'_> {
         checked.unwrap_or(Ok(()))
     }
 
-    /// Checks the values against the templates that cdkd has deployed. All stacks are checked if `names` is empty or has a pattern.
-    pub async fn check_deployed(&self, client: &Client, names: &[String]) -> Result<()> {
+    /// Checks the values against the templates that cdkd has deployed. All stacks are checked if `selected_names` is empty or has a
+    /// pattern.
+    pub async fn check_deployed(&self, client: &Client, selected_names: &[String]) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
         }
 
         let stacks = client.stacks().await?;
-        let is_exact = |given: &str| stacks.iter().any(|stack| stack.key.stack.as_str() == given);
+        let is_deployed_name =
+            |given_stack: &str| stacks.iter().any(|stack| stack.key.stack.as_str() == given_stack);
         for stack in &stacks {
             let name = stack.key.stack.as_str();
-            if names.is_empty() || names.iter().any(|named| named == name || !is_exact(named)) {
-                self.check(name, &parse(client.deployed_template(&stack.key).await?), |given| {
-                    given == name || !is_exact(given)
-                })?;
+            if selected_names.is_empty()
+                || selected_names
+                    .iter()
+                    .any(|selected_name| selected_name == name || !is_deployed_name(selected_name))
+            {
+                self.check(
+                    name,
+                    &parse_template_or_null(client.deployed_template(&stack.key).await?),
+                    |given_stack| given_stack == name || !is_deployed_name(given_stack),
+                )?;
             }
         }
         Ok(())
@@ -79,8 +88,9 @@ impl GivenParameters<'_> {
             let name = key.stack.as_str();
             // If the template cannot be read, the run reports that.
             if let Ok(Some(template)) = client.template_in_cloudformation(&key).await {
-                self.check(name, &template, |given| {
-                    given == name || !named.stacks.iter().any(|other| other == given)
+                self.check(name, &template, |given_stack| {
+                    given_stack == name
+                        || !named.stacks.iter().any(|adopted_stack| adopted_stack == given_stack)
                 })?;
             }
         }
@@ -91,7 +101,7 @@ impl GivenParameters<'_> {
     fn check(&self, stack: &str, template: &Value, applies_to_stack: impl Fn(&str) -> bool) -> Result<()> {
         for (key, value) in self.0 {
             let name = match key.rsplit_once(':') {
-                Some((given, _)) if given != "*" && !applies_to_stack(given) => continue,
+                Some((given_stack, _)) if given_stack != "*" && !applies_to_stack(given_stack) => continue,
                 Some((_, name)) => name,
                 None => key,
             };
@@ -104,23 +114,27 @@ impl GivenParameters<'_> {
 
     /// Returns the error for the argument `key`, which sets the parameter `name`. The hint shows the command with a dynamic reference.
     fn refusal(&self, stack: &str, key: &str, name: &str, template: &Value) -> Error {
-        let secret = format!("{stack}/{name}");
-        let reference = format!("{{{{resolve:secretsmanager:{secret}}}}}");
+        let secret_name = format!("{stack}/{name}");
+        let reference = format!("{{{{resolve:secretsmanager:{secret_name}}}}}");
 
         // The hint repeats the user's command, so every value in it that may be a secret is replaced.
         let mut words = Vec::new();
         for word in std::env::args_os().skip(1) {
             let word = word.to_string_lossy();
-            let replaced = self.0.iter().find_map(|(other, value)| {
-                let name = other.rsplit(':').next()?;
-                let before = word.strip_suffix(&format!("{name}={value}"))?;
+            let masked_word = self.0.iter().find_map(|(given_key, value)| {
+                let given_name = given_key.rsplit(':').next()?;
+                let word_prefix = word.strip_suffix(&format!("{given_name}={value}"))?;
                 let may_be_secret = template["Parameters"]
-                    .get(name)
+                    .get(given_name)
                     .is_none_or(|declaration| is_plaintext_secret(declaration, value));
-                may_be_secret
-                    .then(|| format!("{before}{name}={}", if other == key { &reference } else { "VALUE" }))
+                may_be_secret.then(|| {
+                    format!(
+                        "{word_prefix}{given_name}={}",
+                        if given_key == key { &reference } else { "VALUE" }
+                    )
+                })
             });
-            words.push(replaced.unwrap_or_else(|| word.into_owned()));
+            words.push(masked_word.unwrap_or_else(|| word.into_owned()));
         }
 
         let message = format!(
@@ -129,13 +143,13 @@ impl GivenParameters<'_> {
         );
         Error::with_code(Code::PlaintextSecretError, message).hint(format!(
             "store it in the stack's region with `aws secretsmanager create-secret --name {} --secret-string VALUE`, and run {}",
-            quoted(&secret),
+            quoted(&secret_name),
             NextCommand::as_typed(words.iter().map(String::as_str))
         ))
     }
 }
 
 /// Parses a template. A missing or invalid one becomes `null`, which declares no parameters.
-fn parse(template: Option<Vec<u8>>) -> Value {
+fn parse_template_or_null(template: Option<Vec<u8>>) -> Value {
     template.and_then(|bytes| serde_json::from_slice(&to_utf8(bytes)).ok()).unwrap_or_default()
 }

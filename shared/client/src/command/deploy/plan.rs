@@ -74,19 +74,19 @@ impl Plan {
         let Some(ended) = self.make(config, terminal).await.inspect_err(print_failure_comment)? else {
             return Ok(());
         };
-        let shown = ended.shown();
+        let stack_plans = ended.shown();
         let remarks = ended.remarks(terminal);
         match &ended.error {
-            Some(error) if shown.is_empty() => print_failure_comment(error),
+            Some(error) if stack_plans.is_empty() => print_failure_comment(error),
             // A run that fails because of `--fail` still has a plan to print.
             _ => {
                 if self.markdown {
-                    terminal.print(&markdown(shown, remarks));
+                    terminal.print(&markdown(stack_plans, remarks));
                 } else if !config.json {
                     let text = if self.security_only {
-                        security_in(shown, terminal.width())
+                        security_in(stack_plans, terminal.width())
                     } else if config.quiet {
-                        only_changes(&ended, terminal)
+                        text_of_changed_stacks(&ended, terminal)
                     } else {
                         ended.plan_text(terminal)
                     };
@@ -95,7 +95,7 @@ impl Plan {
                     }
                 }
                 if let Some(file) = &self.html {
-                    write(file, &page(shown, remarks))?;
+                    write(file, &page(stack_plans, remarks))?;
                 }
             }
         }
@@ -103,7 +103,7 @@ impl Plan {
             terminal.print(&format!("{:#}", ended.result));
         }
         if let Some(file) = self.id_file
-            && !shown.is_empty()
+            && !stack_plans.is_empty()
         {
             let cannot_save_plans = || {
                 Error::with_code(Code::InvalidInput, "the installed version of cdkd is too old to save plans")
@@ -113,18 +113,18 @@ impl Plan {
         }
         // The run has checked a plain `--fail` itself. `--fail-on`, and `--fail` with `--security-only`, are checked here.
         let fail_on = self.fail_on.or((self.fail && self.security_only).then_some(Approval::Broadening));
-        let reason = approval::reason(shown, fail_on.unwrap_or_default());
+        let reason_to_fail = approval::reason(stack_plans, fail_on.unwrap_or_default());
         if let Some(refusal) = ended.succeeded()?.refusals().into_iter().next() {
             return Err(refusal.into());
         }
-        let Some(reason) = reason else { return Ok(()) };
-        Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason}"))
+        let Some(reason_to_fail) = reason_to_fail else { return Ok(()) };
+        Err(Error::with_code(Code::PlanHasChanges, format!("the plan fails, because {reason_to_fail}"))
                 .hint("you asked for this with `--fail` or `--fail-on`; review the changes above, and deploy if they are intended"))
     }
 }
 
 /// Leaves out the stacks without changes, as `cdk diff --quiet` does.
-fn only_changes(ended: &Ended, terminal: &Terminal) -> String {
+fn text_of_changed_stacks(ended: &Ended, terminal: &Terminal) -> String {
     let changed: Vec<_> = ended.shown().iter().filter(|plan| plan.changes).cloned().collect();
     if changed.len() == ended.shown().len() {
         return ended.plan_text(terminal);

@@ -166,8 +166,8 @@ pub fn parameter(text: &str) -> std::result::Result<(String, String), String> {
 
 /// Parses `STACK:LOGICAL_ID=ID`.
 pub fn parse_stack_value(text: &str) -> std::result::Result<(String, String), String> {
-    let read = assignment(text).ok().filter(|(name, _)| name.contains(':'));
-    read.ok_or_else(|| {
+    let assignment_with_stack = assignment(text).ok().filter(|(name, _)| name.contains(':'));
+    assignment_with_stack.ok_or_else(|| {
         "write the stack, the logical id and the physical id, such as `WebApp:Files=my-bucket`".to_owned()
     })
 }
@@ -259,11 +259,11 @@ impl StackSelection {
         // Three things run in parallel: the sign-in, the lookup of the Git commit, and the first synthesis.
         let (bundled, commit) = thread::scope(|scope| {
             scope.spawn(|| signed_in.get_or_init(|| sign_in_beside_app(config)));
-            let commit = scope.spawn(|| app.commit());
-            (synthesis.begin(), commit.join().unwrap_or_default())
+            let commit_lookup = scope.spawn(|| app.commit());
+            (synthesis.begin(), commit_lookup.join().unwrap_or_default())
         });
         let bundled = bundled?;
-        let first_run = began.elapsed();
+        let first_synthesis_time = began.elapsed();
 
         let zip = app.zip()?;
         let client = signed_in.wait().clone()?;
@@ -282,8 +282,8 @@ impl StackSelection {
             unbundled::refuse(&app, &selected)?;
         }
         // Only now are the selected stacks known. If the first synthesis has not bundled all their assets, the app runs again.
-        let manifests = synthesis.complete(bundled, &selected)?;
-        synthesis.report(first_run + began.elapsed());
+        let asset_manifests = synthesis.complete(bundled, &selected)?;
+        synthesis.report(first_synthesis_time + began.elapsed());
         if self.strict {
             app.inspect(zip.as_deref(), |assembly, documents| {
                 refuse_warnings(assembly, &selected, documents)
@@ -292,7 +292,11 @@ impl StackSelection {
 
         let upload = match zip {
             Some(zip) => Upload::Zip(zip),
-            None => Upload::Folder(Assembly::open_for(&app.assembly, manifests.as_ref(), &terminal.meter())?),
+            None => Upload::Folder(Assembly::open_for(
+                &app.assembly,
+                asset_manifests.as_ref(),
+                &terminal.meter(),
+            )?),
         };
         input.options.use_cdk_bootstrap_assets =
             (self.use_cdk_bootstrap_assets || app.uses_cdk_bootstrap_assets()?).then_some(true);
@@ -309,9 +313,9 @@ impl StackSelection {
         terminal: &Terminal,
     ) -> Result<Vec<String>> {
         let names = app.inspect(zip, |assembly, _| {
-            let words =
+            let names_and_patterns =
                 if self.all { top_level(app, assembly, client, terminal)? } else { app.stacks.clone() };
-            patterns::for_input(assembly, &words, &client.account)
+            patterns::for_input(assembly, &names_and_patterns, &client.account)
         });
         match names {
             // Errors in the assembly are left for the run to report.
@@ -386,18 +390,18 @@ impl PlanArguments {
     }
 
     fn rollback_triggers(&self) -> Result<Option<RollbackTriggers>> {
-        let given = &self.rollback_trigger_alarm_arns;
+        let given_arns = &self.rollback_trigger_alarm_arns;
         let triggers = RollbackTriggers {
-            alarm_arns: if *given == ["none"] { Vec::new() } else { given.clone() },
+            alarm_arns: if *given_arns == ["none"] { Vec::new() } else { given_arns.clone() },
             monitoring_time_minutes: self.monitoring_time_minutes.unwrap_or(0),
         };
         triggers.check()?;
-        Ok((!given.is_empty()).then_some(triggers))
+        Ok((!given_arns.is_empty()).then_some(triggers))
     }
 
     /// Connects to the other accounts that the request's stacks or saved plan include, and fails if one cannot be reached.
     pub async fn reach_accounts(&self, request: &mut Request, terminal: &Terminal) -> Result<()> {
-        let found = match &request.input.plan_id {
+        let needed_accounts = match &request.input.plan_id {
             // The id of a plan for several accounts lists the saved plan of each. These have their stacks, so no `runs` are needed.
             Some(id) => AccountPlan::parse(id)?.map(|plans| Accounts {
                 accounts: plans.into_iter().map(|plan| plan.account).collect(),
@@ -406,7 +410,7 @@ impl PlanArguments {
             }),
             None => request.accounts()?,
         };
-        let Some(Accounts { accounts, runs, are_required }) = found else { return Ok(()) };
+        let Some(Accounts { accounts, runs, are_required }) = needed_accounts else { return Ok(()) };
         let role_path = self.role_path.as_deref().unwrap_or("/");
         match Installations::connect(&request.client, &accounts, role_path, request.input.options.dry_run)
             .await?
@@ -443,7 +447,7 @@ impl PlanArguments {
         };
         input.options.on_data_loss = self.on_data_loss();
         // Any argument besides these three must have its default, because the saved plan has already decided it.
-        let allowed = Self {
+        let only_allowed_arguments = Self {
             refuse_data_loss: self.refuse_data_loss,
             allow_data_loss: self.allow_data_loss.clone(),
             role_path: self.role_path.clone(),
@@ -451,7 +455,7 @@ impl PlanArguments {
         };
         let names_app =
             ["app", "context", "output", "region"].iter().any(|flag| config.is_on_command_line(flag));
-        if *self != allowed || names_app {
+        if *self != only_allowed_arguments || names_app {
             let message = "a saved plan already defines its app, stacks and parameters, so you cannot specify them with `--plan`";
             return Err(Error::with_code(Code::InvalidInput, message).hint(format!(
                 "pass these arguments to {}, and deploy the id that it prints",
@@ -622,14 +626,14 @@ impl Request {
         };
 
         // An older installed version warns that it does not know these two guards. The user has not written them, so that is hidden.
-        let is_about_field = |warning: &str| {
+        let is_about_unknown_guard = |warning: &str| {
             ["unknown field `keepOwners`", "unknown field `stopToAsk`"]
                 .iter()
-                .any(|words| warning.contains(words))
+                .any(|phrase| warning.contains(phrase))
         };
-        ended.view.warnings.retain(|warning| !is_about_field(warning));
+        ended.view.warnings.retain(|warning| !is_about_unknown_guard(warning));
         if let Some(warnings) = ended.result.get_mut("warnings").and_then(Value::as_array_mut) {
-            warnings.retain(|warning| !warning.as_str().is_some_and(is_about_field));
+            warnings.retain(|warning| !warning.as_str().is_some_and(is_about_unknown_guard));
         }
         Ok(ended)
     }

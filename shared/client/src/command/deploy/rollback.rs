@@ -135,18 +135,18 @@ impl Rollback {
 
     /// Returns the value of `rollbackTo` for the app in this folder, when the app's name does not identify its deploys. They are then found
     /// through the app's stacks.
-    async fn target_of_app(&self, deployed: Deployed<'_>) -> Result<String> {
+    async fn rollback_target_of_app(&self, deployed: Deployed<'_>) -> Result<String> {
         let Deployed { client, config, terminal } = deployed;
         let assembly = match deployed.app()? {
             Ok((_, assembly)) => assembly,
             Err(error) => {
-                let last = config.app()?.all_stacks().map_err(|_| error)?;
+                let last_assembly = config.app()?.all_stacks().map_err(|_| error)?;
                 terminal.warn(
                     "the app failed to synthesize, so the rollback continues with the list of stacks from \
                  the app's last synthesis; no action is needed unless you have added or renamed stacks \
                  since",
                 );
-                last
+                last_assembly
             }
         };
 
@@ -165,13 +165,13 @@ impl Rollback {
             region: named.region.as_deref().map(str::parse).transpose()?,
         };
 
-        let Some(given) = &self.to else { return client.before_last_deploy(stacks).await };
-        let rollback_to = client.resolve_commit(given, &stacks).await?;
+        let Some(given_target) = &self.to else { return client.before_last_deploy(stacks).await };
+        let rollback_to = client.resolve_commit(given_target, &stacks).await?;
         if client.stacks_of_deploy(&rollback_to).await?.iter().any(|key| stacks.have(key)) {
             return Ok(rollback_to);
         }
 
-        let message = format!("`{given}` is not a deploy of the app in this folder");
+        let message = format!("`{given_target}` is not a deploy of the app in this folder");
         Err(Error::with_code(Code::CannotRollBack, message).hint(
             "run the command in the folder of the app that this deploy belongs to, or name the stacks \
              to roll back",
@@ -188,10 +188,11 @@ impl Rollback {
         let has_app = self.app_name.is_none() && is_app(Path::new(".")) || config.names_app();
         // One app name may cover deploys to several regions, or with several contexts. So it is not enough if the user has chosen the app
         // or its context, or if a variable or a setting has chosen the region, rather than `--region`.
-        let has_other_region = config.region.is_some() && config.only_region().is_none();
-        let needs_stacks = input.app_name.is_none() || has_other_region || config.names_app();
-        if needs_stacks && self.stacks.is_empty() && has_app {
-            input.rollback_to = Some(self.target_of_app(deployed).await?);
+        let has_region_from_settings = config.region.is_some() && config.only_region().is_none();
+        let is_app_name_insufficient =
+            input.app_name.is_none() || has_region_from_settings || config.names_app();
+        if is_app_name_insufficient && self.stacks.is_empty() && has_app {
+            input.rollback_to = Some(self.rollback_target_of_app(deployed).await?);
         } else if self.stacks.is_empty() {
             input.region.clone_from(&config.region);
             if let Some(name) = &input.app_name
@@ -211,9 +212,9 @@ impl Rollback {
     }
 
     async fn execute(&self, mut request: Request, config: &Config, terminal: &Terminal) -> Result<()> {
-        let default = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
+        let default_approval = if terminal.can_ask() { Approval::AnyChange } else { Approval::Destructive };
         let approver = Approver {
-            approval: self.require_approval.or(Some(default)),
+            approval: self.require_approval.or(Some(default_approval)),
             has_yes_flag: self.yes,
             is_installation_proven: false,
         };
@@ -246,23 +247,25 @@ impl Rollback {
 
 /// Fails if the last deploy under an app name includes no stack of the app in this folder. For example, an environment variable may have
 /// given the stacks the names of a preview.
-async fn check_last_deploy_is_of_app(name: &str, deployed: Deployed<'_>) -> Result<()> {
+async fn check_last_deploy_is_of_app(app_name: &str, deployed: Deployed<'_>) -> Result<()> {
     let Deployed { client, config, .. } = deployed;
     // A rollback has to work without the source code.
     let Ok((_, assembly)) = deployed.app()? else { return Ok(()) };
-    let keys = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
+    let app_stacks = deployed.keys(&assembly, &(0..assembly.stacks.len()).collect());
 
     let region = config.region.as_deref().map(str::parse).transpose()?;
-    let last = client.before_last_deploy_of_app(name, NamedStacks { patterns: Vec::new(), region }).await?;
-    if client.stacks_of_deploy(&last).await?.iter().any(|key| keys.contains_key(key)) {
+    let before_last_deploy =
+        client.before_last_deploy_of_app(app_name, NamedStacks { patterns: Vec::new(), region }).await?;
+    if client.stacks_of_deploy(&before_last_deploy).await?.iter().any(|key| app_stacks.contains_key(key)) {
         return Ok(());
     }
 
     let message = format!(
-        "nothing was rolled back. The last deploy under the app name `{name}` includes no stack of the app in this folder"
+        "nothing was rolled back. The last deploy under the app name `{app_name}` includes no stack of the app in this folder"
     );
-    Err(Error::with_code(Code::CannotRollBack, message)
-        .hint(format!("name the stacks to roll back, or add `--app-name {name}` to undo that deploy anyway")))
+    Err(Error::with_code(Code::CannotRollBack, message).hint(format!(
+        "name the stacks to roll back, or add `--app-name {app_name}` to undo that deploy anyway"
+    )))
 }
 
 impl Rollback {
@@ -276,12 +279,12 @@ impl Rollback {
         terminal: &Terminal,
     ) -> Error {
         // The most stacks that a message lists.
-        const NAMED: usize = 5;
+        const MAX_NAMED_STACKS: usize = 5;
 
-        let codes =
+        let mismatch_codes =
             [Code::OutputNotFound, Code::ExportNotFound, Code::ExportNameTakenError, Code::ParameterNotFound];
         let has_consumers = error.is(Code::StackHasActiveImportsError);
-        if !has_consumers && !codes.into_iter().any(|code| error.is(code)) {
+        if !has_consumers && !mismatch_codes.into_iter().any(|code| error.is(code)) {
             return error;
         }
 
@@ -290,10 +293,11 @@ impl Rollback {
             && stacks_in_the_way(&error).all(|name| wider.added.iter().any(|key| key.stack.as_str() == name))
         {
             let added: Vec<String> = wider.added.iter().map(|key| key.stack.to_string()).collect();
-            let added = abridged(&added, NAMED, ", ");
-            let parameters = if self.parameters.is_empty() { "" } else { ", and add the same `--parameter`" };
-            let together = format!(
-                "to roll the stacks back together, run {}{parameters}",
+            let added = abridged(&added, MAX_NAMED_STACKS, ", ");
+            let parameter_reminder =
+                if self.parameters.is_empty() { "" } else { ", and add the same `--parameter`" };
+            let hint_to_roll_back_together = format!(
+                "to roll the stacks back together, run {}{parameter_reminder}",
                 self.with_same_flags(wider.command)
             );
 
@@ -301,15 +305,15 @@ impl Rollback {
             if stacks_in_the_way(&error).next().is_none() {
                 return error.hint(format!(
                     "a possible cause is that this rollback leaves out {added}, which changed too; \
-                     {together}"
+                     {hint_to_roll_back_together}"
                 ));
             }
             terminal.detail(&error.message);
             let message = format!(
                 "{} cannot be rolled back without {added}, because the references between these stacks have changed",
-                abridged(&input.stacks, NAMED, ", ")
+                abridged(&input.stacks, MAX_NAMED_STACKS, ", ")
             );
-            return Error::from(Cause { message, ..Cause::clone(&error) }).hint(together);
+            return Error::from(Cause { message, ..Cause::clone(&error) }).hint(hint_to_roll_back_together);
         }
         if has_consumers {
             return error;
@@ -333,11 +337,11 @@ impl Rollback {
             }
         }
 
-        let existing = self.existing.iter().map(|(resource, id)| format!("{resource}={id}"));
+        let adopt_values = self.existing.iter().map(|(resource, id)| format!("{resource}={id}"));
         for (flag, values) in [
             ("--allow-data-loss", self.allow_data_loss.clone()),
             ("--moves", self.moves.clone()),
-            ("--adopt", existing.collect()),
+            ("--adopt", adopt_values.collect()),
             ("--app-name", Vec::from_iter(self.app_name.clone())),
             (
                 "--require-approval",

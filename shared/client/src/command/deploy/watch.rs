@@ -31,18 +31,20 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         let message = "`watch` cannot be used with `--plan`, `--dry-run` or `--print`";
         return Err(Error::with_code(Code::InvalidInput, message).hint("leave out that flag"));
     }
-    let written: Vec<_> = [app.assembly.as_path()].into_iter().chain(deploy.outputs_file()).collect();
-    let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &written)?);
-    let mut logs = Logs { functions: FunctionLogs::since(now().as_millis()), client: None, failure: None };
+    let paths_written_by_deploy: Vec<_> =
+        [app.assembly.as_path()].into_iter().chain(deploy.outputs_file()).collect();
+    let mut changes = FileChanges::watch(WatchedFiles::new(&app.settings, &paths_written_by_deploy)?);
+    let mut logs =
+        Logs { functions: FunctionLogs::since(now().as_millis()), client: None, last_failure_code: None };
     let standby = Standby::default();
     let mut last_client = None;
     loop {
         // The deploy whose functions are added to the logs.
-        let mut to_follow = None;
+        let mut deploy_to_follow = None;
         match Box::pin(deploy.once(&standby, last_client.as_ref(), config, terminal)).await {
             Ok(Some((client, result))) => {
                 last_client = Some(client.clone());
-                to_follow = (!deploy.no_logs).then_some((client, result));
+                deploy_to_follow = (!deploy.no_logs).then_some((client, result));
             }
             Ok(None) => {}
             Err(error) if error.is(Code::StillRunning) => return Err(error),
@@ -57,15 +59,15 @@ pub async fn watch(deploy: &Deploy, config: &Config, terminal: &Terminal) -> Res
         if let Ok(app) = config.app() {
             standby.prepare(&Runner { app: &app, config, client: &|| last_client.clone() });
         }
-        let waiting = async {
+        let next_changed_file = async {
             // The functions are looked up while the next synthesis is being prepared.
-            if let Some((client, result)) = to_follow {
+            if let Some((client, result)) = deploy_to_follow {
                 logs.add(client, &result, terminal).await;
             }
             next_change(&mut changes, idle_since, &mut logs, terminal).await
         };
         tokio::select! {
-            file = Box::pin(waiting) => terminal.announce(&format!("{} has changed", file?)),
+            file = Box::pin(next_changed_file) => terminal.announce(&format!("{} has changed", file?)),
             () = interrupts.pressed() => {
                 // This ends the prepared synthesis, and removes its folder.
                 drop(standby);
@@ -96,7 +98,7 @@ struct Logs {
     functions: FunctionLogs,
     client: Option<Client>,
     /// The code of the last failure, so that a lasting failure is shown only once.
-    failure: Option<String>,
+    last_failure_code: Option<String>,
 }
 
 impl Logs {
@@ -132,7 +134,7 @@ impl Logs {
     }
 
     fn show_failure(&mut self, error: Error, terminal: &Terminal) {
-        if self.failure.replace(error.code.clone()).as_ref() != Some(&error.code) {
+        if self.last_failure_code.replace(error.code.clone()).as_ref() != Some(&error.code) {
             terminal.show_error(&error.hint(
                 "`watch` keeps deploying, but may not show all logs of your functions; `--no-logs` turns them off",
             ));

@@ -21,7 +21,7 @@ const ALWAYS_EXCLUDED: [&str; 4] = ["**/.*", "**/node_modules", "**/__pycache__"
 /// The setting `watch` of `cdk.json`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Setting {
+struct WatchSetting {
     include: Option<Patterns>,
     exclude: Option<Patterns>,
 }
@@ -50,10 +50,10 @@ struct Pattern {
 }
 
 impl Pattern {
-    fn parse(text: &str, app: &Path) -> Result<Self> {
+    fn parse(text: &str, app_folder: &Path) -> Result<Self> {
         let refusal = |why: &str| {
             unusable(
-                app,
+                app_folder,
                 &format!("the pattern `{text}` under `watch` in `cdk.json` is not supported: {why}"),
             )
         };
@@ -61,28 +61,28 @@ impl Pattern {
             return Err(refusal("write alternatives as `{a,b}`, and list the files to ignore in `exclude`"));
         }
 
-        let Some(wildcard) = text.find(['*', '?', '{', '[']) else {
-            return Ok(Self { base: normalized(&app.join(text)), glob: None });
+        let Some(first_wildcard) = text.find(['*', '?', '{', '[']) else {
+            return Ok(Self { base: normalized(&app_folder.join(text)), glob: None });
         };
-        let (base, rest) = text.split_at(text[..wildcard].rfind('/').map_or(0, |slash| slash + 1));
-        let glob = GlobBuilder::new(rest.trim_end_matches('/'))
+        let (base, glob_text) = text.split_at(text[..first_wildcard].rfind('/').map_or(0, |slash| slash + 1));
+        let glob = GlobBuilder::new(glob_text.trim_end_matches('/'))
             .literal_separator(true)
             .empty_alternates(true)
             .build();
         let glob = glob.map_err(|error| refusal(&error.kind().to_string()))?;
 
-        Ok(Self { base: normalized(&app.join(base)), glob: Some(glob.compile_matcher()) })
+        Ok(Self { base: normalized(&app_folder.join(base)), glob: Some(glob.compile_matcher()) })
     }
 
     /// Parses a pattern of `exclude`. One like `**/node_modules` also applies to included folders outside of the app.
-    fn parse_exclusion(text: &str, app: &Path) -> Result<Self> {
-        let pattern = Self::parse(text, app)?;
-        let Some(root) = app.ancestors().last() else { return Ok(pattern) };
+    fn parse_exclusion(text: &str, app_folder: &Path) -> Result<Self> {
+        let pattern = Self::parse(text, app_folder)?;
+        let Some(file_system_root) = app_folder.ancestors().last() else { return Ok(pattern) };
 
         // Only a pattern for a single name is anchored at the root. A longer one could match the folders above the app.
-        let is_name =
+        let is_single_name =
             text.strip_prefix("**/").is_some_and(|rest| !rest.trim_end_matches("/**").contains('/'));
-        if is_name { Self::parse(text.trim_end_matches("/**"), root) } else { Ok(pattern) }
+        if is_single_name { Self::parse(text.trim_end_matches("/**"), file_system_root) } else { Ok(pattern) }
     }
 
     fn matches(&self, path: &Path) -> bool {
@@ -152,10 +152,10 @@ pub struct WatchedFiles {
 }
 
 impl WatchedFiles {
-    /// `written` are the files and folders that a deploy writes. They are excluded, because they would trigger the next deploy.
-    pub fn new(settings: &Settings, written: &[&Path]) -> Result<Self> {
-        let form = "an object with the patterns `include` and `exclude`";
-        let setting: Setting = settings.get("watch", form)?.unwrap_or_default();
+    /// `written_by_deploy` are the files and folders that a deploy writes. They are excluded, because they would trigger the next deploy.
+    pub fn new(settings: &Settings, written_by_deploy: &[&Path]) -> Result<Self> {
+        let expected_form = "an object with the patterns `include` and `exclude`";
+        let setting: WatchSetting = settings.get("watch", expected_form)?.unwrap_or_default();
         let absolute_path = |path: &Path| {
             absolute(path).map(|path| normalized(&path)).map_err(|error| unusable(path, &error))
         };
@@ -173,7 +173,7 @@ impl WatchedFiles {
         for text in pattern_texts(setting.exclude).iter().map(String::as_str).chain(ALWAYS_EXCLUDED) {
             exclude.push(Pattern::parse_exclusion(text, &app)?);
         }
-        for path in written {
+        for path in written_by_deploy {
             exclude.push(Pattern { base: absolute_path(path)?, glob: None });
         }
 
@@ -201,20 +201,21 @@ impl WatchedFiles {
         snapshot.folders.extend(base.ancestors().find(|path| path.is_dir()).map(Path::to_owned));
 
         // Walk the tree. A pattern that matches a folder includes everything below it, so each path carries whether a parent has matched.
-        let mut paths = vec![(base.clone(), false)];
-        while let Some((path, is_below_match)) = paths.pop() {
+        let mut paths_to_visit = vec![(base.clone(), false)];
+        while let Some((path, is_below_match)) = paths_to_visit.pop() {
             let is_included = is_below_match || pattern.matches(&path);
             let is_link = path.is_symlink();
 
             // Links to folders are followed only where the pattern names them, because they may form a cycle.
             if path.is_dir() && (!is_link || path == *base) {
                 let entries = fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path());
-                paths.extend(
+                paths_to_visit.extend(
                     entries.filter(|entry| !self.is_excluded(entry)).map(|entry| (entry, is_included)),
                 );
                 snapshot.folders.insert(path);
             } else if is_included && let Some(state) = FileState::read(&path, earlier.files.get(&path)) {
                 if is_link && let Ok(target) = path.canonicalize() {
+                    // The file to which the link points can change without an event in the link's folder.
                     snapshot.folders.extend(target.parent().map(Path::to_owned));
                 }
                 snapshot.files.insert(path, state);

@@ -95,11 +95,11 @@ impl Deployed<'_> {
         }
     }
 
-    /// Finds the stacks that the arguments select, or with `all` every stack outside of stages.
-    pub async fn existing(&self, all: bool, among: Stacks) -> Result<Existing> {
+    /// Finds the stacks that the arguments select, or with `has_all_flag` every stack outside of stages.
+    pub async fn existing(&self, has_all_flag: bool, among: Stacks) -> Result<Existing> {
         let (app, assembly) = match self.app()? {
             Ok(listed) => listed,
-            Err(error) if all => return Err(with_hint_to_use_names(error)),
+            Err(error) if has_all_flag => return Err(with_hint_to_use_names(error)),
             Err(error) => {
                 self.refuse_paths_of_other_stacks(&error).await?;
                 let has_app = !error.is(Code::AppNotFound);
@@ -108,21 +108,21 @@ impl Deployed<'_> {
             }
         };
 
-        let words = if all {
+        let words = if has_all_flag {
             top_level(&app, &assembly, self.client, self.terminal)?
         } else {
-            named_or_only(&app, &assembly, self.config)?
+            named_stacks_or_only_stack(&app, &assembly, self.config)?
         };
         let Lookup { in_app: mut stacks, others } = self.look_up(&assembly, &words, Wildcards::OnlyPaths)?;
         if let Some(word) = others.iter().find(|word| !is_exact_name(word)) {
-            return Err(Box::pin(self.not_in_app(&assembly, word)).await);
+            return Err(Box::pin(self.not_in_app_error(&assembly, word)).await);
         }
         if stacks.is_empty() {
             // No word matches the app. If the app's own stacks are all deployed, the named stack has simply been removed from the app.
             // Otherwise the app may be running with other stack names, as in a preview, and the name is only a guess.
             let named = self.as_names_in_aws(&others);
-            let is_deployed = Box::pin(self.is_deployed(&assembly)).await;
-            return Ok(if is_deployed { Existing::Named(named) } else { Existing::Guessed(named) });
+            let is_whole_app_deployed = Box::pin(self.is_whole_app_deployed(&assembly)).await;
+            return Ok(if is_whole_app_deployed { Existing::Named(named) } else { Existing::Guessed(named) });
         }
 
         // The queue is read before the records, because a run leaves the queue only after it has locked its stacks.
@@ -159,24 +159,27 @@ impl Deployed<'_> {
 
     /// Returns the error for a construct path or pattern that the app does not have. If a stack of that name is still deployed, the hint
     /// names it.
-    async fn not_in_app(&self, assembly: &Assembly, word: &str) -> Error {
+    async fn not_in_app_error(&self, assembly: &Assembly, word: &str) -> Error {
         let error = Error::from(stack_not_found(assembly, word));
-        let name = word.replace('/', "-");
-        if !is_exact_name(&name) || self.client.find_stack(&name, self.config.only_region()).await.is_err() {
+        let name_in_aws = word.replace('/', "-");
+        if !is_exact_name(&name_in_aws)
+            || self.client.find_stack(&name_in_aws, self.config.only_region()).await.is_err()
+        {
             return with_hint_to_use_names(error);
         }
 
-        let typed: Vec<String> =
+        let typed_words: Vec<String> =
             std::env::args_os().skip(1).map(|typed| typed.to_string_lossy().into_owned()).collect();
-        let words = typed.iter().map(|typed| if typed == word { name.as_str() } else { typed.as_str() });
+        let corrected_words =
+            typed_words.iter().map(|typed| if typed == word { name_in_aws.as_str() } else { typed.as_str() });
         error.hint(format!(
-            "the stack `{name}` is still deployed; if you mean that one, run {}",
-            NextCommand::as_typed(words)
+            "the stack `{name_in_aws}` is still deployed; if you mean that one, run {}",
+            NextCommand::as_typed(corrected_words)
         ))
     }
 
     /// Whether all stacks that the app has in this account are deployed.
-    async fn is_deployed(&self, assembly: &Assembly) -> bool {
+    async fn is_whole_app_deployed(&self, assembly: &Assembly) -> bool {
         let app_stacks = self.keys(assembly, &(0..assembly.stacks.len()).collect());
         let on_record = self.on_record(&app_stacks).await;
         on_record.is_ok_and(|on_record| app_stacks.keys().all(|key| on_record.contains(key)))
@@ -184,7 +187,7 @@ impl Deployed<'_> {
 }
 
 /// Returns the stack arguments. As in the CDK CLI, none is needed if the app has exactly one stack outside of stages.
-fn named_or_only(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<String>> {
+fn named_stacks_or_only_stack(app: &App, assembly: &Assembly, config: &Config) -> Result<Vec<String>> {
     if !app.stacks.is_empty() && !app.is_whole_stage {
         return Ok(app.stacks.clone());
     }

@@ -106,11 +106,11 @@ impl Deployed<'_> {
 
         // Add the words that the app does not know. The result has a region only if all stacks share it.
         let mut named = NamedStacks::from_keys(in_app.keys());
-        let others = self.as_names_in_aws(&others);
-        if !others.stacks.is_empty() && others.region != named.region {
+        let unknown_to_app = self.as_names_in_aws(&others);
+        if !unknown_to_app.stacks.is_empty() && unknown_to_app.region != named.region {
             named.region = None;
         }
-        named.stacks.extend(others.stacks);
+        named.stacks.extend(unknown_to_app.stacks);
         refuse_namesakes(named, &in_app, &on_record)
     }
 
@@ -169,7 +169,7 @@ impl Deployed<'_> {
 
     /// Returns the record key of a stack of the app. Fails if the stack is in another account, or if `--region` excludes it.
     fn reachable_key(&self, stack: &AssemblyStack) -> Result<RecordKey> {
-        const NAMESAKE: &str =
+        const HOW_TO_SELECT_NAMESAKE: &str =
             "to select a different stack with that name, run the command outside of the app's folder";
         let path = &stack.artifact.display_name;
         let environment = &stack.artifact.environment;
@@ -181,16 +181,17 @@ impl Deployed<'_> {
                 self.client.account
             );
             return Err(Error::with_code(Code::WrongAccount, message)
-                .hint(format!("use credentials for account {account}; {NAMESAKE}")));
+                .hint(format!("use credentials for account {account}; {HOW_TO_SELECT_NAMESAKE}")));
         }
 
         let region = environment.region.as_deref().or(self.config.region.as_deref());
         let key = RecordKey::parse(&stack.artifact.name, region.unwrap_or(self.client.region.as_str()))?;
         match self.config.only_region() {
-            Some(asked) if !asked.eq_ignore_ascii_case(key.region.as_str()) => {
-                let message = format!("the app has `{path}` in {}, but you asked for {asked}", key.region);
+            Some(asked_region) if !asked_region.eq_ignore_ascii_case(key.region.as_str()) => {
+                let message =
+                    format!("the app has `{path}` in {}, but you asked for {asked_region}", key.region);
                 Err(Error::with_code(Code::StackNotFound, message)
-                    .hint(format!("leave out `--region`; {NAMESAKE}")))
+                    .hint(format!("leave out `--region`; {HOW_TO_SELECT_NAMESAKE}")))
             }
             _ => Ok(key),
         }
@@ -203,9 +204,11 @@ impl Deployed<'_> {
         let mut dependencies = Dependencies::new();
         for index in indices {
             let Some(key) = key_of(index) else { continue };
-            let needed = with_dependencies(assembly, Indices::from([*index]));
-            dependencies
-                .insert(key, needed.iter().filter(|other| *other != index).filter_map(key_of).collect());
+            let stack_and_dependencies = with_dependencies(assembly, Indices::from([*index]));
+            dependencies.insert(
+                key,
+                stack_and_dependencies.iter().filter(|other| *other != index).filter_map(key_of).collect(),
+            );
         }
         dependencies
     }
@@ -226,13 +229,15 @@ impl Deployed<'_> {
 
     /// Warns if a selected stack is not deployed in its region, but a stack of the same name is deployed in another.
     fn warn_of_namesakes(&self, selected: &Dependencies, on_record: &BTreeSet<RecordKey>) {
-        for missing in selected.keys().filter(|key| !on_record.contains(key)) {
-            for other in namesakes(selected, on_record).filter(|other| other.stack == missing.stack) {
+        for undeployed in selected.keys().filter(|key| !on_record.contains(key)) {
+            for namesake in
+                namesakes(selected, on_record).filter(|namesake| namesake.stack == undeployed.stack)
+            {
                 self.terminal.warn(&format!(
                     "the app has `{}` in {}, so the stack with the same name in {} is not selected. If \
                      you mean that stack, and the app sets no region for it, pass its region with \
                      `--region`",
-                    missing.stack, missing.region, other.region
+                    undeployed.stack, undeployed.region, namesake.region
                 ));
             }
         }
@@ -259,9 +264,9 @@ impl Deployed<'_> {
         }
 
         // A stack that is named has to exist, but an app may have others that were never deployed.
-        let optional: Vec<RecordKey> =
+        let may_be_undeployed: Vec<RecordKey> =
             if are_exact_names { Vec::new() } else { stacks.keys().cloned().collect() };
-        for key in optional {
+        for key in may_be_undeployed {
             if client.in_cloudformation(&key).await? == InCloudFormation::Nothing
                 && client.record(&key).await.is_err()
             {
@@ -271,12 +276,12 @@ impl Deployed<'_> {
         }
         if stacks.is_empty() {
             let stacks = self.config.stacks.iter().map(String::as_str);
-            let deploy = self.config.with_same_app(NextCommand::deploy()).with_app_arguments(stacks);
+            let deploy_command = self.config.with_same_app(NextCommand::deploy()).with_app_arguments(stacks);
             return Err(Error::with_code(
                 Code::CannotAdopt,
                 "there is nothing to adopt: CloudFormation has none of these stacks of the app",
             )
-            .hint(format!("to create them, run {deploy}")));
+            .hint(format!("to create them, run {deploy_command}")));
         }
         Ok((region_runs::split(stacks), Some(app)))
     }
@@ -304,9 +309,9 @@ fn refuse_namesakes(
     on_record: &BTreeSet<RecordKey>,
 ) -> Result<NamedStacks> {
     match namesakes(selected, on_record).next() {
-        Some(other) if named.region.is_none() => {
+        Some(namesake) if named.region.is_none() => {
             let message = format!(
-                "the selected stacks are not all in one known region, and the command could also affect {other}, which only \
+                "the selected stacks are not all in one known region, and the command could also affect {namesake}, which only \
                  has the same name as one of them"
             );
             Err(Error::with_code(Code::AmbiguousStack, message)
@@ -328,14 +333,16 @@ fn with_hint_to_use_names(error: Error) -> Error {
 
 /// Reads the resources of some stacks, and skips each stack that cannot be read.
 pub async fn resources_of(client: &Client, stacks: &[String], region: Option<&str>) -> Vec<DeployedResource> {
-    let read = |stack| async move { client.resources(&client.find_stack(stack, region).await?).await };
-    let all: Vec<_> = stream::iter(stacks.iter().map(String::as_str)).map(read).buffered(8).collect().await;
-    all.into_iter().flatten().flatten().collect()
+    let read_resources =
+        |stack| async move { client.resources(&client.find_stack(stack, region).await?).await };
+    let results_by_stack: Vec<_> =
+        stream::iter(stacks.iter().map(String::as_str)).map(read_resources).buffered(8).collect().await;
+    results_by_stack.into_iter().flatten().flatten().collect()
 }
 
 /// Replaces each construct path in `names` by the logical id of its resource.
 pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<Vec<String>> {
-    let logical_id =
+    let to_logical_id =
         |name: &String| match resources.iter().find(|resource| resource.path.as_ref() == Some(name)) {
             Some(resource) => Ok(resource.address().logical_id().into()),
             None if name.contains('/') => {
@@ -351,5 +358,5 @@ pub fn logical_ids(names: &[String], resources: &[DeployedResource]) -> Result<V
             }
             None => Ok(name.clone()),
         };
-    names.iter().map(logical_id).collect()
+    names.iter().map(to_logical_id).collect()
 }

@@ -25,9 +25,9 @@ impl Deployed<'_> {
         }
 
         let mut keys = BTreeSet::new();
-        for name in words {
+        for word in words {
             // A pattern is no valid name, and is refused here, because it could match the stacks of other apps.
-            let name_in_aws: StackName = name.replace('/', "-").parse().ok()?;
+            let name_in_aws: StackName = word.replace('/', "-").parse().ok()?;
             let found = async {
                 let key = self.client.find_stack(name_in_aws.as_str(), self.config.region.as_deref()).await?;
                 Ok::<_, Error>((self.client.resources(&key).await?, key))
@@ -41,14 +41,14 @@ impl Deployed<'_> {
             }
             let (resources, key) = match found {
                 // A missing stack is skipped, so that a destroy that failed half way can be repeated with the same paths.
-                Err(error) if error.is(Code::StackNotFound) && name.contains('/') => {
-                    self.terminal.announce(&format!("`{name}` is left out, because {}", error.message));
+                Err(error) if error.is(Code::StackNotFound) && word.contains('/') => {
+                    self.terminal.announce(&format!("`{word}` is left out, because {}", error.message));
                     continue;
                 }
                 found => found.ok()?,
             };
 
-            if name.contains('/') && !has_path(&resources, name) {
+            if word.contains('/') && !have_stack_path(&resources, word) {
                 return None;
             }
             keys.insert(key);
@@ -69,7 +69,8 @@ impl Deployed<'_> {
             };
             let may_be_path = match found.await {
                 Ok(resources) => {
-                    has_path(&resources, name) || resources.iter().all(|resource| resource.path.is_none())
+                    have_stack_path(&resources, name)
+                        || resources.iter().all(|resource| resource.path.is_none())
                 }
                 Err(error) => !error.is(Code::StackNotFound),
             };
@@ -95,13 +96,16 @@ impl Deployed<'_> {
             stacks => stacks?,
         };
         let client = self.client;
-        let read = |key: RecordKey| async move { (client.resources(&key).await.unwrap_or_default(), key) };
-        let mut deployed =
-            stream::iter(stacks.into_iter().map(|stack| stack.key)).map(read).buffered(STACKS_AT_A_TIME);
+        let read_resources =
+            |key: RecordKey| async move { (client.resources(&key).await.unwrap_or_default(), key) };
+        let mut resources_by_stack = stream::iter(stacks.into_iter().map(|stack| stack.key))
+            .map(read_resources)
+            .buffered(STACKS_AT_A_TIME);
 
-        while let Some((resources, key)) = deployed.next().await {
+        while let Some((resources, key)) = resources_by_stack.next().await {
             let is_other_stack = names.iter().all(|name| key.stack.as_str() != name.as_str());
-            if is_other_stack && let Some(name) = names.iter().find(|name| has_path(&resources, name)) {
+            if is_other_stack && let Some(name) = names.iter().find(|name| have_stack_path(&resources, name))
+            {
                 let message = format!(
                     "the app failed to synthesize, and `{name}` is ambiguous: it is also the construct path of {key}"
                 );
@@ -116,7 +120,10 @@ impl Deployed<'_> {
 }
 
 /// Whether these are the resources of a stack with this construct path.
-fn has_path(resources: &[DeployedResource], path: &str) -> bool {
+fn have_stack_path(resources: &[DeployedResource], path: &str) -> bool {
     let prefix = format!("{path}/");
-    resources.iter().filter_map(|resource| resource.path.as_ref()).any(|path| path.starts_with(&prefix))
+    resources
+        .iter()
+        .filter_map(|resource| resource.path.as_ref())
+        .any(|resource_path| resource_path.starts_with(&prefix))
 }

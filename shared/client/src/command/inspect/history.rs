@@ -52,10 +52,10 @@ impl History {
         let is_wanted = |key: &RecordKey| filter.has(key);
         let items = client.history(is_wanted, self.number).await?;
         if items.is_empty() && !filter.words().is_empty() && self.number > 0 {
-            let former = client.former_deploys(is_wanted, self.number).await?;
-            if !former.is_empty() {
+            let former_deploys = client.former_deploys(is_wanted, self.number).await?;
+            if !former_deploys.is_empty() {
                 terminal.note("The stack is not deployed any more. These are its earlier deploys.");
-                print_former(&former, config, terminal);
+                print_former(&former_deploys, config, terminal);
                 return Ok(());
             }
 
@@ -68,14 +68,15 @@ impl History {
         } else if items.is_empty() {
             terminal.note("no stack has a history yet; each deploy adds an entry");
         } else {
-            let head = COLUMNS.into_iter().chain(["planned changes"]).map(str::to_owned).collect();
+            let header_row = COLUMNS.into_iter().chain(["planned changes"]).map(str::to_owned).collect();
             // An entry has only logical ids. For resources that are still deployed, the construct path is shown instead.
             let stacks: BTreeSet<&RecordKey> = items.iter().map(|item| &item.stack).collect();
-            let found: Vec<_> =
+            let results_by_stack: Vec<_> =
                 stream::iter(stacks).map(|stack| client.resources(stack)).buffered(8).collect().await;
-            let deployed: Vec<DeployedResource> = found.into_iter().flatten().flatten().collect();
-            let rows = items.iter().map(|item| row(item, &deployed, config.verbose));
-            terminal.print_table(&[head].into_iter().chain(rows).collect::<Vec<_>>());
+            let deployed_resources: Vec<DeployedResource> =
+                results_by_stack.into_iter().flatten().flatten().collect();
+            let rows = items.iter().map(|item| row(item, &deployed_resources, config.verbose));
+            terminal.print_table(&[header_row].into_iter().chain(rows).collect::<Vec<_>>());
         }
         Ok(())
     }
@@ -118,15 +119,16 @@ fn as_json(HistoryItem { stack, key, entry, fate: status }: &HistoryItem) -> Val
 
 fn row(
     HistoryItem { stack, key, entry, fate: status }: &HistoryItem,
-    deployed: &[DeployedResource],
+    deployed_resources: &[DeployedResource],
     is_verbose: bool,
 ) -> Vec<String> {
     let name_of = |logical_id: &str| {
-        let found =
-            deployed.iter().find(|resource| resource.stack == *stack && resource.logical_id == logical_id);
+        let found = deployed_resources
+            .iter()
+            .find(|resource| resource.stack == *stack && resource.logical_id == logical_id);
         one_line(found.map_or(logical_id, DeployedResource::name)).into_owned()
     };
-    let status = match status {
+    let status_suffix = match status {
         EntryStatus::Current => ", current",
         EntryStatus::Earlier => "",
         EntryStatus::Unpublished => ", not finished",
@@ -138,21 +140,21 @@ fn row(
         stack.region.to_string(),
         one_line(&entry.claims.started_by).into(),
         one_line(&entry.claims.commit).chars().take(COMMIT_LENGTH).collect(),
-        format!("{}{status}", key.occasion),
-        changes(entry, name_of, if is_verbose { usize::MAX } else { MAX_LISTED_CHANGES }),
+        format!("{}{status_suffix}", key.occasion),
+        summary_of_changes(entry, name_of, if is_verbose { usize::MAX } else { MAX_LISTED_CHANGES }),
     ]
 }
 
-fn changes(entry: &Entry, name_of: impl Fn(&str) -> String, limit: usize) -> String {
+fn summary_of_changes(entry: &Entry, name_of: impl Fn(&str) -> String, limit: usize) -> String {
     let moves = entry.moves.iter().map(|moved| format!("move {} to {}", moved.from, moved.to));
-    let steps = entry
+    let resource_changes = entry
         .changes
         .iter()
         .map(|change| format!("{} {}", show::plain(&json!(change.operation)), name_of(&change.logical_id)));
-    let mut all: Vec<String> = moves.chain(steps).collect();
-    let more = all.split_off(limit.min(all.len())).len();
-    if more > 0 {
-        all.push(format!("and {more} more"));
+    let mut descriptions: Vec<String> = moves.chain(resource_changes).collect();
+    let unlisted_count = descriptions.split_off(limit.min(descriptions.len())).len();
+    if unlisted_count > 0 {
+        descriptions.push(format!("and {unlisted_count} more"));
     }
-    if all.is_empty() { "no resource changes".to_owned() } else { all.join(", ") }
+    if descriptions.is_empty() { "no resource changes".to_owned() } else { descriptions.join(", ") }
 }

@@ -54,7 +54,7 @@ impl Outputs {
             // format.
             let name_prefix = if is_pattern(&self.stack) { format!("{stack}.") } else { String::new() };
             let mut stack_outputs = client.record(&key).await?.outputs_of_template();
-            reveal(stack_outputs.values_mut(), &key.region, &client, terminal).await;
+            reveal_suspected_secrets(stack_outputs.values_mut(), &key.region, &client, terminal).await;
             outputs.extend(
                 stack_outputs.into_iter().map(|(name, value)| (format!("{name_prefix}{name}"), value)),
             );
@@ -74,7 +74,7 @@ impl Outputs {
 }
 
 /// Fills in the values that are hidden only as a precaution: when it adopted the stack, cdkd could not tell whether they are secrets.
-async fn reveal(
+async fn reveal_suspected_secrets(
     outputs: impl Iterator<Item = &mut Value>,
     region: &Region,
     client: &Client,
@@ -96,21 +96,22 @@ async fn reveal(
 
 /// Returns an `export` command for each output. Fails if any name is invalid, reserved or used twice.
 fn export_commands(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<String>> {
-    let mut taken = BTreeMap::new();
+    let mut output_by_variable = BTreeMap::new();
     let mut lines = Vec::new();
-    for (output, value) in outputs {
-        let name = format!("{prefix}{}", variable_name(output));
+    for (output_name, value) in outputs {
+        let variable = format!("{prefix}{}", variable_name(output_name));
         let refused = |why: &str, hint: &str| {
             Err(Error::with_code(
                 Code::InvalidInput,
-                format!("the output `{output}` would become the shell variable `{name}`, {why}"),
+                format!("the output `{output_name}` would become the shell variable `{variable}`, {why}"),
             )
             .hint(hint))
         };
-        let is_reserved =
-            |reserved: &str| name == reserved || reserved.ends_with('_') && name.starts_with(reserved);
-        if name.starts_with(|first: char| first.is_ascii_digit())
-            || name.contains(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
+        let is_reserved = |reserved: &str| {
+            variable == reserved || reserved.ends_with('_') && variable.starts_with(reserved)
+        };
+        if variable.starts_with(|first: char| first.is_ascii_digit())
+            || variable.contains(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
         {
             return refused(
                 "which is not a valid variable name",
@@ -120,10 +121,10 @@ fn export_commands(outputs: &Map<String, Value>, prefix: &str) -> Result<Vec<Str
         if RESERVED.split_whitespace().any(is_reserved) {
             return refused("which the shell itself uses", "add a prefix, such as `--prefix APP_`");
         }
-        if let Some(other) = taken.insert(name.clone(), output) {
-            return refused(&format!("and so would `{other}`"), "rename one of them, or use `--json`");
+        if let Some(other_output) = output_by_variable.insert(variable.clone(), output_name) {
+            return refused(&format!("and so would `{other_output}`"), "rename one of them, or use `--json`");
         }
-        lines.push(format!("export {name}={}", print::quoted(&plain(value))));
+        lines.push(format!("export {variable}={}", print::quoted(&plain(value))));
     }
     Ok(lines)
 }
@@ -133,11 +134,12 @@ fn variable_name(output: &str) -> String {
     let letters: Vec<char> = output.chars().collect();
     let mut name = String::new();
     for (position, letter) in letters.iter().enumerate() {
-        let before = position.checked_sub(1).and_then(|before| letters.get(before));
-        let after = letters.get(position + 1);
+        let previous_letter = position.checked_sub(1).and_then(|index| letters.get(index));
+        let next_letter = letters.get(position + 1);
+        // Within capitals, only the last one before a small letter begins a word: `APIUrl` becomes `API_URL`.
         let begins_word = letter.is_ascii_uppercase()
-            && before.is_some_and(|before| {
-                !before.is_ascii_uppercase() || after.is_some_and(char::is_ascii_lowercase)
+            && previous_letter.is_some_and(|previous_letter| {
+                !previous_letter.is_ascii_uppercase() || next_letter.is_some_and(char::is_ascii_lowercase)
             });
         if begins_word && !name.ends_with('_') {
             name.push('_');

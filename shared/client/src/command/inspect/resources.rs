@@ -37,7 +37,7 @@ impl Resources {
         }
         let client = connect(config, terminal).await?;
         let deployed = Deployed { client: &client, config, terminal };
-        let region = config.only_region();
+        let only_region = config.only_region();
 
         let resources_of_stack = async {
             // An ARN may contain a wildcard too, but is not a pattern of stacks.
@@ -75,7 +75,7 @@ impl Resources {
             spans_stacks = stacks.len() > 1;
         }
         resources.retain(|resource| {
-            region.is_none_or(|region| resource.stack.region.as_str().eq_ignore_ascii_case(region))
+            only_region.is_none_or(|region| resource.stack.region.as_str().eq_ignore_ascii_case(region))
         });
         if spans_stacks && resources.is_empty() {
             let message = format!(
@@ -90,21 +90,21 @@ impl Resources {
             return Ok(());
         }
         for resource in &resources {
-            let mut head = vec![
+            let mut first_line_parts = vec![
                 terminal.paint_result(Color::Bold, &one_line(resource.name())),
                 resource.state.type_name().to_string(),
             ];
             if terminal.is_verbose() {
-                head.push(resource.logical_id.clone());
+                first_line_parts.push(resource.logical_id.clone());
             }
             if spans_stacks {
-                head.push(format!("in {}", resource.stack));
+                first_line_parts.push(format!("in {}", resource.stack));
             }
             if resource.is_pending_delete {
-                head.push("waits to be deleted".to_owned());
+                first_line_parts.push("waits to be deleted".to_owned());
             }
 
-            terminal.print(&format!("{}\n  {}", head.join("  "), one_line(resource.state.id())));
+            terminal.print(&format!("{}\n  {}", first_line_parts.join("  "), one_line(resource.state.id())));
             if let Some(link) = resource.link() {
                 terminal.print(&format!("  {}", terminal.paint_result(Color::Gray, &link)));
             }

@@ -38,15 +38,16 @@ impl Runs {
         if config.print {
             for machine in [Machine::Deploy, Machine::Destroy] {
                 let arn = client.machine(machine);
-                let most = self.number;
-                let line =
-                    format!("aws stepfunctions list-executions --max-items {most} --state-machine-arn {arn}");
+                let max_items = self.number;
+                let line = format!(
+                    "aws stepfunctions list-executions --max-items {max_items} --state-machine-arn {arn}"
+                );
                 print::command(config, terminal, &line);
             }
             return Ok(());
         }
         let mut rows = Vec::new();
-        for execution in newest(&client, self.number).await? {
+        for execution in newest_executions(&client, self.number).await? {
             let mut described = client.describe(&execution.arn).await?;
             // The input of a deploy of a saved plan has only the plan's id, so its stacks are read from the run's documents.
             if described.input["planId"].is_string()
@@ -75,18 +76,18 @@ impl Runs {
 }
 
 /// Returns the most recent deploys, plans and destroys, newest first.
-async fn newest(client: &Client, number: i32) -> Result<Vec<Execution>> {
-    let mut all = client.executions(Machine::Deploy, number).await?;
+async fn newest_executions(client: &Client, number: i32) -> Result<Vec<Execution>> {
+    let mut executions = client.executions(Machine::Deploy, number).await?;
     match client.executions(Machine::Destroy, number).await {
         // The role of a pipeline may only deploy.
         Err(error) if error.is(Code::AccessDenied) => {}
-        destroys => all.extend(destroys?),
+        destroys => executions.extend(destroys?),
     }
     // An earlier installation has no `cdkd-plan`, and the role of a pipeline may lack the permission for it.
-    all.extend(client.plans(number).await.unwrap_or_default());
-    all.sort_by_key(|execution| std::cmp::Reverse(execution.started));
-    all.truncate(usize::try_from(number).unwrap_or_default());
-    Ok(all)
+    executions.extend(client.plans(number).await.unwrap_or_default());
+    executions.sort_by_key(|execution| std::cmp::Reverse(execution.started));
+    executions.truncate(usize::try_from(number).unwrap_or_default());
+    Ok(executions)
 }
 
 #[derive(Args)]
@@ -140,42 +141,43 @@ impl RunArgument {
     /// Returns the ARN of the run that the argument selects. Without one, that is the latest run, which may be a plan only if `with_plans`.
     async fn find(&self, deployed: Deployed<'_>, with_plans: bool) -> Result<String> {
         let client = deployed.client;
-        let Some(run) = &self.target else {
-            let mut newest = newest(client, if with_plans { 1 } else { MAX_RUNS }).await?.into_iter();
-            let newest = newest.find(|execution| with_plans || !is_plan(execution));
-            return newest.map(|newest| newest.arn).ok_or_else(|| {
+        let Some(target) = &self.target else {
+            let mut newest_first =
+                newest_executions(client, if with_plans { 1 } else { MAX_RUNS }).await?.into_iter();
+            let newest = newest_first.find(|execution| with_plans || !is_plan(execution));
+            return newest.map(|execution| execution.arn).ok_or_else(|| {
                 no_run(
                     "there are no runs yet: nothing was planned, deployed or destroyed in this account and region",
                 )
             });
         };
-        if run.starts_with("arn:") {
-            return Ok(run.clone());
+        if target.starts_with("arn:") {
+            return Ok(target.clone());
         }
         // Try the argument as the full name of a run, and then as a prefix of a name or as a stack.
         for machine in Machine::ALL {
-            let execution = client.execution(machine, run);
+            let execution = client.execution(machine, target);
             if client.describe(&execution).await.is_ok() {
                 return Ok(execution);
             }
         }
 
-        let all = newest(client, MAX_RUNS).await?;
-        let with_prefix: Vec<&Execution> =
-            all.iter().filter(|execution| execution.name().starts_with(run.as_str())).collect();
+        let recent_runs = newest_executions(client, MAX_RUNS).await?;
+        let runs_with_prefix: Vec<&Execution> =
+            recent_runs.iter().filter(|execution| execution.name().starts_with(target.as_str())).collect();
         // A deployed stack wins over runs whose names begin with the stack's name.
-        if with_prefix.is_empty() || client.find_stack(run, None).await.is_ok() {
+        if runs_with_prefix.is_empty() || client.find_stack(target, None).await.is_ok() {
             let filter = deployed.filter().await?;
-            let last = last_run_of(client, &all, &filter).await?;
+            let last = last_run_of(client, &recent_runs, &filter).await?;
             return last.ok_or_else(|| {
-                no_run(&format!("there is no run `{run}`, and no recent run of a stack with that name"))
+                no_run(&format!("there is no run `{target}`, and no recent run of a stack with that name"))
             });
         }
-        match with_prefix.as_slice() {
+        match runs_with_prefix.as_slice() {
             [execution] => Ok(execution.arn.clone()),
             _ => Err(no_run(&format!(
-                "the names of {} runs begin with `{run}`; give more of the name",
-                with_prefix.len()
+                "the names of {} runs begin with `{target}`; give more of the name",
+                runs_with_prefix.len()
             ))),
         }
     }
@@ -186,10 +188,11 @@ async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) 
     const RUNS_AT_A_TIME: usize = 8;
 
     let runs = runs.iter().filter(|run| !is_plan(run));
-    let read = |run| async move { has_stack(client, run, filter).await.map(|has_stack| (run, has_stack)) };
-    let mut answers = stream::iter(runs).map(read).buffered(RUNS_AT_A_TIME);
-    while let Some((run, has_stack)) = answers.try_next().await? {
-        if has_stack {
+    let check_run =
+        |run| async move { is_real_run_of_stack(client, run, filter).await.map(|is_match| (run, is_match)) };
+    let mut answers = stream::iter(runs).map(check_run).buffered(RUNS_AT_A_TIME);
+    while let Some((run, is_match)) = answers.try_next().await? {
+        if is_match {
             return Ok(Some(run.arn.clone()));
         }
     }
@@ -197,7 +200,7 @@ async fn last_run_of(client: &Client, runs: &[Execution], filter: &StackFilter) 
 }
 
 /// Whether a run includes a stack of the filter, and is not a dry run.
-async fn has_stack(client: &Client, run: &Execution, filter: &StackFilter) -> Result<bool> {
+async fn is_real_run_of_stack(client: &Client, run: &Execution, filter: &StackFilter) -> Result<bool> {
     let selected = stacks_of_run(client, &folder_of(&run.arn)).await?;
     let mut keys = Vec::new();
     for stack in selected.iter().flatten() {

@@ -26,7 +26,7 @@ pub struct StackArgument {
     pub stack: String,
 }
 
-fn payload(stack: &str, region: Option<&str>, client: &Client) -> Value {
+fn payload_for_stack(stack: &str, region: Option<&str>, client: &Client) -> Value {
     json!({ "stack": stack, "region": region.unwrap_or(client.region.as_str()) })
 }
 
@@ -46,7 +46,7 @@ pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
     }
     if config.print {
         for key in &keys {
-            let payload = payload(key.stack.as_str(), Some(key.region.as_str()), &client);
+            let payload = payload_for_stack(key.stack.as_str(), Some(key.region.as_str()), &client);
             print::invoke(config, terminal, "cdkd-strong-ref-scan", &payload);
         }
         return Ok(());
@@ -70,7 +70,7 @@ pub async fn uses(config: &Config, terminal: &Terminal) -> Result<()> {
         if has_pattern {
             terminal.print(&terminal.paint_result(Color::Bold, &key.to_string()));
         }
-        print_users(&client, key, consumers, &warnings, &reads, terminal).await;
+        print_consumers_and_readers(&client, key, consumers, &warnings, &reads, terminal).await;
     }
     if config.json {
         terminal.print(&format!("{:#}", Value::from(rows)));
@@ -90,7 +90,7 @@ fn json_rows(key: &RecordKey, consumers: &[Consumer], reads: &OutputReads) -> Ve
 }
 
 /// Prints a line for each import of an export of the stack `key`, and for each read of one of its outputs.
-async fn print_users(
+async fn print_consumers_and_readers(
     client: &Client,
     key: &RecordKey,
     consumers: Vec<Consumer>,
@@ -113,27 +113,28 @@ async fn print_users(
         .filter_map(|resource| Some((resource.address().clone(), resource.path?)))
         .collect();
     // CDK generates cryptic names for automatic exports, so they are described by the resource that they refer to.
-    let in_words =
+    let describe_if_automatic =
         |name: &str| if terminal.is_verbose() { None } else { automatic_output::in_words(name, &paths) };
     for Consumer { stack, region, export } in consumers {
-        terminal.print(&match in_words(&export) {
-            Some(words) => format!("{stack} ({region}) uses {}", one_line(&words)),
+        terminal.print(&match describe_if_automatic(&export) {
+            Some(description) => format!("{stack} ({region}) uses {}", one_line(&description)),
             None => format!("{stack} ({region}) imports `{export}`"),
         });
     }
     for (reader, read) in readers {
-        let source =
+        let of_other_stack =
             if read.stack == key.stack.as_str() { String::new() } else { format!(" of {}", read.stack) };
-        let value = in_words(&read.output).unwrap_or_else(|| format!("the output `{}`{source}", read.output));
+        let what_is_read = describe_if_automatic(&read.output)
+            .unwrap_or_else(|| format!("the output `{}`{of_other_stack}", read.output));
         let problem = read.problem().map(|problem| format!(", {problem}")).unwrap_or_default();
-        terminal.print(&one_line(&format!("{reader} reads {value}{problem}")));
+        terminal.print(&one_line(&format!("{reader} reads {what_is_read}{problem}")));
     }
 }
 
 pub async fn unlock(config: &Config, terminal: &Terminal) -> Result<()> {
     let client = connect(config, terminal).await?;
     let (stack, region) = Deployed { client: &client, config, terminal }.name().await?;
-    let mut payload = payload(&stack, region.as_deref(), &client);
+    let mut payload = payload_for_stack(&stack, region.as_deref(), &client);
     payload["action"] = json!("unlock");
     if config.print {
         print::invoke(config, terminal, "cdkd-save-state", &payload);

@@ -29,7 +29,7 @@ use crate::screen::terminal::{Color, Terminal, date, span};
 use crate::screen::{print, show};
 
 /// How many stacks or resources a line names.
-const MAX_NAMED: usize = 10;
+const MAX_NAMES_IN_LINE: usize = 10;
 
 const RECORD_LOST: &str = "record lost";
 
@@ -57,21 +57,21 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
         return Err(filter.nothing_found());
     }
     for name in filter.words().iter().filter(|word| !is_pattern(word) && !is_exclusion(word)) {
-        let mut keys = stacks.iter().map(|stack| &stack.key).chain(&details.lost_roots);
+        let mut keys = stacks.iter().map(|stack| &stack.key).chain(&details.roots_with_lost_record);
         if !keys.any(|key| key.stack.as_str() == name) {
             terminal.warn(&format!("no deployed stack matches `{name}`"));
         }
     }
 
     if config.json {
-        let unlisted = details
+        let losses_of_unlisted_stacks = details
             .lost
             .iter()
             .filter(|lost| stacks.iter().all(|stack| stack.key != root_stack_of(&lost.key)));
         let rows: Value = stacks
             .iter()
             .map(|stack| details.json_row(stack))
-            .chain(unlisted.map(json_row_of_lost))
+            .chain(losses_of_unlisted_stacks.map(json_row_of_lost))
             .collect();
         terminal.print(&format!("{rows:#}"));
         return Ok(());
@@ -107,7 +107,7 @@ struct Details {
     expired: Vec<ExpiredStack>,
     lost: Vec<LossReport>,
     /// The root stacks that have a lost record, including those that the filter excludes.
-    lost_roots: BTreeSet<RecordKey>,
+    roots_with_lost_record: BTreeSet<RecordKey>,
 }
 
 impl Details {
@@ -120,17 +120,18 @@ impl Details {
         );
         let lost = or_default_with_note(lost, "stacks whose state file was deleted or damaged", terminal);
         let graph = or_default_with_note(
-            unless_lost(graph, &lost, terminal),
+            ignore_error_of_lost_record(graph, &lost, terminal),
             "warnings about removed exports and outdated `Fn::GetStackOutput` references",
             terminal,
         );
         let endings = or_default_with_note(
-            unless_lost(endings, &lost, terminal),
+            ignore_error_of_lost_record(endings, &lost, terminal),
             "incomplete destroys, old resources that are still to be deleted, and expiry dates",
             terminal,
         );
 
-        let mut deploys = or_default_with_note(unless_lost(deploys, &lost, terminal), "commits", terminal);
+        let mut deploys =
+            or_default_with_note(ignore_error_of_lost_record(deploys, &lost, terminal), "commits", terminal);
 
         // A deploy that still holds its locks is in progress, and is not reported as unfinished.
         deploys.partial.retain(|deploy| {
@@ -140,7 +141,7 @@ impl Details {
         });
 
         let mut expired = Vec::new();
-        if endings.expiring.values().any(|end| *end <= now().as_secs()) {
+        if endings.expiring.values().any(|expires_at| *expires_at <= now().as_secs()) {
             expired = or_default_with_note(
                 client.expired_stacks(now().as_millis()).await,
                 "the reasons why expired stacks were not destroyed",
@@ -155,7 +156,7 @@ impl Details {
             endings,
             deploys,
             expired,
-            lost_roots: lost.iter().map(|lost| root_stack_of(&lost.key)).collect(),
+            roots_with_lost_record: lost.iter().map(|lost| root_stack_of(&lost.key)).collect(),
             lost,
         }
     }
@@ -170,11 +171,11 @@ impl Details {
 
     /// Returns one sentence for each root stack with a lost record, because one command also restores the records of its nested stacks.
     fn describe_losses(&self, terminal: &Terminal) -> Vec<String> {
-        let mut roots = BTreeSet::new();
+        let mut described_roots = BTreeSet::new();
         let mut sentences = Vec::new();
-        for lost in &self.lost {
-            if roots.insert(root_stack_of(&lost.key)) || terminal.is_verbose() {
-                sentences.push(lost.text());
+        for loss in &self.lost {
+            if described_roots.insert(root_stack_of(&loss.key)) || terminal.is_verbose() {
+                sentences.push(loss.text());
             }
         }
         sentences
@@ -251,6 +252,7 @@ impl Details {
                 self.deploys
                     .commits
                     .get(key)
+                    // `.8` cuts the commit to eight characters.
                     .map(|commit| format!("{:.8}", one_line(commit)))
                     .unwrap_or_default(),
             );
@@ -267,9 +269,13 @@ impl Details {
                     .paint_result(Color::Yellow, &format!("{progress} in run {}", show::short(&deploy.run))),
             );
         }
-        if let Some(&end) = self.endings.expiring.get(key) {
-            let end = Timestamp::from_secs(end);
-            notes.push(format!("{} {}", if end > now { "expires" } else { "expired" }, date(end)));
+        if let Some(&expires_at) = self.endings.expiring.get(key) {
+            let expires_at = Timestamp::from_secs(expires_at);
+            notes.push(format!(
+                "{} {}",
+                if expires_at > now { "expires" } else { "expired" },
+                date(expires_at)
+            ));
         }
         cells.push(notes.join(", "));
         cells
@@ -285,7 +291,7 @@ impl Details {
             remarks.push(format!(
                 "{key} still has old resources that an earlier deploy did not delete: {}. They stay in \
                  AWS for now; its next deploy tries again",
-                abridged(&ids, MAX_NAMED, ", ")
+                abridged(&ids, MAX_NAMES_IN_LINE, ", ")
             ));
         }
 
@@ -294,11 +300,15 @@ impl Details {
             for read in self.reads.outdated_in(key) {
                 // Without its record, a producer seems to have no outputs.
                 let producer = RecordKey::parse(&read.stack, &read.region).map(|key| root_stack_of(&key));
-                if producer.is_ok_and(|producer| self.lost_roots.contains(&producer)) {
+                if producer.is_ok_and(|producer| self.roots_with_lost_record.contains(&producer)) {
                     continue;
                 }
-                let value = format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
-                remarks.push(format!("{key} reads {value}, {}", read.problem().unwrap_or_default()));
+                let output_description =
+                    format!("the output `{}` of {} ({})", read.output, read.stack, read.region);
+                remarks.push(format!(
+                    "{key} reads {output_description}, {}",
+                    read.problem().unwrap_or_default()
+                ));
             }
         }
 
@@ -321,8 +331,8 @@ impl Details {
 
 /// Returns an optional detail. If it could not be read, prints a note and returns the default, because the rest of the output is still
 /// useful.
-pub fn or_default_with_note<T: Default>(read: Result<T>, what: &str, terminal: &Terminal) -> T {
-    read.unwrap_or_else(|error| {
+pub fn or_default_with_note<T: Default>(result: Result<T>, what: &str, terminal: &Terminal) -> T {
+    result.unwrap_or_else(|error| {
         terminal.note(&format!(
             "{what} are not shown, because cdkdctl could not check for them: {}",
             error.message
@@ -332,11 +342,15 @@ pub fn or_default_with_note<T: Default>(read: Result<T>, what: &str, terminal: &
 }
 
 /// Hides a failure that is only the consequence of a lost record, unless `--verbose` is given.
-fn unless_lost<T: Default>(read: Result<T>, lost: &[LossReport], terminal: &Terminal) -> Result<T> {
-    let is_repeat = |message: &str| lost.iter().any(|lost| message.contains(&lost.key.to_string()));
-    match read {
-        Err(error) if is_repeat(&error.message) && !terminal.is_verbose() => Ok(T::default()),
-        read => read,
+fn ignore_error_of_lost_record<T: Default>(
+    result: Result<T>,
+    lost: &[LossReport],
+    terminal: &Terminal,
+) -> Result<T> {
+    let names_lost_record = |message: &str| lost.iter().any(|lost| message.contains(&lost.key.to_string()));
+    match result {
+        Err(error) if names_lost_record(&error.message) && !terminal.is_verbose() => Ok(T::default()),
+        result => result,
     }
 }
 
@@ -352,7 +366,7 @@ fn describe_partial_deploy(deploy: &PartialDeploy) -> String {
         "the run `{}`{} did not finish deploying {}. To finish it, deploy again{}",
         show::short(&deploy.run),
         deploy.claims.as_suffix(),
-        abridged(&unfinished, MAX_NAMED, ", "),
+        abridged(&unfinished, MAX_NAMES_IN_LINE, ", "),
         way_back.map(|advice| format!("; {advice}")).unwrap_or_default()
     )
 }

@@ -43,7 +43,7 @@ async fn run_check(
 
 /// Returns the *twins* of these stacks, or of all stacks if none is named. A twin is a second copy that `cdk deploy` has created in
 /// CloudFormation.
-async fn twins(client: &Client, names: &[String], region: Option<&str>) -> Result<Vec<Twin>> {
+async fn find_twins(client: &Client, names: &[String], region: Option<&str>) -> Result<Vec<Twin>> {
     let mut keys: Vec<RecordKey> = client.stacks().await?.into_iter().map(|stack| stack.key).collect();
     keys.retain(|key| region.is_none_or(|region| region == key.region.as_str()));
     keys.retain(|key| names.is_empty() || names.iter().any(|name| name == key.stack.as_str()));
@@ -143,7 +143,7 @@ impl Drift {
         terminal.status("comparing AWS with what was deployed");
         let (response, twins) = futures::join!(
             run_check(&client, Machine::Drift, &input, config, terminal),
-            twins(&client, &stacks, region.as_deref())
+            find_twins(&client, &stacks, region.as_deref())
         );
         // A failure to look for twins is ignored, because the drift check itself needs no permissions for CloudFormation.
         for twin in twins.unwrap_or_default() {
@@ -152,8 +152,8 @@ impl Drift {
         let response = response?;
 
         // With `--json`, a revert prints only the result of its deploy.
-        let is_quiet = self.revert && config.json;
-        if !is_quiet {
+        let omits_report = self.revert && config.json;
+        if !omits_report {
             report(&client, Machine::Drift, &response, config, terminal).await?;
         }
         if self.revert { self.revert(&client, &response, config, terminal).await } else { Ok(()) }
@@ -168,13 +168,13 @@ impl Drift {
         terminal: &Terminal,
     ) -> Result<()> {
         let checked = checked_stacks(client, response).await?;
-        let mut stacks: BTreeMap<&Region, Vec<&str>> = BTreeMap::new();
+        let mut stacks_by_region: BTreeMap<&Region, Vec<&str>> = BTreeMap::new();
         // An earlier revert may have saved the drift, and ended before its deploy.
-        let is_changed = |stack: &&CheckedStack| stack.has_drifted() || stack.accepted_earlier;
-        for key in checked.iter().filter(is_changed).map(|stack| &stack.key) {
-            stacks.entry(&key.region).or_default().push(key.stack.as_str());
+        let needs_revert = |stack: &&CheckedStack| stack.has_drifted() || stack.accepted_earlier;
+        for key in checked.iter().filter(needs_revert).map(|stack| &stack.key) {
+            stacks_by_region.entry(&key.region).or_default().push(key.stack.as_str());
         }
-        let names: Vec<&str> = stacks.values().flatten().copied().collect();
+        let names: Vec<&str> = stacks_by_region.values().flatten().copied().collect();
         let question =
             format!("Update these resources to match the deployed templates of {}?", names.join(", "));
         // Drift that an earlier check has saved is not in the report. If there is no other drift, the report shows nothing to confirm, so
@@ -189,7 +189,7 @@ impl Drift {
         }
 
         let started_by = show::person(&client.caller).to_owned();
-        for (region, stacks) in stacks {
+        for (region, stacks) in stacks_by_region {
             let stacks: Vec<String> = stacks.into_iter().map(str::to_owned).collect();
             let redeploy = StartDeploy {
                 redeploy: true,
@@ -210,7 +210,7 @@ impl Drift {
             }
 
             // A deploy compares the templates with the state records, so the drift has to be saved there first.
-            let accept = StartDrift {
+            let input_that_saves_drift = StartDrift {
                 stacks,
                 region: Some(region.to_string()),
                 accept: true,
@@ -218,7 +218,7 @@ impl Drift {
                 started_by: started_by.clone(),
             };
             terminal.status("recording the drift in cdkd's state, so that the deploy can revert it");
-            run_check(client, Machine::Drift, &json!(accept), config, terminal).await?;
+            run_check(client, Machine::Drift, &json!(input_that_saves_drift), config, terminal).await?;
 
             let confirmation = Confirmation {
                 question: "Reverting the drift also makes the other changes that are shown above. Deploy them?",

@@ -19,7 +19,7 @@ use crate::deployed::Deployed;
 use crate::screen::print;
 use crate::screen::terminal::Terminal;
 
-const FUNCTION: &str = "cdkd-save-state";
+const SAVE_STATE_FUNCTION: &str = "cdkd-save-state";
 
 /// The most restored resources that are listed one by one.
 const MAX_LISTED_RESOURCES: usize = 5;
@@ -41,7 +41,7 @@ pub struct Restore {
 
 /// The response of the function.
 #[derive(Deserialize)]
-struct Restored {
+struct RestoreResponse {
     #[serde(flatten)]
     key: RecordKey,
     records: Vec<RestoreReport>,
@@ -58,24 +58,24 @@ impl Restore {
         let client = connect(config, terminal).await?;
         (self.stack, self.region) = Deployed { client: &client, config, terminal }.name().await?;
         if config.print {
-            print::invoke(config, terminal, FUNCTION, &self.payload(Mode::Apply));
+            print::invoke(config, terminal, SAVE_STATE_FUNCTION, &self.payload(Mode::Apply));
             return Ok(());
         }
 
         let (response, planned) = invoke(&client, &self.payload(Mode::DryRun)).await?;
         let key = &planned.key;
         if planned.records.is_empty() {
-            let text = format!(
+            let nothing_to_restore = format!(
                 "The state of {key} is already the last version that cdkd wrote, so there is nothing to restore."
             );
-            terminal.print(&if config.json { format!("{response:#}") } else { text });
+            terminal.print(&if config.json { format!("{response:#}") } else { nothing_to_restore });
             return Ok(());
         }
 
         for line in planned.records.iter().flat_map(|record| describe(record, terminal)) {
             terminal.announce(&one_line(&line));
         }
-        let (question, done) = if self.accept {
+        let (question, success_message) = if self.accept {
             (
                 format!(
                     "Confirm that the state file of {key} was changed or deleted on purpose, and restore \
@@ -91,7 +91,7 @@ impl Restore {
         }
 
         let (response, _) = invoke(&client, &self.payload(Mode::Apply)).await?;
-        terminal.print(&if config.json { format!("{response:#}") } else { done });
+        terminal.print(&if config.json { format!("{response:#}") } else { success_message });
         Ok(())
     }
 
@@ -106,9 +106,9 @@ impl Restore {
     }
 }
 
-async fn invoke(client: &Client, payload: &Value) -> Result<(Value, Restored)> {
-    let response = client.invoke(FUNCTION, payload).await?;
-    let restored = Restored::deserialize(&response).map_err(|_| {
+async fn invoke(client: &Client, payload: &Value) -> Result<(Value, RestoreResponse)> {
+    let response = client.invoke(SAVE_STATE_FUNCTION, payload).await?;
+    let restored = RestoreResponse::deserialize(&response).map_err(|_| {
         Error::with_code(
             Code::InvalidInput,
             "this version of `cdkdctl` cannot read the response of the installed cdkd",

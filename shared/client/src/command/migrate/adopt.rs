@@ -59,18 +59,19 @@ impl Adopt {
         let client = connect(config, terminal).await?;
         let (runs, app) =
             Box::pin(Deployed { client: &client, config, terminal }.in_cloudformation()).await?;
-        for stacks in &runs {
-            Box::pin(GivenParameters(&self.parameters).check_in_cloudformation(&client, stacks)).await?;
+        for region_run in &runs {
+            Box::pin(GivenParameters(&self.parameters).check_in_cloudformation(&client, region_run)).await?;
         }
 
-        let all: Vec<String> = runs.iter().flat_map(|run| run.stacks.clone()).collect();
+        let stacks_of_all_regions: Vec<String> = runs.iter().flat_map(|run| run.stacks.clone()).collect();
         let mut obstacles = Vec::new();
-        for stacks in runs {
-            let texts = app.as_ref().map(|app| non_ascii_texts(app, &stacks, &client)).unwrap_or_default();
-            let input = self.input(&client, &stacks, &all, texts);
+        for region_run in runs {
+            let texts =
+                app.as_ref().map(|app| non_ascii_texts(app, &region_run, &client)).unwrap_or_default();
+            let input = self.input(&client, &region_run, &stacks_of_all_regions, texts);
             let question = format!(
                 "Adopt {}? No resource changes. Afterwards, deploy only with `cdkdctl`, and no longer with `cdk deploy`.",
-                stacks.stacks.join(", ")
+                region_run.stacks.join(", ")
             );
             let confirmation =
                 Confirmation { question: &question, has_yes_flag: self.yes, confirmed_drift: None };
@@ -78,35 +79,35 @@ impl Adopt {
                 Ok(()) => {}
                 // A dry run lists the obstacles of all regions.
                 Err(error) if self.dry_run => obstacles.push(error),
-                Err(error) => return Err(add_rollback_hint(error, &client, &stacks).await),
+                Err(error) => return Err(add_rollback_hint(error, &client, &region_run).await),
             }
         }
         // The last error is returned, and the others are printed.
-        let last = obstacles.pop();
+        let last_obstacle = obstacles.pop();
         for error in obstacles {
             terminal.announce(&error.to_string());
         }
-        last.map_or(Ok(()), Err)
+        last_obstacle.map_or(Ok(()), Err)
     }
 
-    /// Returns the input of the run for one region. `all` are the stacks of all regions.
+    /// Returns the input of the run for one region. Parameters for the stacks of other regions are left out.
     fn input(
         &self,
         client: &Client,
-        stacks: &NamedStacks,
-        all: &[String],
+        region_run: &NamedStacks,
+        stacks_of_all_regions: &[String],
         texts: Vec<String>,
     ) -> DeployRequest {
         let belongs_to_other_run = |name: &str| {
             let stack = name.split(':').next().unwrap_or_default().to_owned();
-            all.contains(&stack) && !stacks.stacks.contains(&stack)
+            stacks_of_all_regions.contains(&stack) && !region_run.stacks.contains(&stack)
         };
         let mut parameters = self.parameters.clone();
         parameters.retain(|(name, _)| !belongs_to_other_run(name));
         let start = StartDeploy {
             adopt: Some(Adoption::Stacks(true)),
-            stacks: stacks.stacks.clone(),
-            region: stacks.region.clone(),
+            stacks: region_run.stacks.clone(),
+            region: region_run.region.clone(),
             parameters: by_name(&parameters),
             options: Options { dry_run: self.dry_run, ..Options::default() },
             started_by: show::person(&client.caller).to_owned(),
@@ -118,14 +119,14 @@ impl Adopt {
 
 /// Returns the non-ASCII strings in the app's templates. CloudFormation returns them mangled, and the run uses these to repair them. They
 /// are optional, so any failure gives an empty list.
-fn non_ascii_texts(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<String> {
+fn non_ascii_texts(app: &App, region_run: &NamedStacks, client: &Client) -> Vec<String> {
     let (Ok(account), Ok(region)) =
-        (client.account.parse(), stacks.region.as_deref().unwrap_or(client.region.as_str()).parse())
+        (client.account.parse(), region_run.region.as_deref().unwrap_or(client.region.as_str()).parse())
     else {
         return Vec::new();
     };
     let request = assembly::Request {
-        stacks: stacks.stacks.clone(),
+        stacks: region_run.stacks.clone(),
         exclusively: true,
         region,
         account,
@@ -135,31 +136,31 @@ fn non_ascii_texts(app: &App, stacks: &NamedStacks, client: &Client) -> Vec<Stri
     };
     let selected = app.select(request).map(|selection| selection.stacks).unwrap_or_default();
     let templates = selected.iter().flat_map(SelectedStack::all_templates);
-    let texts = templates.filter_map(|template| serde_json::from_slice(template).ok());
-    let texts: BTreeSet<String> = texts.flat_map(|template| outside_ascii(&template)).collect();
+    let parsed_templates = templates.filter_map(|template| serde_json::from_slice(template).ok());
+    let texts: BTreeSet<String> = parsed_templates.flat_map(|template| outside_ascii(&template)).collect();
 
-    let mut fitting = Vec::new();
-    let mut size = 0;
+    let mut texts_within_limit = Vec::new();
+    let mut total_bytes = 0;
     for text in texts {
-        size += text.len();
-        if size > MAX_TEXT_BYTES {
+        total_bytes += text.len();
+        if total_bytes > MAX_TEXT_BYTES {
             break;
         }
-        fitting.push(text);
+        texts_within_limit.push(text);
     }
-    fitting
+    texts_within_limit
 }
 
 /// Adds to an error how to undo the adoption, if it has already begun to change any of the stacks.
-async fn add_rollback_hint(error: Error, client: &Client, stacks: &NamedStacks) -> Error {
+async fn add_rollback_hint(error: Error, client: &Client, region_run: &NamedStacks) -> Error {
     // An error with this detail already says how to roll the adoption back.
     if error.details.contains_key(UNFINISHED_STACKS) {
         return error;
     }
 
-    let region = stacks.region.as_deref().unwrap_or(client.region.as_str());
+    let region = region_run.region.as_deref().unwrap_or(client.region.as_str());
     let mut unfinished = Vec::new();
-    for key in stacks.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
+    for key in region_run.stacks.iter().filter_map(|name| RecordKey::parse(name, region).ok()) {
         if client.in_cloudformation(&key).await == Ok(InCloudFormation::BeingAdopted) {
             unfinished.push(key.stack.to_string());
         }
@@ -211,8 +212,9 @@ pub async fn run_confirmed(
 ) -> Result<()> {
     // The run may be refused for lack of a saved plan, so a person sees its id only once it makes changes or fails. Without a terminal, the
     // id is printed at once, because a CI job may be killed at any time.
-    let first_try = &if terminal.can_ask() { terminal.for_tentative_run() } else { terminal.clone() };
-    match run(client, input, config, first_try).await {
+    let first_run_terminal =
+        &if terminal.can_ask() { terminal.for_tentative_run() } else { terminal.clone() };
+    match deploy_and_print(client, input, config, first_run_terminal).await {
         Err(error) if saved_plans::is_demanded_by(&error) => {
             Box::pin(run_after_plan(client, input, confirmation, config, terminal)).await
         }
@@ -229,8 +231,8 @@ async fn run_after_plan(
     terminal: &Terminal,
 ) -> Result<()> {
     let is_dry_run = input.start.options.dry_run;
-    let planning = &if is_dry_run { terminal.clone() } else { terminal.for_tentative_run() };
-    let mut planned = dry_run(client, input, planning).await?;
+    let planning_terminal = &if is_dry_run { terminal.clone() } else { terminal.for_tentative_run() };
+    let mut planned = make_plan(client, input, planning_terminal).await?;
     // Each round shows a plan and asks. There is another round only if the plan has changed while the question was open.
     loop {
         let text = if is_dry_run { planned.plan_text(terminal) } else { planned.plan_to_approve(terminal) };
@@ -240,14 +242,15 @@ async fn run_after_plan(
             return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
         }
         // If the rule applies and nobody can be asked, the command fails. Any other refusal of the plan is reported in preference.
-        if let Some(rule) = saved_plans::reason(&planned)
+        if let Some(saved_plan_reason) = saved_plans::reason(&planned)
             && !saved_plans::can_be_confirmed(confirmation.has_yes_flag, terminal)
         {
-            let unconfirmed = || saved_plans::refusal(&rule, NextCommand::deploy(), planned.plan_id());
+            let unconfirmed =
+                || saved_plans::refusal(&saved_plan_reason, NextCommand::deploy(), planned.plan_id());
             return Err(refusal.map_or_else(unconfirmed, Error::from));
         }
         if confirmation.has_yes_flag {
-            return run(client, input, config, terminal).await;
+            return deploy_and_print(client, input, config, terminal).await;
         }
         let is_confirmed =
             confirmation.confirmed_drift.is_some_and(|report| consent::covers(report, planned.shown()));
@@ -262,20 +265,20 @@ async fn run_after_plan(
                 started_by: input.start.started_by.clone(),
                 ..StartDeploy::default()
             };
-            return run(client, &saved_plan_input.into(), config, terminal).await;
+            return deploy_and_print(client, &saved_plan_input.into(), config, terminal).await;
         }
 
         // Somebody else may have deployed while the question was open.
-        let latest = dry_run(client, input, planning).await?;
-        if latest.shown() == planned.shown() {
-            return run(client, input, config, terminal).await;
+        let latest_plan = make_plan(client, input, planning_terminal).await?;
+        if latest_plan.shown() == planned.shown() {
+            return deploy_and_print(client, input, config, terminal).await;
         }
         terminal.note("something changed since the plan was made, so here is the new plan");
-        planned = latest;
+        planned = latest_plan;
     }
 }
 
-async fn dry_run(client: &Client, input: &DeployRequest, terminal: &Terminal) -> Result<Ended> {
+async fn make_plan(client: &Client, input: &DeployRequest, terminal: &Terminal) -> Result<Ended> {
     let mut input = input.clone();
     input.start.options.dry_run = true;
 
@@ -284,7 +287,12 @@ async fn dry_run(client: &Client, input: &DeployRequest, terminal: &Terminal) ->
 }
 
 /// Starts a deploy, and prints its result.
-async fn run(client: &Client, input: &DeployRequest, config: &Config, terminal: &Terminal) -> Result<()> {
+async fn deploy_and_print(
+    client: &Client,
+    input: &DeployRequest,
+    config: &Config,
+    terminal: &Terminal,
+) -> Result<()> {
     let execution = client.start(Machine::Deploy, &json!(input)).await?;
     let ended = follow(client, &execution, terminal).await?.succeeded()?;
     terminal.print(&show::result(&ended, config.json, terminal));

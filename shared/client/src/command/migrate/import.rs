@@ -43,26 +43,26 @@ impl Import {
         self.planning.selection.exclusively = true;
 
         let mut request = Box::pin(self.planning.request(config, terminal)).await?;
-        let mut ids = match request.input.adopt.take() {
-            Some(Adoption::Resources(ids)) => ids,
+        let mut physical_ids = match request.input.adopt.take() {
+            Some(Adoption::Resources(physical_ids)) => physical_ids,
             _ => Map::new(),
         };
         if let Some(file) = &self.resource_mapping {
             let stack = only_stack(&request)?;
             let mapping = read_json(file)?;
             let types = request.resource_types(&stack)?;
-            let listed = listed_ids(&mapping, &types).map_err(|why| unusable(file, &why))?;
-            ids.extend(
-                listed.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))),
+            let mapped_ids = ids_in_mapping(&mapping, &types).map_err(|why| unusable(file, &why))?;
+            physical_ids.extend(
+                mapped_ids.into_iter().map(|(logical_id, id)| (format!("{stack}:{logical_id}"), json!(id))),
             );
-        } else if ids.is_empty() && terminal.can_ask() && !config.print {
-            ids = Box::pin(ask_for_ids(&mut request, terminal)).await?;
+        } else if physical_ids.is_empty() && terminal.can_ask() && !config.print {
+            physical_ids = Box::pin(ask_for_ids(&mut request, terminal)).await?;
         }
-        if ids.is_empty() {
+        if physical_ids.is_empty() {
             return Err(Error::with_code(Code::InvalidInput, "no resources to import were specified")
                 .hint("add `--resource-mapping FILE`, or `--adopt STACK:LOGICAL_ID=ID`"));
         }
-        request.input.adopt = Some(Adoption::Resources(ids));
+        request.input.adopt = Some(Adoption::Resources(physical_ids));
         if config.print {
             request.print(config, terminal);
             return Ok(());
@@ -111,39 +111,45 @@ fn only_stack(request: &Request) -> Result<String> {
     {
         stacks.extend(app.all_stacks()?.stacks.into_iter().map(|stack| stack.artifact.name));
     }
-    let error = || {
+    let not_one_stack = || {
         Error::with_code(Code::InvalidInput, "the file of `--resource-mapping` applies to exactly one stack")
             .hint("name that stack, and no other, in the command")
     };
     <[String; 1]>::try_from(stacks)
         .map(|[stack]| stack.trim_start_matches('/').to_owned())
-        .map_err(|_| error())
+        .map_err(|_| not_one_stack())
 }
 
 /// Returns pairs of logical id and physical id from a mapping file, or what is wrong with the file. `types` maps logical ids to resource
 /// types.
-fn listed_ids<'m>(
+fn ids_in_mapping<'m>(
     mapping: &'m Value,
     types: &BTreeMap<String, String>,
 ) -> std::result::Result<Vec<(&'m String, String)>, String> {
-    const FORM: &str = r#"the mapping file must have the form {"LogicalId": {"BucketName": "files"}}"#;
+    const EXPECTED_FORM: &str =
+        r#"the mapping file must have the form {"LogicalId": {"BucketName": "files"}}"#;
 
     let mut ids = Vec::new();
-    for (logical_id, parts) in mapping.as_object().ok_or(FORM)? {
-        let parts = parts.as_object().filter(|parts| parts.values().all(Value::is_string)).ok_or(FORM)?;
+    for (logical_id, identifier_parts) in mapping.as_object().ok_or(EXPECTED_FORM)? {
+        let identifier_parts = identifier_parts
+            .as_object()
+            .filter(|identifier_parts| identifier_parts.values().all(Value::is_string))
+            .ok_or(EXPECTED_FORM)?;
 
         // The parts of a composite identifier are joined in the order of the resource schema, whatever their order in the file.
-        let mut names: Vec<String> = parts.keys().cloned().collect();
-        if parts.len() > 1
+        let mut part_names: Vec<String> = identifier_parts.keys().cloned().collect();
+        if identifier_parts.len() > 1
             && let Some(schema) = types.get(logical_id).and_then(|type_name| schema::lookup(type_name))
         {
-            names = schema.primary_identifier.iter().map(ToString::to_string).collect();
+            part_names = schema.primary_identifier.iter().map(ToString::to_string).collect();
         }
 
-        let values: Option<Vec<&str>> = names.iter().map(|name| parts.get(name)?.as_str()).collect();
-        let values = values
-            .ok_or_else(|| format!("the mapping for `{logical_id}` must specify {}", names.join(" and ")))?;
-        ids.push((logical_id, values.join("|")));
+        let part_values: Option<Vec<&str>> =
+            part_names.iter().map(|name| identifier_parts.get(name)?.as_str()).collect();
+        let part_values = part_values.ok_or_else(|| {
+            format!("the mapping for `{logical_id}` must specify {}", part_names.join(" and "))
+        })?;
+        ids.push((logical_id, part_values.join("|")));
     }
     Ok(ids)
 }
@@ -174,7 +180,8 @@ mod tests {
     #[test]
     fn the_order_of_the_keys_in_a_mapping_does_not_matter() {
         let types = [("Stage".to_owned(), "AWS::ApiGateway::Stage".to_owned())].into();
-        let id = |parts: Value| listed_ids(&json!({ "Stage": parts }), &types).map(|mut ids| ids.remove(0).1);
+        let id =
+            |parts: Value| ids_in_mapping(&json!({ "Stage": parts }), &types).map(|mut ids| ids.remove(0).1);
 
         assert_eq!(id(json!({ "RestApiId": "a1", "StageName": "prod" })).unwrap(), "a1|prod");
         assert_eq!(id(json!({ "StageName": "prod", "RestApiId": "a1" })).unwrap(), "a1|prod");

@@ -31,8 +31,8 @@ impl CliCommand {
         let mut arguments = match self {
             // With `CI` set, CDK prints its messages to the standard output, where otherwise only the list is.
             Self::List(_) => vec!["ls", "--ci=false"],
-            Self::Synth(more) => {
-                ["synth", "--quiet"].into_iter().chain(more.iter().map(String::as_str)).collect()
+            Self::Synth(further_arguments) => {
+                ["synth", "--quiet"].into_iter().chain(further_arguments.iter().map(String::as_str)).collect()
             }
         };
 
@@ -52,7 +52,7 @@ impl CliCommand {
 
     /// Whether the CLI fails for errors that annotations and validation plugins report.
     pub fn validates(&self) -> bool {
-        matches!(self, Self::Synth(more) if !more.iter().any(|flag| flag == IGNORE_ERRORS))
+        matches!(self, Self::Synth(further_arguments) if !further_arguments.iter().any(|flag| flag == IGNORE_ERRORS))
     }
 
     /// Returns the output to relay to the standard error. The standard output of `cdkdctl` is reserved for its own result.
@@ -103,7 +103,10 @@ pub fn command(app: &App, arguments: &[&str], app_command: Option<&str>, config:
         // The folder is always passed. If the CLI chose another one from its own settings, an outdated assembly would be deployed.
         cdk.arg("--output").arg(app.outdir());
         cdk.args(
-            app_command.or(config.app_options.app.as_deref()).into_iter().flat_map(|app| ["--app", app]),
+            app_command
+                .or(config.app_options.app.as_deref())
+                .into_iter()
+                .flat_map(|command_line| ["--app", command_line]),
         );
     } else {
         let assembly = std::path::absolute(&app.assembly).map_err(|error| unusable(&app.assembly, &error))?;

@@ -43,32 +43,37 @@ const VARIABLE_SUFFIXES: [&str; 3] = ["_PROFILE", "_REGION", "NODE_OPTIONS"];
 pub fn digest(app: &App) -> Option<Digest> {
     let folder = app.source.as_ref()?.canonicalize().ok()?;
     let command = app.command()?;
-    let entry =
-        AppCommand::parse(&command).and_then(|command| folder.join(command.entry).canonicalize().ok());
+    let entry_module =
+        AppCommand::parse(&command).and_then(|parsed| folder.join(parsed.entry).canonicalize().ok());
 
     let mut files: BTreeSet<PathBuf> =
         PATH_VARIABLES.iter().filter_map(env::var_os).map(PathBuf::from).collect();
-    for folder in folder.ancestors().chain(entry.iter().flat_map(|entry| entry.ancestors().skip(1))) {
-        files.extend(PROJECT_FILES.map(|name| folder.join(name)));
+    for ancestor in folder
+        .ancestors()
+        .chain(entry_module.iter().flat_map(|entry_module| entry_module.ancestors().skip(1)))
+    {
+        files.extend(PROJECT_FILES.map(|name| ancestor.join(name)));
     }
     if let Some(home) = env::home_dir() {
         files.extend(HOME_FILES.map(|name| home.join(name)));
     }
     files.insert(cli::program(&folder).ok()?);
 
-    let mut contents = BTreeMap::new();
+    let mut file_digests = BTreeMap::new();
     for file in files.iter().filter(|file| file.is_file()) {
-        contents.insert(file.to_string_lossy(), fs::read(file).ok().map(|bytes| Digest::compute(&bytes)));
+        file_digests.insert(file.to_string_lossy(), fs::read(file).ok().map(|bytes| Digest::compute(&bytes)));
     }
 
     let mut variables = own_variables();
     variables.retain(|name, _| {
         name.starts_with(variables::PREFIX)
             || is_recordable(name)
-            || VARIABLE_SUFFIXES.iter().any(|end| name.ends_with(end))
+            || VARIABLE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
     });
 
-    Some(Digest::compute(json!([command, cli_version(&folder), contents, variables]).to_string().as_bytes()))
+    Some(Digest::compute(
+        json!([command, cli_version(&folder), file_digests, variables]).to_string().as_bytes(),
+    ))
 }
 
 /// Reads the version of the CLI from its `package.json`. Returns `None` if a version manager hides the package.
@@ -85,17 +90,19 @@ pub fn cli_version(folder: &Path) -> Option<String> {
 /// Whether the CLI or Node.js runs a build command, a plugin or a module of the user before the app. The inputs of such code are unknown,
 /// so no digest can cover them.
 pub fn runs_user_code_early(app: &App, config: &Config) -> bool {
-    let has_variable = |flag: &str| variables::value_of(flag).is_some_and(|value| !value.is_empty());
+    let has_variable_for_flag = |flag: &str| variables::value_of(flag).is_some_and(|value| !value.is_empty());
     let is_set = |name: &str| {
-        app.settings.has(name) || has_variable(&format!("--{name}")) || config.origin(name).is_some()
+        app.settings.has(name) || has_variable_for_flag(&format!("--{name}")) || config.origin(name).is_some()
     };
-    let is_harmless = |option: &str| {
-        ["--enable-source-maps", "--max-", "--max_", "--no-"].iter().any(|known| option.starts_with(known))
+    let is_harmless_node_option = |option: &str| {
+        ["--enable-source-maps", "--max-", "--max_", "--no-"]
+            .iter()
+            .any(|harmless_prefix| option.starts_with(harmless_prefix))
     };
 
     let node_options = variable("NODE_OPTIONS").unwrap_or_default();
     is_set("build")
         || is_set("plugin")
-        || has_variable("-p")
-        || !node_options.split_whitespace().all(is_harmless)
+        || has_variable_for_flag("-p")
+        || !node_options.split_whitespace().all(is_harmless_node_option)
 }

@@ -37,7 +37,7 @@ use crate::app::relay::Relayed;
 use crate::screen::terminal::Terminal;
 
 /// After this many further runs for selected stacks, all stacks are bundled instead.
-const MAX_RUNS: usize = 4;
+const MAX_BUNDLING_RUNS: usize = 4;
 
 /// The construct paths of stacks.
 type Paths = BTreeSet<String>;
@@ -89,15 +89,15 @@ impl Synthesis<'_> {
     /// Runs the app again until all stacks of the request are bundled, and validates them. Returns the paths of their asset manifests.
     /// Returns `None` if the assembly is a zip, or is unreadable, which the run in AWS then reports.
     pub fn complete(&self, bundled: Bundled, request: &Request) -> Result<Option<BTreeSet<String>>> {
-        let file = |path: &str| self.runner.app.file(path);
+        let read_assembly_file = |path: &str| self.runner.app.file(path);
         // A stack joins the run if it has an export that is needed and missing. Only the run knows which exports exist, so every stack that
         // might join is bundled.
         let with_all_exporters = &Request { exporters: Exporters::All, ..request.clone() };
 
-        if let Bundled::Only(paths) = bundled {
-            self.bundle_the_rest(paths, with_all_exporters)?;
+        if let Bundled::Only(bundled_paths) = bundled {
+            self.bundle_the_rest(bundled_paths, with_all_exporters)?;
             // CDK was told to ignore errors, so the errors of the selected stacks are reported here.
-            if let Err(error) = AssemblyReader::read(request.clone(), file)
+            if let Err(error) = AssemblyReader::read(request.clone(), read_assembly_file)
                 && [Code::AssemblyHasErrors, Code::PolicyValidationFailed].contains(&error.code())
             {
                 let failed = Error::with_code(Code::SynthesisFailed, error.message());
@@ -108,7 +108,7 @@ impl Synthesis<'_> {
             return Ok(None);
         }
         let Ok(assembly) = self.runner.app.all_stacks() else { return Ok(None) };
-        let stacks = chosen(&assembly, with_all_exporters, &file)
+        let stacks = chosen(&assembly, with_all_exporters, &read_assembly_file)
             .into_iter()
             .filter_map(|index| assembly.stacks.get(index));
         Ok(Some(stacks.flat_map(|stack| stack.asset_manifests.clone()).collect()))
@@ -116,14 +116,14 @@ impl Synthesis<'_> {
 
     /// Runs the app again until every stack that the request needs is among the `bundled` ones.
     fn bundle_the_rest(&self, mut bundled: Paths, request: &Request) -> Result<()> {
-        let file = |path: &str| self.runner.app.file(path);
-        for _ in 0..MAX_RUNS {
+        let read_assembly_file = |path: &str| self.runner.app.file(path);
+        for _ in 0..MAX_BUNDLING_RUNS {
             let assembly = self.runner.app.all_stacks()?;
             // `chosen` are the stacks that the request deploys. `skipped` are the unbundled stacks that are chosen themselves, or whose
             // assets a chosen template depends on, as that of a pipeline does.
-            let chosen = chosen(&assembly, request, &file);
-            let skipped = wrongly_skipped(&assembly, &chosen, &file);
-            let needed = paths(&assembly, chosen.union(&skipped));
+            let chosen = chosen(&assembly, request, &read_assembly_file);
+            let skipped = wrongly_skipped(&assembly, &chosen, &read_assembly_file);
+            let needed = construct_paths(&assembly, chosen.union(&skipped));
             if needed.is_subset(&bundled) {
                 if skipped.is_empty() {
                     return Ok(());
@@ -173,7 +173,8 @@ impl Synthesis<'_> {
     /// Says how long the synthesis has taken, if there was one.
     pub fn report(&self, time: Duration) {
         if self.runner.app.source.is_some() {
-            self.terminal.note(&describe_duration(time, &self.runner.app.command().unwrap_or_default()));
+            self.terminal
+                .note(&describe_synthesis_time(time, &self.runner.app.command().unwrap_or_default()));
         }
     }
 
@@ -186,7 +187,7 @@ impl Synthesis<'_> {
             patterns::matches(&assembly, &self.runner.app.stacks, Wildcards::AlsoNames)?.stacks
         };
         let selected = if self.exclusively { named } else { with_dependencies(&assembly, named) };
-        Ok(paths(&assembly, &selected))
+        Ok(construct_paths(&assembly, &selected))
     }
 }
 
@@ -195,12 +196,15 @@ fn installed(folder: &Path, name: &str) -> Option<PathBuf> {
     folder.ancestors().map(|folder| folder.join("node_modules").join(name)).find(|path| path.exists())
 }
 
-fn describe_duration(time: Duration, command: &str) -> String {
+fn describe_synthesis_time(time: Duration, command: &str) -> String {
     /// Below this, a faster runner would save too little to be worth a hint.
-    const SLOW: Duration = Duration::from_secs(4);
-    let has = |words: &[&str]| command.split_whitespace().any(|word| words.contains(&word));
+    const SLOW_SYNTHESIS: Duration = Duration::from_secs(4);
+    let command_has_any_of = |words: &[&str]| command.split_whitespace().any(|word| words.contains(&word));
     let took = format!("the synthesis took {:.1} s", time.as_secs_f64());
-    if time < SLOW || !has(&["ts-node"]) || has(&["--swc", "--transpile-only", "-T"]) {
+    if time < SLOW_SYNTHESIS
+        || !command_has_any_of(&["ts-node"])
+        || command_has_any_of(&["--swc", "--transpile-only", "-T"])
+    {
         return took;
     }
     format!(
@@ -209,7 +213,7 @@ fn describe_duration(time: Duration, command: &str) -> String {
     )
 }
 
-fn paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -> Paths {
+fn construct_paths<'i>(assembly: &Assembly, stacks: impl IntoIterator<Item = &'i usize>) -> Paths {
     stacks
         .into_iter()
         .filter_map(|index| Some(assembly.stacks.get(*index)?.artifact.display_name.clone()))
@@ -235,10 +239,13 @@ mod tests {
     #[test]
     fn the_cure_is_named_only_if_ts_node_is_the_cause() {
         let names_cure =
-            |seconds, command| describe_duration(Duration::from_secs(seconds), command).contains("tsx");
+            |seconds, command| describe_synthesis_time(Duration::from_secs(seconds), command).contains("tsx");
         assert!(names_cure(9, "npx ts-node --prefer-ts-exts bin/app.ts"));
         assert!(!names_cure(1, "npx ts-node bin/app.ts"));
         assert!(!names_cure(9, "npx ts-node --swc bin/app.ts"));
-        assert_eq!(describe_duration(Duration::from_secs(9), "python3 app.py"), "the synthesis took 9.0 s");
+        assert_eq!(
+            describe_synthesis_time(Duration::from_secs(9), "python3 app.py"),
+            "the synthesis took 9.0 s"
+        );
     }
 }

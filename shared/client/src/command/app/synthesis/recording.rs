@@ -24,7 +24,7 @@ use crate::app::settings::{read_json, variable};
 use crate::config::Config;
 
 /// A recording of this age is deleted when another one is saved.
-const MAX_AGE: Duration = Duration::from_hours(30 * 24);
+const MAX_RECORDING_AGE: Duration = Duration::from_hours(30 * 24);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -73,11 +73,11 @@ impl CacheEntry {
             config.profile,
             config.region,
         ]);
-        let caches = variable("XDG_CACHE_HOME")
+        let cache_folder = variable("XDG_CACHE_HOME")
             .map(PathBuf::from)
             .or_else(|| Some(env::home_dir()?.join(".cache")))?;
-        let file =
-            caches.join(format!("cdkd/synthesis/{}.json", Digest::compute(arguments.to_string().as_bytes())));
+        let file = cache_folder
+            .join(format!("cdkd/synthesis/{}.json", Digest::compute(arguments.to_string().as_bytes())));
         Some(Self { file, inputs: inputs::digest(app)? })
     }
 
@@ -99,7 +99,8 @@ impl CacheEntry {
         command: &CliCommand,
         config: &Config,
     ) -> Option<()> {
-        // The inputs may have changed during the synthesis. For example, a context lookup writes `cdk.context.json`.
+        // The CLI that ran has to be the one whose version is in the digest. And the inputs may have changed during the synthesis: for
+        // example, a context lookup writes `cdk.context.json`.
         let is_same_cli =
             inputs::cli_version(app.source.as_ref()?).as_ref() == app_variables.get("CDK_CLI_VERSION");
         if !is_same_cli || inputs::digest(app)? != self.inputs {
@@ -146,16 +147,16 @@ pub fn version_if_complete(app: &App, command: &CliCommand) -> Option<Value> {
 
 /// Whether the CLI may change the command before it gives it to a shell, as it does with `bin/app.js`.
 fn needs_interpreter(command: &str, folder: &Path) -> bool {
-    let first = command.split_whitespace().next().unwrap_or_default();
+    let first_word = command.split_whitespace().next().unwrap_or_default();
     folder.join(command).exists()
-        || first.contains(['"', '\'', '\\'])
-        || Path::new(first).extension() == Some("js".as_ref())
+        || first_word.contains(['"', '\'', '\\'])
+        || Path::new(first_word).extension() == Some("js".as_ref())
 }
 
 fn remove_old_files(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        let written = entry.metadata().and_then(|file| file.modified());
-        if written.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MAX_AGE)) {
+        let modified_at = entry.metadata().and_then(|metadata| metadata.modified());
+        if modified_at.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MAX_RECORDING_AGE)) {
             let _may_be_gone = fs::remove_file(entry.path());
         }
     }

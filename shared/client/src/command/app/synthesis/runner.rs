@@ -29,29 +29,34 @@ pub struct Runner<'a> {
 
 impl Runner<'_> {
     /// Writes the assembly that a command of the CDK CLI would write: directly if there is a valid recording, and otherwise with the CLI.
-    pub fn run(&self, command: &CliCommand) -> Result<()> {
+    pub fn run(&self, cli_command: &CliCommand) -> Result<()> {
         let Self { app, config, .. } = *self;
-        let entry = CacheEntry::find(app, command, config);
+        let cache_entry = CacheEntry::find(app, cli_command, config);
 
-        if let Some(entry) = &entry
-            && let Some(recording) = entry.read().filter(|recording| self.has_account_of(recording))
+        if let Some(cache_entry) = &cache_entry
+            && let Some(recording) = cache_entry.read().filter(|recording| self.has_account_of(recording))
         {
-            match self.run_in_place_of_cli(&recording, command, || self.run_directly(&recording, command)) {
+            match self
+                .run_in_place_of_cli(&recording, cli_command, || self.run_directly(&recording, cli_command))
+            {
                 Some(outcome) => return outcome,
-                None => entry.remove(),
+                None => cache_entry.remove(),
             }
         }
 
         // Run the CLI, and record its environment for the next time if the app can be cached.
-        let recorder = entry.as_ref().and_then(|_| Recorder::start(&app.command()?));
-        let cdk =
-            command.build(app, recorder.as_ref().map(|recorder| recorder.app_command.as_str()), config)?;
-        let outcome = relay::run(cdk, command.relayed(), Route::for_command(config));
+        let recorder = cache_entry.as_ref().and_then(|_| Recorder::start(&app.command()?));
+        let cli_process = cli_command.build(
+            app,
+            recorder.as_ref().map(|recorder| recorder.app_command.as_str()),
+            config,
+        )?;
+        let outcome = relay::run(cli_process, cli_command.relayed(), Route::for_command(config));
 
-        if let Some((entry, variables)) = entry.zip(recorder.and_then(Recorder::finish))
+        if let Some((cache_entry, app_variables)) = cache_entry.zip(recorder.and_then(Recorder::finish))
             && outcome.is_ok()
         {
-            entry.save(variables, app, command, config);
+            cache_entry.save(app_variables, app, cli_command, config);
         }
         outcome
     }
@@ -71,60 +76,64 @@ impl Runner<'_> {
     ) -> Option<Result<()>> {
         let app = self.app;
         let _lock = AssemblyLock::for_writing(&app.assembly)?;
-        let before = app.synthesized_at();
+        let previous_synthesis_time = app.synthesized_at();
 
         let outcome = run_app()?;
-        let is_new = app.synthesized_at() != before;
+        let has_written_assembly = app.synthesized_at() != previous_synthesis_time;
         if outcome.is_err() {
             // The app may have succeeded while its parallel type check failed. Nobody may deploy that assembly later.
-            if is_new {
+            if has_written_assembly {
                 let _may_be_missing = fs::remove_file(app.assembly.join("manifest.json"));
             }
             return Some(outcome);
         }
-        (is_new && version_if_complete(app, command)? == recording.manifest_version).then_some(outcome)
+        (has_written_assembly && version_if_complete(app, command)? == recording.manifest_version)
+            .then_some(outcome)
     }
 
     /// Returns a shell that runs a command line with the recorded environment.
-    pub(super) fn shell(&self, line: &str, recording: &Recording) -> Option<Command> {
+    pub(super) fn shell(&self, command_line: &str, recording: &Recording) -> Option<Command> {
         let assembly = self.app.outdir();
 
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", line]).stdin(Stdio::null()).stdout(Stdio::null());
+        shell.args(["-c", command_line]).stdin(Stdio::null()).stdout(Stdio::null());
         cli::set_environment(&mut shell, self.app.source.as_ref()?, self.config);
         shell.envs(recording.environment.restore(assembly.to_str()?, &self.config.app_options.context));
         Some(shell)
     }
 
     /// Runs the app without the CLI, and in parallel with its `tsc` if that writes no files. Returns `None` if the CLI is needed.
-    fn run_directly(&self, recording: &Recording, command: &CliCommand) -> Option<Result<()>> {
+    fn run_directly(&self, recording: &Recording, cli_command: &CliCommand) -> Option<Result<()>> {
         let route = Route::for_command(self.config);
-        let run = |line: &str| {
+        let run_in_shell = |command_line: &str| {
             Some(relay::run_other(
-                self.shell(line, recording)?,
-                command.relayed(),
+                self.shell(command_line, recording)?,
+                cli_command.relayed(),
                 route,
                 "the app failed to synthesize",
             ))
         };
 
-        let line = self.app.command()?;
+        let command_line = self.app.command()?;
         let folder = self.app.source.as_ref()?.canonicalize().ok()?;
-        let Some(parsed) = AppCommand::parse(&line) else { return run(&line) };
-        let Some(check) = parsed.tsc.clone().and_then(|flags| TypeCheck::find(&folder, flags, route)) else {
-            return run(&line);
+        let Some(app_command) = AppCommand::parse(&command_line) else { return run_in_shell(&command_line) };
+        let Some(type_check) =
+            app_command.tsc.clone().and_then(|flags| TypeCheck::find(&folder, flags, route))
+        else {
+            return run_in_shell(&command_line);
         };
 
-        if check.runs_first {
-            return match check.run() {
-                Ok(()) => run(&parsed.without_tsc()),
+        if type_check.runs_first {
+            return match type_check.run() {
+                Ok(()) => run_in_shell(&app_command.without_tsc()),
                 Err(error) => Some(Err(error)),
             };
         }
         thread::scope(|scope| {
-            let checking = scope.spawn(|| check.run());
-            let outcome = run(&parsed.without_tsc());
-            Some(checking.join().ok()?.and(outcome?))
+            let type_check_thread = scope.spawn(|| type_check.run());
+            let outcome = run_in_shell(&app_command.without_tsc());
+            // If both have failed, the error of the type check is the one that is reported.
+            Some(type_check_thread.join().ok()?.and(outcome?))
         })
     }
 }

@@ -25,14 +25,14 @@ fn docker() -> Command {
     docker
 }
 
-/// Runs a command of `docker` to its end, and returns what it has printed. A failure has this `code`, and says "Docker could not `doing`".
-fn output(command: &mut Command, code: Code, doing: &str) -> Result<String> {
+/// Runs a command of `docker` to its end, and returns what it has printed. A failure has this `code`, and says "Docker could not `action`".
+fn run_and_capture(command: &mut Command, code: Code, action: &str) -> Result<String> {
     let output = command.stderr(Stdio::inherit()).output();
     let output = output.map_err(|error| {
         not_started(command, &error).hint("install Docker, or set `CDK_DOCKER` to a compatible program")
     })?;
     if !output.status.success() {
-        return Err(Error::with_code(code, format!("Docker could not {doing}: {}", output.status))
+        return Err(Error::with_code(code, format!("Docker could not {action}: {}", output.status))
             .hint("fix the error in its output above, and run the command again"));
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
@@ -52,16 +52,16 @@ pub fn prepare(target: &Target<'_>, image: &Image) -> Result<String> {
             target.terminal.note(&format!("building the image {name}"));
             command.args(["build", "--tag", &name]).args(build_arguments(build)?).arg(".");
             command.current_dir(assembly.join(&build.folder)).stdout(io::stderr());
-            output(&mut command, Code::ImageBuildFailed, "build the image").map(|_| name)
+            run_and_capture(&mut command, Code::ImageBuildFailed, "build the image").map(|_| name)
         }
         ImageSource::Archive(path) => {
-            let loaded = output(
+            let load_message = run_and_capture(
                 command.args(["load", "--input"]).arg(assembly.join(path)),
                 Code::ImageBuildFailed,
                 "load the image",
             )?;
             // Docker prints "Loaded image: NAME".
-            Ok(loaded.rsplit(' ').next().unwrap_or_default().to_owned())
+            Ok(load_message.rsplit(' ').next().unwrap_or_default().to_owned())
         }
         ImageSource::Executable(_) => Err(Error::with_code(
             Code::UnsupportedAsset,
@@ -103,16 +103,16 @@ impl Container {
             ).hint("give the variable another name in the app"));
         }
         let container = Self(format!("cdkd-local-{}", uuid::Uuid::new_v4()));
-        let mut create = docker();
-        create.args(["create", "--network=host", "--name", &container.0]).args(options);
-        create.args(environment.plain.iter().map(|(name, value)| format!("--env={name}={value}")));
-        create
+        let mut docker_create = docker();
+        docker_create.args(["create", "--network=host", "--name", &container.0]).args(options);
+        docker_create.args(environment.plain.iter().map(|(name, value)| format!("--env={name}={value}")));
+        docker_create
             .args(environment.secret.iter().map(|(name, _)| format!("--env={name}")))
             .envs(environment.secret);
         // `--entrypoint` takes only the program, so the rest of the entry point goes before the command.
-        create.args(entry_point.first().map(|program| format!("--entrypoint={program}")));
-        create.args(["--", image]).args(entry_point.iter().skip(1)).args(command);
-        output(&mut create, Code::InvalidInput, &format!("create a container of `{image}`"))
+        docker_create.args(entry_point.first().map(|program| format!("--entrypoint={program}")));
+        docker_create.args(["--", image]).args(entry_point.iter().skip(1)).args(command);
+        run_and_capture(&mut docker_create, Code::InvalidInput, &format!("create a container of `{image}`"))
             .map(|_| container)
     }
 

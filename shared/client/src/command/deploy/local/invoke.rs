@@ -52,8 +52,8 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     let Function { package, seconds: timeout_seconds } = Function::new(&target.values())?;
     let variables = Function::environment(&target.values().properties, &target.function_name());
     let mut environment = target.environment(variables).await?;
-    let limit = Duration::from_secs(timeout_seconds);
-    let served = serve(event, target.function_arn(), limit);
+    let function_timeout = Duration::from_secs(timeout_seconds);
+    let served = serve(event, target.function_arn(), function_timeout);
     let (address, progress) = served.map_err(|error| {
         Error::with_code(
             Code::InternalError,
@@ -93,14 +93,14 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
             }
             // An ES module finds packages only in the folders above it. So the code lies below the layers, and those lie below a link to
             // the app's `node_modules`, which stands in for the AWS SDK that Lambda provides.
-            let opt = folder.path().join("opt");
-            let folders = Folders { task: opt.join("nodejs/task"), opt };
+            let layers_folder = folder.path().join("opt");
+            let folders = Folders { task: layers_folder.join("nodejs/task"), opt: layers_folder };
             #[cfg(unix)]
             let _link_is_optional = std::path::absolute(target.app.settings.folder.join("node_modules"))
                 .and_then(|modules| std::os::unix::fs::symlink(modules, folder.path().join("node_modules")));
             unpack(target, code, runtime, &folders.task)?;
             layers.iter().try_for_each(|layer| unpack(target, layer, runtime, &folders.opt))?;
-            let mut command = program(target, runtime, &folders)?;
+            let mut command = runtime_command(target, runtime, &folders)?;
             command.env("LANG", "en_US.UTF-8").env("LAMBDA_RUNTIME_DIR", folder.path());
             command.env("_HANDLER", handler).env("LAMBDA_TASK_ROOT", &folders.task);
             folders.set_search_paths(runtime, &mut environment, &mut command);
@@ -111,9 +111,9 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
     // The function's own timeout begins only when it takes the event.
     let mut deadline = Instant::now() + STARTUP_TIMEOUT;
     let mut timeout_message = "The runtime did not request the event in time".to_owned();
-    let failure = |kind: &str, message: &str| {
+    let failure_response = |error_type: &str, message: &str| {
         Some((
-            json!({ "errorType": kind, "errorMessage": message }).to_string().into_bytes(),
+            json!({ "errorType": error_type, "errorMessage": message }).to_string().into_bytes(),
             ExitCode::FAILURE,
         ))
     };
@@ -122,27 +122,29 @@ pub async fn run(target: &Target<'_>, event: Vec<u8>) -> Result<ExitCode> {
         let status = process.status();
         Ok(match (progress.try_recv(), status) {
             (Ok(Progress::Began), _) => {
-                deadline = Instant::now() + limit;
+                deadline = Instant::now() + function_timeout;
                 timeout_message = format!("Task timed out after {timeout_seconds}.00 seconds");
                 None
             }
             (Ok(Progress::Responded(body)), _) => Some((body, ExitCode::SUCCESS)),
             (Ok(Progress::Failed(body)), _) => Some((body, ExitCode::FAILURE)),
-            (_, Some(status)) => failure("Runtime.ExitError", &format!("The runtime exited with {status}")),
-            _ if Instant::now() > deadline => failure("Sandbox.Timedout", &timeout_message),
+            (_, Some(status)) => {
+                failure_response("Runtime.ExitError", &format!("The runtime exited with {status}"))
+            }
+            _ if Instant::now() > deadline => failure_response("Sandbox.Timedout", &timeout_message),
             _ => None,
         })
     })?;
-    let Some((body, code)) = ended else { return Ok(INTERRUPTED.into()) };
+    let Some((body, exit_code)) = ended else { return Ok(INTERRUPTED.into()) };
     // The terminal would escape the carriage returns that JSON allows.
     target.terminal.print(String::from_utf8_lossy(&body).replace("\r\n", "\n").replace('\r', " ").trim_end());
-    Ok(code)
+    Ok(exit_code)
 }
 
 /// Copies code into a folder, so that the function cannot change the assembly.
-fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, into: &Path) -> Result<()> {
+fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, destination: &Path) -> Result<()> {
     let assembly = &target.app.assembly;
-    let files = match source {
+    let archive = match source {
         SourceOfCode::Folder(path) => Archive::from_folder(&assembly.join(path)),
         SourceOfCode::Zip(path) => Archive::from_zip(
             &fs::read(assembly.join(path)).map_err(|error| unusable(&assembly.join(path), &error))?,
@@ -156,36 +158,36 @@ fn unpack(target: &Target<'_>, source: &SourceOfCode, runtime: &Runtime, into: &
             .file("index.py", code.clone().into_bytes())
             .file("cfnresponse.py", include_bytes!("cfn_response.py").into())),
     };
-    fs::create_dir_all(into).map_err(|error| unusable(into, &error))?;
-    files
-        .and_then(|files| files.unpack(into))
+    fs::create_dir_all(destination).map_err(|error| unusable(destination, &error))?;
+    archive
+        .and_then(|archive| archive.unpack(destination))
         .map_err(|error| Error::with_code(Code::FileUnusable, error.to_string()))
 }
 
 /// Returns the process that runs a runtime. The program is looked up in the shell's `PATH`, and not in the function's.
-fn program(target: &Target<'_>, runtime: &Runtime, folders: &Folders) -> Result<Command> {
-    let installed = |name: &str| on_path(name).unwrap_or_else(|| name.into());
+fn runtime_command(target: &Target<'_>, runtime: &Runtime, folders: &Folders) -> Result<Command> {
+    let locate_on_path = |name: &str| on_path(name).unwrap_or_else(|| name.into());
     match runtime {
         Runtime::Node => {
-            let mut node = Command::new(installed("node"));
+            let mut node = Command::new(locate_on_path("node"));
             node.args(["--eval", include_str!("runtime.js")]);
             Ok(node)
         }
         Runtime::Python(name) => {
-            let works = |program: &PathBuf| {
+            let can_start = |program: &PathBuf| {
                 Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success())
             };
-            let program = on_path(name).filter(works).unwrap_or_else(|| {
+            let program = on_path(name).filter(can_start).unwrap_or_else(|| {
                 target.terminal.note(&format!("`{name}` is not installed, so `python3` runs the function"));
-                installed("python3")
+                locate_on_path("python3")
             });
             let mut python = Command::new(program);
             python.args(["-u", "-c", include_str!("runtime.py")]);
             Ok(python)
         }
         Runtime::Provided => {
-            let programs = [&folders.task, &folders.opt].map(|folder| folder.join("bootstrap"));
-            let found = programs.into_iter().find(|program| program.is_file());
+            let bootstrap_candidates = [&folders.task, &folders.opt].map(|folder| folder.join("bootstrap"));
+            let found = bootstrap_candidates.into_iter().find(|program| program.is_file());
             found.map(Command::new).ok_or_else(|| {
                 Error::with_code(
                     Code::InvalidAssembly,

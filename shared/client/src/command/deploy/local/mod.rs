@@ -72,25 +72,26 @@ impl Local {
         }
         // The standard output belongs to the code that runs.
         let terminal = &terminal.keeping_results_apart();
-        let find = |name, types| Box::pin(Target::find(self, name, types, config, terminal));
+        let find_target = |name, types| Box::pin(Target::find(self, name, types, config, terminal));
         match &self.action {
             Action::Exec { target, container, command } => {
-                let target = find(target, &[FUNCTION, TASK][..]).await?;
+                let target = find_target(target, &[FUNCTION, TASK][..]).await?;
                 let mut environment = target.environment(variables(&target, container.as_deref())?).await?;
                 let mut program = Command::new(&command[0]);
                 // The `PATH` of the function or container comes last, so that it does not hide the programs of this machine.
-                let target_path = environment.take("PATH").unwrap_or_default();
-                let folders =
-                    search_paths::from_shell("PATH").into_iter().chain(search_paths::split(&target_path));
+                let path_variable_of_target = environment.take("PATH").unwrap_or_default();
+                let folders = search_paths::from_shell("PATH")
+                    .into_iter()
+                    .chain(search_paths::split(&path_variable_of_target));
                 search_paths::set(&mut program, "PATH", folders);
                 environment.apply(program.args(&command[1..]));
                 process::replace_this_process(program)
             }
             Action::Invoke { target, event } => {
                 let event = invoke::read_event(event.as_deref())?;
-                invoke::run(&find(target, &[FUNCTION]).await?, event).await
+                invoke::run(&find_target(target, &[FUNCTION]).await?, event).await
             }
-            Action::RunTask { target } => task::run(&find(target, &[TASK]).await?).await,
+            Action::RunTask { target } => task::run(&find_target(target, &[TASK]).await?).await,
         }
     }
 }

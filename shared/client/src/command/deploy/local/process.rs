@@ -20,13 +20,13 @@ pub struct Signals(Arc<AtomicBool>);
 
 impl Signals {
     pub fn catch() -> Result<Self> {
-        let flag = Arc::new(AtomicBool::new(false));
+        let has_signal_arrived = Arc::new(AtomicBool::new(false));
         let mut signals = vec![SIGINT];
         signals.push(SIGTERM);
         #[cfg(unix)]
         signals.extend([signal_hook::consts::SIGHUP, signal_hook::consts::SIGQUIT]);
         for signal in signals {
-            let registered = signal_hook::flag::register(signal, Arc::clone(&flag));
+            let registered = signal_hook::flag::register(signal, Arc::clone(&has_signal_arrived));
             registered.map_err(|error| {
                 Error::with_code(
                     Code::InternalError,
@@ -34,12 +34,12 @@ impl Signals {
                 )
             })?;
         }
-        Ok(Self(flag))
+        Ok(Self(has_signal_arrived))
     }
 
     /// Returns the result of a step, or `None` if a signal has arrived, because the signal may have caused the step to fail.
-    pub fn unless_caught<T>(&self, step: Result<T>) -> Result<Option<T>> {
-        if self.0.load(Ordering::SeqCst) { Ok(None) } else { step.map(Some) }
+    pub fn unless_caught<T>(&self, step_result: Result<T>) -> Result<Option<T>> {
+        if self.0.load(Ordering::SeqCst) { Ok(None) } else { step_result.map(Some) }
     }
 
     /// Polls until there is a result. Returns `None` if a signal arrives first.

@@ -22,15 +22,19 @@ struct Invocation {
     /// The event, until the function has taken it.
     event: Mutex<Option<Vec<u8>>>,
     arn: String,
-    limit: Duration,
+    function_timeout: Duration,
 }
 
 /// Starts the server, which runs until the command ends. Returns its address, and a channel that reports the function's progress.
-pub fn serve(event: Vec<u8>, arn: String, limit: Duration) -> io::Result<(SocketAddr, Receiver<Progress>)> {
+pub fn serve(
+    event: Vec<u8>,
+    arn: String,
+    function_timeout: Duration,
+) -> io::Result<(SocketAddr, Receiver<Progress>)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let (sender, receiver) = channel();
     let address = listener.local_addr()?;
-    let invocation = Arc::new(Invocation { event: Mutex::new(Some(event)), arn, limit });
+    let invocation = Arc::new(Invocation { event: Mutex::new(Some(event)), arn, function_timeout });
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let invocation = Arc::clone(&invocation);
@@ -43,11 +47,14 @@ pub fn serve(event: Vec<u8>, arn: String, limit: Duration) -> io::Result<(Socket
 
 impl Invocation {
     /// Answers the requests on one connection.
-    fn serve_connection(&self, stream: TcpStream, progress: &Sender<Progress>) -> io::Result<()> {
+    fn serve_connection(&self, stream: TcpStream, progress_sender: &Sender<Progress>) -> io::Result<()> {
         let mut stream = BufReader::new(stream);
         loop {
-            let (path, body) = read_request(&mut stream)?;
-            let (status, headers, content, step) = match path.rsplit_once('/').unwrap_or_default() {
+            let (path, request_body) = read_request(&mut stream)?;
+            let (status, headers, response_body, new_progress) = match path
+                .rsplit_once('/')
+                .unwrap_or_default()
+            {
                 ("/2018-06-01/runtime/invocation", "next") => {
                     // There is no second event, so the function waits until it is ended.
                     let Some(event) = self.event.lock().ok().and_then(|mut event| event.take()) else {
@@ -56,23 +63,30 @@ impl Invocation {
                     ("200 OK", self.headers(), event, Some(Progress::Began))
                 }
                 (_, "response") => {
-                    ("202 Accepted", String::new(), b"{}".to_vec(), Some(Progress::Responded(body)))
+                    ("202 Accepted", String::new(), b"{}".to_vec(), Some(Progress::Responded(request_body)))
                 }
-                (_, "error") => ("202 Accepted", String::new(), b"{}".to_vec(), Some(Progress::Failed(body))),
+                (_, "error") => {
+                    ("202 Accepted", String::new(), b"{}".to_vec(), Some(Progress::Failed(request_body)))
+                }
                 _ => ("404 Not Found", String::new(), Vec::new(), None),
             };
-            step.map(|step| progress.send(step)).transpose().map_err(io::Error::other)?;
+            new_progress
+                .map(|new_progress| progress_sender.send(new_progress))
+                .transpose()
+                .map_err(io::Error::other)?;
             let head = format!(
                 "HTTP/1.1 {status}\r\n{headers}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-                content.len()
+                response_body.len()
             );
-            stream.get_mut().write_all(&[head.as_bytes(), &content].concat())?;
+            stream.get_mut().write_all(&[head.as_bytes(), &response_body].concat())?;
         }
     }
 
     fn headers(&self) -> String {
-        let deadline =
-            (SystemTime::now() + self.limit).duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let deadline = (SystemTime::now() + self.function_timeout)
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_millis();
         format!(
             "Lambda-Runtime-Aws-Request-Id: {}\r\nLambda-Runtime-Deadline-Ms: {deadline}\r\nLambda-Runtime-Invoked-Function-Arn: {}\r\n",
             uuid::Uuid::new_v4(),
@@ -84,7 +98,7 @@ impl Invocation {
 /// Returns the path and the body of the next request.
 fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(String, Vec<u8>)> {
     let read_line =
-        |stream: &mut BufReader<TcpStream>, into: &mut Vec<u8>| match stream.read_until(b'\n', into)? {
+        |stream: &mut BufReader<TcpStream>, buffer: &mut Vec<u8>| match stream.read_until(b'\n', buffer)? {
             0 => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
             length => Ok(length),
         };
@@ -95,27 +109,27 @@ fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(String, Vec<u8
     let mut headers = [httparse::EMPTY_HEADER; 64];
     let mut request = httparse::Request::new(&mut headers);
     request.parse(&head).map_err(io::Error::other)?;
-    let header = |name: &str| {
+    let header_value = |name: &str| {
         let found = request.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
         str::from_utf8(found.value).ok()
     };
-    if header("transfer-encoding").is_some() {
+    if header_value("transfer-encoding").is_some() {
         loop {
             let mut line = Vec::new();
             read_line(stream, &mut line)?;
-            let Ok(httparse::Status::Complete((_, size))) = httparse::parse_chunk_size(&line) else {
+            let Ok(httparse::Status::Complete((_, chunk_size))) = httparse::parse_chunk_size(&line) else {
                 return Err(io::ErrorKind::InvalidData.into());
             };
-            stream.take(size).read_to_end(&mut body)?;
-            // Trailers may follow the last chunk.
+            stream.take(chunk_size).read_to_end(&mut body)?;
+            // Skip the CR LF that ends the chunk. After the last chunk, trailers may come before it.
             while read_line(stream, &mut line)? > 2 {}
-            if size == 0 {
+            if chunk_size == 0 {
                 break;
             }
         }
     } else {
         stream
-            .take(header("content-length").and_then(|length| length.parse().ok()).unwrap_or(0))
+            .take(header_value("content-length").and_then(|length| length.parse().ok()).unwrap_or(0))
             .read_to_end(&mut body)?;
     }
     Ok((request.path.unwrap_or_default().to_owned(), body))

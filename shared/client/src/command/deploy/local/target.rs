@@ -62,7 +62,7 @@ pub struct Environment {
     /// The secret variables. They must never appear on a command line.
     pub secret: Vec<(String, String)>,
     /// The shell's variables that are removed, because they would make the code use other credentials.
-    hidden: Vec<&'static str>,
+    removed_shell_variables: Vec<&'static str>,
     /// The value of `--profile`. It is only given to local processes, because a container has no profile files.
     profile: Option<String>,
 }
@@ -70,13 +70,13 @@ pub struct Environment {
 impl Environment {
     /// Removes a variable that is no secret, and returns its value.
     pub fn take(&mut self, name: &str) -> Option<String> {
-        let index = self.plain.iter().position(|(other, _)| other == name)?;
+        let index = self.plain.iter().position(|(variable_name, _)| variable_name == name)?;
         Some(self.plain.remove(index).1)
     }
 
     /// Gives the variables to a process of this machine, which also has those of the shell.
     pub fn apply(self, command: &mut Command) {
-        for name in self.hidden {
+        for name in self.removed_shell_variables {
             command.env_remove(name);
         }
         command.envs(self.profile.map(|name| ("AWS_PROFILE", name)));
@@ -126,13 +126,14 @@ impl<'t> Target<'t> {
 
     /// Reads the deployed stack for `--from-state`, and warns if the resource is not deployed or was edited since.
     async fn read_state(&mut self, client: Client) -> Result<()> {
-        let root = client.find_stack(&self.resource.template().stack, self.known.region.as_deref()).await?;
+        let root_key =
+            client.find_stack(&self.resource.template().stack, self.known.region.as_deref()).await?;
         let mut records = BTreeMap::new();
         let mut deployed_templates = BTreeMap::new();
         for template in
-            self.resource.templates.iter().filter(|template| template.stack == root.stack.as_str())
+            self.resource.templates.iter().filter(|template| template.stack == root_key.stack.as_str())
         {
-            let key = template.path.record_key(&root);
+            let key = template.path.record_key(&root_key);
             match client.record(&key).await {
                 Ok(record) => records.insert(template.path.clone(), record),
                 // A nested stack may be new.
@@ -145,10 +146,10 @@ impl<'t> Target<'t> {
         }
         self.known = Known {
             account: Some(client.account.clone()),
-            region: Some(root.region.to_string()),
-            parameters: self.deployed_parameters(&client, &root.region).await?,
+            region: Some(root_key.region.to_string()),
+            parameters: self.deployed_parameters(&client, &root_key.region).await?,
             records,
-            storage: client.asset_storage(&root.region).await?,
+            storage: client.asset_storage(&root_key.region).await?,
         };
         if self.state().is_none() {
             let name = &self.resource.name;
@@ -157,15 +158,15 @@ impl<'t> Target<'t> {
                  its stack to get them"
             ));
         }
-        let edited = self.values().edited_variables(&deployed_templates);
-        if !edited.is_empty() {
+        let edited_variables = self.values().edited_variables(&deployed_templates);
+        if !edited_variables.is_empty() {
             self.terminal.announce(&format!(
                 "these environment variables may have changed in the app since the last deploy, but get their deployed values \
                  until you deploy again: {}",
-                edited.join(", ")
+                edited_variables.join(", ")
             ));
         }
-        self.deployed = Some(Deployed { client, region: root.region });
+        self.deployed = Some(Deployed { client, region: root_key.region });
         Ok(())
     }
 
@@ -176,23 +177,26 @@ impl<'t> Target<'t> {
         client: &Client,
         region: &Region,
     ) -> Result<BTreeMap<String, Map<String, Value>>> {
-        let mut all = BTreeMap::new();
+        let mut parameters_by_stack = BTreeMap::new();
         for template in self.resource.templates.iter().filter(|template| template.path.is_empty()) {
             // Skip the stacks that have no parameter besides the one that CDK adds.
-            let mut names = template.document["Parameters"].as_object().into_iter().flat_map(Map::keys);
-            let is_here = template.region.as_deref().is_none_or(|own| own == region.as_str());
-            if !is_here || names.all(|name| name == "BootstrapVersion") {
+            let mut parameter_names =
+                template.document["Parameters"].as_object().into_iter().flat_map(Map::keys);
+            let is_in_region =
+                template.region.as_deref().is_none_or(|stack_region| stack_region == region.as_str());
+            if !is_in_region || parameter_names.all(|name| name == "BootstrapVersion") {
                 continue;
             }
             match client.record(&RecordKey::parse(&template.stack, region.as_str())?).await {
                 Ok(record) => {
-                    all.extend(record.deploy().map(|deploy| (template.stack.clone(), deploy.parameters)));
+                    parameters_by_stack
+                        .extend(record.deploy().map(|deploy| (template.stack.clone(), deploy.parameters)));
                 }
                 Err(error) if error.is(Code::StackNotFound) => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(all)
+        Ok(parameters_by_stack)
     }
 
     /// Returns the resource with its properties resolved as far as they are known.
@@ -208,8 +212,8 @@ impl<'t> Target<'t> {
 
     /// Returns the name of the deployed function, or else that in the template, or else its logical id.
     pub fn function_name(&self) -> String {
-        let deployed = self.state().map(|state| state.id().to_string());
-        let name = deployed.or_else(|| Function::declared_name(&self.values().properties));
+        let deployed_name = self.state().map(|state| state.id().to_string());
+        let name = deployed_name.or_else(|| Function::declared_name(&self.values().properties));
         name.unwrap_or_else(|| self.resource.id.logical_id().to_string())
     }
 
@@ -224,27 +228,29 @@ impl<'t> Target<'t> {
     /// variables that get no value.
     pub async fn environment(&self, variables: Vec<Variable>) -> Result<Environment> {
         let mut environment = Environment::default();
-        let mut unresolved = Vec::new();
+        let mut unresolved_names = Vec::new();
         for name in ["AWS_REGION", "AWS_DEFAULT_REGION"] {
             environment.plain.extend(self.known.region.clone().map(|region| (name.to_owned(), region)));
         }
         // The code gets the client's credentials with `--from-state`, or else the profile of `--profile`, or else those of the shell.
         if self.deployed.is_some() || self.profile.is_some() {
-            environment.hidden = [PROFILE_VARIABLES, ACCESS_KEY_VARIABLES].concat();
+            environment.removed_shell_variables = [PROFILE_VARIABLES, ACCESS_KEY_VARIABLES].concat();
         }
         if self.deployed.is_none() {
             environment.profile.clone_from(&self.profile);
         }
         if let Some(Deployed { client, .. }) = &self.deployed {
-            let keys = client.credentials().await?;
-            let keys = [
-                ("AWS_ACCESS_KEY_ID", Some(keys.access_key_id())),
-                ("AWS_SECRET_ACCESS_KEY", Some(keys.secret_access_key())),
-                ("AWS_SESSION_TOKEN", keys.session_token()),
+            let credentials = client.credentials().await?;
+            let credential_variables = [
+                ("AWS_ACCESS_KEY_ID", Some(credentials.access_key_id())),
+                ("AWS_SECRET_ACCESS_KEY", Some(credentials.secret_access_key())),
+                ("AWS_SESSION_TOKEN", credentials.session_token()),
             ];
-            environment
-                .secret
-                .extend(keys.iter().filter_map(|(name, key)| Some(((*name).to_owned(), (*key)?.to_owned()))));
+            environment.secret.extend(
+                credential_variables
+                    .iter()
+                    .filter_map(|(name, key)| Some(((*name).to_owned(), (*key)?.to_owned()))),
+            );
         }
         for (name, text) in variables {
             match (text, &self.deployed) {
@@ -258,7 +264,7 @@ impl<'t> Target<'t> {
                         match piece {
                             Piece::Plain(plain) => value.push_str(plain),
                             Piece::Secret(secret) => {
-                                let read = client.read_secret(secret, region).await;
+                                let secret_value = client.read_secret(secret, region).await;
                                 let with_variable_name = |error: Error| {
                                     Error::new(
                                         &error.code,
@@ -268,7 +274,7 @@ impl<'t> Target<'t> {
                                         ),
                                     )
                                 };
-                                value.push_str(&read.map_err(with_variable_name)?);
+                                value.push_str(&secret_value.map_err(with_variable_name)?);
                             }
                             Piece::Unknown(_) => {
                                 return Err(Error::with_code(
@@ -280,10 +286,10 @@ impl<'t> Target<'t> {
                     }
                     environment.secret.push((name, value));
                 }
-                _ => unresolved.push(name),
+                _ => unresolved_names.push(name),
             }
         }
-        if !unresolved.is_empty() {
+        if !unresolved_names.is_empty() {
             let why = if self.deployed.is_some() {
                 "they refer to something that is not deployed yet"
             } else {
@@ -292,7 +298,7 @@ impl<'t> Target<'t> {
             self.terminal.announce(&format!(
                 "the code runs anyway, but these environment variables get no value from the stack, \
                  because {why}: {}",
-                unresolved.join(", ")
+                unresolved_names.join(", ")
             ));
         }
         Ok(environment)

@@ -18,7 +18,7 @@ use super::target::Target;
 use crate::app::settings::unusable;
 
 /// The time between two checks of a container's dependencies.
-const PAUSE: Duration = Duration::from_millis(200);
+const DEPENDENCY_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A container of the task. The order of the fields matters: the container is stopped before the attached process is killed, so that its
 /// last output is shown.
@@ -50,12 +50,12 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
         prepared.push((definition, prepare(target, &definition.image)?, environment));
     }
     let signals = Signals::catch()?;
-    let volumes = crate::private::temporary_folder("cdkd-volumes-")?;
+    let volumes_folder = crate::private::temporary_folder("cdkd-volumes-")?;
     let mut containers = Vec::new();
     for (definition, image, environment) in prepared {
         let entry_point = &definition.entry_point;
         let command = &definition.command;
-        let options = options(definition, volumes.path())?;
+        let options = docker_create_options(definition, volumes_folder.path())?;
         let Some(container) = signals.unless_caught(Container::create(Launch {
             image: &image,
             entry_point,
@@ -72,19 +72,19 @@ pub async fn run(target: &Target<'_>) -> Result<ExitCode> {
     Ok(ended.map_or(INTERRUPTED.into(), exit_code))
 }
 
-/// Returns the options of `docker create` for a container, and creates a folder below `volumes` for each volume that it mounts.
-fn options(definition: &local::Container, volumes: &Path) -> Result<Vec<String>> {
+/// Returns the options of `docker create` for a container, and creates a folder below `volumes_folder` for each volume that it mounts.
+fn docker_create_options(definition: &local::Container, volumes_folder: &Path) -> Result<Vec<String>> {
     let mut options: Vec<String> =
         definition.directory.iter().map(|folder| format!("--workdir={folder}")).collect();
     options.extend(definition.user.iter().map(|user| format!("--user={user}")));
     if definition.is_root_read_only {
         options.push("--read-only".to_owned());
     }
-    for (volume, path, is_read_only) in &definition.mounts {
-        let folder = volumes.join(volume.replace(['.', '/', '\\', ':'], "_"));
+    for (volume, container_path, is_read_only) in &definition.mounts {
+        let folder = volumes_folder.join(volume.replace(['.', '/', '\\', ':'], "_"));
         std::fs::create_dir_all(&folder).map_err(|error| unusable(&folder, &error))?;
         options.push(format!(
-            "--volume={}:{path}{}",
+            "--volume={}:{container_path}{}",
             folder.display(),
             if *is_read_only { ":ro" } else { "" }
         ));
@@ -111,17 +111,19 @@ fn start_ready_containers(
             continue;
         }
         let mut is_ready = true;
-        for (other, condition) in depends_on {
-            for other in earlier_containers.iter_mut().filter(|earlier| earlier.definition.name == *other) {
-                is_ready &= other.meets(*condition)?;
+        for (dependency_name, condition) in depends_on {
+            for dependency in
+                earlier_containers.iter_mut().filter(|earlier| earlier.definition.name == *dependency_name)
+            {
+                is_ready &= dependency.meets(*condition)?;
             }
         }
         if is_ready {
-            let ports: Vec<String> = ports.iter().map(|port| format!(", at localhost:{port}")).collect();
-            target.terminal.note(&format!("starting `{name}`{}", ports.concat()));
+            let port_notes: Vec<String> = ports.iter().map(|port| format!(", at localhost:{port}")).collect();
+            target.terminal.note(&format!("starting `{name}`{}", port_notes.concat()));
             current.process = Some((current.container.start(Stdio::inherit())?, Instant::now()));
         } else {
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(DEPENDENCY_POLL_INTERVAL);
         }
     }
     Ok(None)
@@ -130,25 +132,27 @@ fn start_ready_containers(
 impl TaskContainer<'_> {
     /// Whether this container meets the condition on which another container waits. Fails if it never will.
     fn meets(&mut self, condition: Condition) -> Result<bool> {
-        let Some((process, since)) = &mut self.process else { return Ok(false) };
+        let Some((process, started_at)) = &mut self.process else { return Ok(false) };
         let local::Container { name, health_check, .. } = self.definition;
-        let failed = |why: &str| {
+        let never_met = |why: &str| {
             let message =
                 format!("the task cannot start: `{name}` {why}, and another container depends on it");
             Err(Error::with_code(Code::InvalidInput, message)
                 .hint(format!("look for the cause in the output of the container `{name}` above")))
         };
         match (condition, process.status(), health_check) {
-            (Condition::Start, ended, _) => Ok(ended.is_some() || self.container.has_started()),
+            (Condition::Start, exit_status, _) => Ok(exit_status.is_some() || self.container.has_started()),
             (Condition::Success, Some(status), _) if !status.success() => {
-                failed(&format!("exited with {status}"))
+                never_met(&format!("exited with {status}"))
             }
-            (Condition::Complete | Condition::Success, ended, _) => Ok(ended.is_some()),
+            (Condition::Complete | Condition::Success, exit_status, _) => Ok(exit_status.is_some()),
             (Condition::Healthy, None, Some(check)) => {
                 // `None`: no check was started yet. `Some(None)`: a check is running. A check that has failed is started again.
                 match self.health_check.as_mut().map(Process::status) {
                     Some(Some(status)) if status.success() => Ok(true),
-                    _ if since.elapsed().as_secs() > check.seconds => failed("did not become healthy"),
+                    _ if started_at.elapsed().as_secs() > check.seconds => {
+                        never_met("did not become healthy")
+                    }
                     Some(None) => Ok(false),
                     _ => {
                         self.health_check = Some(self.container.exec(&check.command)?);
@@ -156,7 +160,7 @@ impl TaskContainer<'_> {
                     }
                 }
             }
-            (Condition::Healthy, ..) => failed("exited before it was healthy"),
+            (Condition::Healthy, ..) => never_met("exited before it was healthy"),
         }
     }
 }

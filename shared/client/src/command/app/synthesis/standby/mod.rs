@@ -79,39 +79,39 @@ impl State {
     /// Starts a paused synthesis with the arguments of the last one. Returns `None` unless this is a simple Node.js app on Unix.
     fn start(&self, runner: &Runner<'_>) -> Option<Prepared> {
         let Runner { app, config, .. } = *runner;
-        let synth = self.last_command.as_ref()?;
+        let cli_command = self.last_command.as_ref()?;
         // With `--verbose`, CDK prints more than a pipe holds, and would block before it starts the app.
         if cfg!(not(unix)) || config.verbose || inputs::runs_user_code_early(app, config) {
             return None;
         }
 
-        let command = AppCommand::parse(&app.command()?)?;
+        let app_command = AppCommand::parse(&app.command()?)?;
         let folder = app.source.as_ref()?.canonicalize().ok()?;
-        let entry = folder.join(&command.entry).canonicalize().ok()?;
+        let entry_module = folder.join(&app_command.entry).canonicalize().ok()?;
         // Without the CDK library, there is nothing to load in advance.
-        installed(entry.parent()?, "aws-cdk-lib")?;
+        installed(entry_module.parent()?, "aws-cdk-lib")?;
 
         let inputs = inputs::digest(app)?;
-        let type_check = match &command.tsc {
+        let type_check = match &app_command.tsc {
             Some(flags) => Some(TypeCheck::find(&folder, flags.clone(), Route::for_command(config))?),
             None => None,
         };
-        let recording = CacheEntry::find(app, synth, config).and_then(|entry| entry.read());
+        let recording = CacheEntry::find(app, cli_command, config).and_then(|cache_entry| cache_entry.read());
         let recording = recording.filter(|recording| runner.has_account_of(recording));
 
         let preload = Preload {
             parent: std::process::id(),
-            entry: &entry,
+            entry: &entry_module,
             modules: &self.last_modules,
             has_cli: recording.is_none(),
         };
-        let synthesis = PausedSynthesis::start(&command, &preload, |line| {
-            let mut command = match &recording {
-                Some(recording) => runner.shell(line, recording)?,
-                None => synth.build(app, Some(line), config).ok()?,
+        let synthesis = PausedSynthesis::start(&app_command, &preload, |command_line| {
+            let mut process = match &recording {
+                Some(recording) => runner.shell(command_line, recording)?,
+                None => cli_command.build(app, Some(command_line), config).ok()?,
             };
-            command.stdin(Stdio::null());
-            Some(command)
+            process.stdin(Stdio::null());
+            Some(process)
         })?;
         Some(Prepared { synthesis, type_check, inputs, recording })
     }

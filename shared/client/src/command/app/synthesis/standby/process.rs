@@ -19,7 +19,7 @@ use crate::app::synthesis::app_command::AppCommand;
 use crate::private;
 use crate::screen::print::quoted;
 
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The settings for `preload.cjs`.
 #[derive(Serialize)]
@@ -45,7 +45,7 @@ pub struct PausedSynthesis {
 impl PausedSynthesis {
     /// Starts the app with the preload script. `launcher` turns the app's command line into a process: the CDK CLI, or a shell.
     pub fn start(
-        app: &AppCommand,
+        app_command: &AppCommand,
         preload: &Preload<'_>,
         launcher: impl FnOnce(&str) -> Option<Command>,
     ) -> Option<Self> {
@@ -53,15 +53,15 @@ impl PausedSynthesis {
         let script = folder.path().join("preload.cjs");
         fs::write(&script, include_str!("preload.cjs")).ok()?;
         fs::write(folder.path().join("settings.json"), serde_json::to_vec(preload).ok()?).ok()?;
-        let (messages, writer) = io::pipe().ok()?;
-        let mut command = launcher(&app.with_preload(&quoted(script.to_str()?)))?;
-        let process = command.stdout(writer.try_clone().ok()?).stderr(writer).spawn().ok()?;
+        let (messages, message_writer) = io::pipe().ok()?;
+        let mut command = launcher(&app_command.with_preload(&quoted(script.to_str()?)))?;
+        let process = command.stdout(message_writer.try_clone().ok()?).stderr(message_writer).spawn().ok()?;
         Some(Self { process, messages: Some(messages), folder })
     }
 
     /// Lets the paused app continue.
     pub fn resume(&self) -> io::Result<()> {
-        fs::write(self.file("go"), "")
+        fs::write(self.control_file("go"), "")
     }
 
     /// Drops all messages of CDK and of the app.
@@ -74,11 +74,11 @@ impl PausedSynthesis {
     /// Waits for the process to exit. Returns `None` if the caller has to run a fresh synthesis instead.
     pub fn wait(&mut self) -> Option<Result<()>> {
         // If the process exits without creating `started`, CDK failed before the save, and the save may have fixed the cause.
-        while !self.file("started").exists() {
+        while !self.control_file("started").exists() {
             if self.is_outdated() || self.process.try_wait().ok()?.is_some() {
                 return None;
             }
-            thread::sleep(POLL);
+            thread::sleep(POLL_INTERVAL);
         }
         let messages = self.messages.take().map(Messages::relay);
         while !self.is_outdated() {
@@ -88,21 +88,21 @@ impl PausedSynthesis {
                 }
                 return Some(relay::check(status));
             }
-            thread::sleep(POLL);
+            thread::sleep(POLL_INTERVAL);
         }
         None
     }
 
     /// Returns the files of CDK that the app has used, once it has ended.
     pub fn used_modules(&self) -> Option<Vec<PathBuf>> {
-        serde_json::from_slice(&fs::read(self.file("modules.json")).ok()?).ok()
+        serde_json::from_slice(&fs::read(self.control_file("modules.json")).ok()?).ok()
     }
 
     fn is_outdated(&self) -> bool {
-        self.file("outdated").exists()
+        self.control_file("outdated").exists()
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    fn control_file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 }
