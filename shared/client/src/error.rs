@@ -55,22 +55,22 @@ impl Error {
         let errors = stacks.iter().filter_map(|result| Some((result.summary.key(), result.error.as_ref()?)));
         // A stack that was rolled back because of an alarm or a cancellation has not failed itself.
         // If its rollback has failed, its error has the cause in the detail `rollback`, and is reported.
-        let is_rolled_back = |error: &Cause| {
+        let was_only_rolled_back = |error: &Cause| {
             ["AlarmTriggered", "Cancelled"].contains(&error.code.as_str())
                 && !error.details.contains_key("rollback")
         };
-        let errors: Vec<_> = errors.filter(|(_, error)| !is_rolled_back(error)).collect();
+        let errors: Vec<_> = errors.filter(|(_, error)| !was_only_rolled_back(error)).collect();
 
         // A single failed stack is the one that this error reports, unless an alarm or a cancellation has ended the run.
-        let may_have_others =
+        let may_have_unreported_failures =
             errors.len() > 1 || ["AlarmTriggered", "Cancelled"].contains(&self.code.as_str());
 
         let mut lines = Vec::new();
         for (key, error) in errors {
             let is_about_same_stack =
                 self.details.get("stack").is_none_or(|stack| stack == key.stack.as_str());
-            let is_reported = is_about_same_stack && self.message.contains(&error.message);
-            if !may_have_others || is_reported {
+            let is_reported_by_this_error = is_about_same_stack && self.message.contains(&error.message);
+            if !may_have_unreported_failures || is_reported_by_this_error {
                 continue;
             }
 
@@ -117,12 +117,12 @@ impl Error {
         if INVALID_CREDENTIAL_CODES.contains(&code.as_str()) {
             return no_credentials(doing, &message);
         }
-        let name = match code.as_str() {
+        let error_code = match code.as_str() {
             _ if is_denied => Code::AccessDenied.name(),
             "" | "Timeout" | "Connection" => Code::ServiceUnavailable.name(),
             other => other,
         };
-        let error = Self::new(name, format!("could not {doing}: {message}"));
+        let error = Self::new(error_code, format!("could not {doing}: {message}"));
         if is_denied {
             error.hint("your credentials need this permission: allow the action for your IAM role or user, and run the command again")
         } else if message.contains("invalid peer certificate") {
@@ -137,8 +137,9 @@ const OTHER_FAILURES: &str = "otherFailures";
 
 /// Returns the diagnosis in the details of an error, or else in those of its first nested error.
 fn diagnosis_of(cause: &Cause) -> impl Iterator<Item = &str> {
-    let first = cause.details.get("errors").and_then(|errors| errors[0]["details"].get(DIAGNOSIS));
-    let lines = cause.details.get(DIAGNOSIS).or(first).and_then(Value::as_array);
+    let of_first_nested_error =
+        cause.details.get("errors").and_then(|errors| errors[0]["details"].get(DIAGNOSIS));
+    let lines = cause.details.get(DIAGNOSIS).or(of_first_nested_error).and_then(Value::as_array);
     lines.into_iter().flatten().filter_map(Value::as_str)
 }
 

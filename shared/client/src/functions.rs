@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::runs::error_from_cause;
 use crate::session::time_limits;
 
-type Sent = std::result::Result<ServiceResponse, Failure>;
+type InvocationResult = std::result::Result<ServiceResponse, Failure>;
 
 /// A stack that imports an export of another one.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -60,12 +60,17 @@ impl Client {
         self.response_of(function, sent)
     }
 
-    async fn send_invocation(&self, function: &str, payload: &Value, limits: TimeoutConfig) -> Sent {
+    async fn send_invocation(
+        &self,
+        function: &str,
+        payload: &Value,
+        limits: TimeoutConfig,
+    ) -> InvocationResult {
         let config = self.config.to_builder().timeout_config(limits).build();
         Box::pin(cdkd_http::lambda::invoke(&config, &self.region, function, payload)).await
     }
 
-    fn response_of(&self, function: &str, sent: Sent) -> Result<Value> {
+    fn response_of(&self, function: &str, sent: InvocationResult) -> Result<Value> {
         let doing = format!("invoke `{function}`");
         let response = sent.map_err(|mut failure| {
             // Lambda names the kind of an error only in a header.
@@ -94,11 +99,11 @@ impl Client {
         match self.query("cdkd-strong-ref-scan", &payload).await {
             Ok(response) => Ok((Vec::new(), Vec::deserialize(&response["warnings"]).unwrap_or_default())),
             Err(error) if error.is(Code::StackHasActiveImportsError) => {
-                let named = error
+                let listed_consumers = error
                     .details
                     .get("consumers")
                     .and_then(|consumers_json| Vec::deserialize(consumers_json).ok());
-                Ok((named.unwrap_or_default(), Vec::new()))
+                Ok((listed_consumers.unwrap_or_default(), Vec::new()))
             }
             Err(error) => Err(error),
         }
@@ -136,16 +141,18 @@ impl Client {
     pub async fn why_index_queue_is_unread(&self) -> Result<Option<String>> {
         const FUNCTION: &str = "cdkd-rebuild-index";
 
-        let get = async |path: String| {
+        let get_from_lambda = async |path: String| {
             let response = cdkd_http::lambda::get(&self.config, &self.region, path).await;
             response.map_err(|failure| Error::from_failure(failure, &format!("describe `{FUNCTION}`")))
         };
-        let listed = get(format!("/2015-03-31/event-source-mappings/?FunctionName={FUNCTION}")).await?;
+        let listed =
+            get_from_lambda(format!("/2015-03-31/event-source-mappings/?FunctionName={FUNCTION}")).await?;
         let mappings = listed["EventSourceMappings"].as_array().map(Vec::as_slice).unwrap_or_default();
 
-        let is_off =
+        // The prefix covers the states `Disabling` and `Disabled`.
+        let is_disabled =
             |mapping: &Value| mapping["State"].as_str().is_some_and(|state| state.starts_with("Disabl"));
-        if mappings.iter().all(is_off) {
+        if mappings.iter().all(is_disabled) {
             return Ok(Some(match mappings.first().and_then(|mapping| mapping["UUID"].as_str()) {
                 Some(id) => format!(
                     "its event source mapping is disabled; enable it with `aws lambda update-event-source-mapping --uuid {id} --enabled`"
@@ -157,7 +164,7 @@ impl Client {
             }));
         }
 
-        let concurrency = get(format!("/2019-09-30/functions/{FUNCTION}/concurrency")).await?;
+        let concurrency = get_from_lambda(format!("/2019-09-30/functions/{FUNCTION}/concurrency")).await?;
         Ok((concurrency["ReservedConcurrentExecutions"] == 0).then(|| {
             format!("`{FUNCTION}` is throttled; `aws lambda delete-function-concurrency --function-name {FUNCTION}` removes its concurrency limit")
         }))
@@ -172,8 +179,10 @@ impl Client {
         let input = json!({ "AlarmNamePrefix": "cdkd-", "StateValue": "ALARM" });
         let response = cdkd_http::json(&self.config, &self.region, "monitoring", operation, &input).await;
         let response = response.map_err(|failure| Error::from_failure(failure, "list the alarms"))?;
-        let text = |alarm: &Value, field: &str| alarm[field].as_str().unwrap_or_default().to_owned();
+        let text_field = |alarm: &Value, field: &str| alarm[field].as_str().unwrap_or_default().to_owned();
         let alarms = response["MetricAlarms"].as_array().into_iter().flatten();
-        Ok(alarms.map(|alarm| (text(alarm, "AlarmName"), text(alarm, "AlarmDescription"))).collect())
+        Ok(alarms
+            .map(|alarm| (text_field(alarm, "AlarmName"), text_field(alarm, "AlarmDescription")))
+            .collect())
     }
 }

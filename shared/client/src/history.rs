@@ -197,11 +197,14 @@ impl Client {
         let log = &self.read_log(storage).await?;
         let reader = &StoredLog { client: self, storage };
 
-        let read = async |stack: &RecordKey| {
+        let read_live_commit = async |stack: &RecordKey| {
             Result::Ok(live_commit(stack, log, reader).await?.map(|commit| (stack.clone(), commit)))
         };
-        let commits: Vec<_> =
-            stream::iter(log.histories.keys()).map(read).buffered(CONCURRENT_READS).try_collect().await?;
+        let commits: Vec<_> = stream::iter(log.histories.keys())
+            .map(read_live_commit)
+            .buffered(CONCURRENT_READS)
+            .try_collect()
+            .await?;
 
         Ok(LiveDeploys {
             commits: commits.into_iter().flatten().collect(),
@@ -228,7 +231,7 @@ impl Client {
 
     async fn read_run_summary(&self, storage: &StateStorage, run: &LoggedRun) -> Result<DeploySummary> {
         let body = self.listed_object(storage, &run.object_key).await?;
-        let gone = || {
+        let removed_meanwhile = || {
             Error::with_code(
                 Code::PlanOutdated,
                 format!(
@@ -239,7 +242,7 @@ impl Client {
             )
             .hint("run the command again")
         };
-        Ok(DeploySummary::read(run, &body.ok_or_else(gone)?)?)
+        Ok(DeploySummary::read(run, &body.ok_or_else(removed_meanwhile)?)?)
     }
 
     async fn stored_entry(
@@ -253,15 +256,15 @@ impl Client {
         Ok(Some(format::read(&body).map_err(|why| why.into_error(&format!("`{object_key}`"), "delete it"))?))
     }
 
-    /// Returns the most recent runs that changed `wanted` stacks which have no history any more, newest first. A destroy or a release
+    /// Returns the most recent runs that changed wanted stacks which have no history any more, newest first. A destroy or a release
     /// removes the history of a stack, but not the log.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn former_deploys(
         &self,
-        wanted: impl Fn(&RecordKey) -> bool,
-        most: usize,
+        is_wanted: impl Fn(&RecordKey) -> bool,
+        max_count: usize,
     ) -> Result<Vec<FormerDeploy>> {
         let storage = &self.state_storage().await?;
         let log = self.read_log(storage).await?;
@@ -269,8 +272,8 @@ impl Client {
             .map(|run| async move { (run, self.read_run_summary(storage, run).await) })
             .buffered(CONCURRENT_READS);
 
-        let mut found = Vec::new();
-        while found.len() < most
+        let mut deploys = Vec::new();
+        while deploys.len() < max_count
             && let Some((run, summary)) = summaries.next().await
         {
             let summary = match summary {
@@ -278,7 +281,7 @@ impl Client {
                 summary => summary?,
             };
             let changed = summary.stacks.iter().filter(|stack| stack.changes).map(LoggedStack::key);
-            found.extend(changed.filter(|key| wanted(key) && !log.histories.contains_key(key)).map(
+            deploys.extend(changed.filter(|key| is_wanted(key) && !log.histories.contains_key(key)).map(
                 |stack| FormerDeploy {
                     stack,
                     run: run.name.clone(),
@@ -289,39 +292,39 @@ impl Client {
                 },
             ));
         }
-        found.truncate(most);
-        Ok(found)
+        deploys.truncate(max_count);
+        Ok(deploys)
     }
 
-    /// Returns the most recent history entries of the `wanted` stacks, newest first.
+    /// Returns the most recent history entries of the wanted stacks, newest first.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn history(
         &self,
-        wanted: impl Fn(&RecordKey) -> bool,
-        most: usize,
+        is_wanted: impl Fn(&RecordKey) -> bool,
+        max_count: usize,
     ) -> Result<Vec<HistoryItem>> {
         let storage = &self.state_storage().await?;
         let histories = self.read_log(storage).await?.histories;
-        let mut found = Vec::new();
-        for (stack, history) in histories.iter().filter(|(stack, _)| wanted(stack)) {
+        let mut entries_to_read = Vec::new();
+        for (stack, history) in histories.iter().filter(|(stack, _)| is_wanted(stack)) {
             for (index, key) in history.entries.iter().enumerate() {
-                let next = history.entries.get(index + 1);
-                found.push((stack, key, next));
+                let next_entry = history.entries.get(index + 1);
+                entries_to_read.push((stack, key, next_entry));
             }
         }
-        found.sort_by_key(|(_, key, _)| std::cmp::Reverse(key.at));
+        entries_to_read.sort_by_key(|(_, key, _)| std::cmp::Reverse(key.at));
         // The key of an entry says which revision the stack had before that run. So the revision after a run is in the key of the next
         // entry, or for the last entry in the state record.
-        let read = async |(stack, key, next): (&RecordKey, &EntryKey, Option<&EntryKey>)| {
+        let read_item = async |(stack, key, next_entry): (&RecordKey, &EntryKey, Option<&EntryKey>)| {
             let Some(StoredEntry { entry, is_rolled_back, .. }) =
                 self.stored_entry(storage, stack, key).await?
             else {
                 return Ok(None);
             };
-            let (revision_after, status) = match next {
-                Some(next) => (Some(next.before.clone()), EntryStatus::Earlier),
+            let (revision_after, status) = match next_entry {
+                Some(next_entry) => (Some(next_entry.before.clone()), EntryStatus::Earlier),
                 None => (
                     self.record(stack)
                         .await
@@ -334,14 +337,18 @@ impl Client {
             // A run has published its revision if the stack had that revision afterwards. `Before::New` means that the stack was not
             // deployed, which matches an entry without a revision. `Before::Other` means that it had no revision, as after a deploy by
             // another tool. Then nothing can be checked, and the revision counts as published.
-            let is_published = revision_after.clone().filter(|before| *before != Before::New)
+            let is_published = revision_after.clone().filter(|revision| *revision != Before::New)
                 == entry.revision.clone().map(Before::Revision)
                 || revision_after == Some(Before::Other);
             let status = if is_published && !is_rolled_back { status } else { EntryStatus::Unpublished };
             Result::Ok(Some(HistoryItem { stack: stack.clone(), key: key.clone(), entry, fate: status }))
         };
-        let items: Vec<_> =
-            stream::iter(found).take(most).map(read).buffered(CONCURRENT_READS).try_collect().await?;
+        let items: Vec<_> = stream::iter(entries_to_read)
+            .take(max_count)
+            .map(read_item)
+            .buffered(CONCURRENT_READS)
+            .try_collect()
+            .await?;
         let mut items: Vec<HistoryItem> = items.into_iter().flatten().collect();
         // An unpublished run leaves the stack with the previous revision, so the newest published entry is the current one.
         let mut stacks_with_current = BTreeSet::new();

@@ -28,15 +28,15 @@ use crate::session::time_limits::for_upload;
 use crate::stack_events::failure_reasons;
 
 /// The name of the CloudFormation stack that contains cdkd.
-const STACK: &str = "cdkd";
+const CDKD_STACK_NAME: &str = "cdkd";
 /// The key of a marker in the artifacts bucket, which says that a first installation has not created its asset storage yet.
 const ASSETS_PENDING_KEY: &str = "assets-pending";
 /// The template parameter that decides whether bucket settings are written explicitly even though they are S3's defaults.
-const BUCKET_DEFAULTS: &str = "WriteBucketDefaults";
+const BUCKET_DEFAULTS_PARAMETER: &str = "WriteBucketDefaults";
 
 /// The time between the first two polls of the stack. Later polls are rarer.
-const FIRST_POLL: Duration = Duration::from_millis(100);
-const LONGEST_POLL: Duration = Duration::from_secs(3);
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The S3 location to which the files of a package are uploaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ impl Installation {
             status: stack.stack_status().map_or("", |status| status.as_str()).to_owned(),
             parameters: parameters.collect(),
             outputs: outputs.collect(),
-            stack_id: stack.stack_id().unwrap_or(STACK).to_owned(),
+            stack_id: stack.stack_id().unwrap_or(CDKD_STACK_NAME).to_owned(),
             role: stack.role_arn.clone(),
             tags: stack.tags().iter().filter_map(|tag| tag.key.clone().zip(tag.value.clone())).collect(),
         }
@@ -122,7 +122,7 @@ impl Client {
     /// # Errors
     /// Fails if CloudFormation refuses to describe it.
     pub async fn installation(&self) -> Result<Option<Installation>> {
-        self.describe_stack(STACK).await
+        self.describe_stack(CDKD_STACK_NAME).await
     }
 
     /// Describes the stack by its name or its id. A deleted stack is returned only for its id.
@@ -130,9 +130,10 @@ impl Client {
         match self.cloudformation().describe_stacks().stack_name(stack).send().await {
             Ok(found) => {
                 let found = found.stacks().first().map(Installation::from_stack);
-                Ok(found.filter(|found| stack != STACK || found.status != "DELETE_COMPLETE"))
+                Ok(found.filter(|found| stack != CDKD_STACK_NAME || found.status != "DELETE_COMPLETE"))
             }
             Err(error) => match Failure::from_sdk(&error) {
+                // This is how CloudFormation says that the stack does not exist.
                 failure if failure.code == "ValidationError" => Ok(None),
                 failure => Err(Error::from_failure(failure, "describe the CloudFormation stack `cdkd`")),
             },
@@ -143,9 +144,9 @@ impl Client {
     /// cannot be read, every parameter with a value is treated as set.
     pub async fn chosen_parameters(&self, installation: &Installation) -> BTreeMap<String, String> {
         const SET_BY_PACKAGE: [&str; 4] =
-            ["ArtifactBucket", "ArtifactPrefix", "Architecture", BUCKET_DEFAULTS];
+            ["ArtifactBucket", "ArtifactPrefix", "Architecture", BUCKET_DEFAULTS_PARAMETER];
 
-        let template = self.cloudformation().get_template().stack_name(STACK).send().await;
+        let template = self.cloudformation().get_template().stack_name(CDKD_STACK_NAME).send().await;
         let template = template.ok().and_then(|found| found.template_body).unwrap_or_default();
         let defaults = defaults(&template);
 
@@ -202,54 +203,56 @@ impl Client {
     pub async fn install_with(
         &self,
         package: &Package,
-        mut wanted: InstallOptions,
+        mut options: InstallOptions,
         log: &dyn Fn(&str),
     ) -> Result<Installation> {
-        package.check_parameters(wanted.parameters.keys())?;
-        wanted.parameters.extend(self.parameters_of(package));
-        let found = match self.installation().await? {
-            Some(found) if found.is_in_progress() => {
+        package.check_parameters(options.parameters.keys())?;
+        options.parameters.extend(self.parameters_of(package));
+        let existing = match self.installation().await? {
+            Some(existing) if existing.is_in_progress() => {
                 log("waiting for CloudFormation, which is still working on the stack `cdkd`");
-                let found = self.wait_for_stack(&found.stack_id, &BTreeSet::new(), log).await?;
-                found.filter(|found| found.status != "DELETE_COMPLETE")
+                let existing = self.wait_for_stack(&existing.stack_id, &BTreeSet::new(), log).await?;
+                existing.filter(|existing| existing.status != "DELETE_COMPLETE")
             }
-            found => found,
+            existing => existing,
         };
         // Bring the stack into a state that CloudFormation can update, or else delete it and start anew.
-        let found = match found {
-            Some(found) if found.is_fragment() => {
+        let existing = match existing {
+            Some(existing) if existing.is_fragment() => {
                 self.empty_buckets(log).await?;
-                self.delete_stack(&found, log).await?;
-                wanted.inherit(&found, package);
+                self.delete_stack(&existing, log).await?;
+                options.inherit(&existing, package);
                 None
             }
-            Some(found) if found.status == "UPDATE_ROLLBACK_FAILED" => {
+            Some(existing) if existing.status == "UPDATE_ROLLBACK_FAILED" => {
                 log("CloudFormation is continuing the rollback of the last upgrade");
-                let earlier = self.event_ids(&found.stack_id).await?;
-                let rollback = self.driver(&found.stack_id).continue_rollback().await;
+                let earlier_event_ids = self.event_ids(&existing.stack_id).await?;
+                let rollback = self.driver(&existing.stack_id).continue_rollback().await;
                 rollback.map_err(|failure| Error::from_failure(failure, "roll back the stack `cdkd`"))?;
-                let rolled_back = self.wait_for_stack(&found.stack_id, &earlier, log).await?;
+                let rolled_back = self.wait_for_stack(&existing.stack_id, &earlier_event_ids, log).await?;
                 if !rolled_back.as_ref().is_some_and(Installation::is_complete) {
-                    return Err(self.stack_failure(&found.stack_id, &earlier, "roll back").await);
+                    return Err(self
+                        .stack_failure(&existing.stack_id, &earlier_event_ids, "roll back")
+                        .await);
                 }
                 rolled_back
             }
-            found => found,
+            existing => existing,
         };
-        if let Some(found) = &found {
-            wanted.inherit(found, package);
+        if let Some(existing) = &existing {
+            options.inherit(existing, package);
             // One parameter has the fingerprint of the package, so equal settings mean that there is nothing to upgrade.
-            if (&wanted.parameters, &wanted.role, &wanted.tags)
-                == (&found.parameters, &found.role, &found.tags)
+            if (&options.parameters, &options.role, &options.tags)
+                == (&existing.parameters, &existing.role, &existing.tags)
             {
-                return Ok(found.clone());
+                return Ok(existing.clone());
             }
         } else {
-            wanted.parameters.extend(Self::parameters_of_new(package, &wanted.parameters));
+            options.parameters.extend(Self::parameters_of_new(package, &options.parameters));
         }
         let storage = self.artifact_storage(package);
         self.upload_package(package, &storage, log).await?;
-        self.deploy_stack(found, &storage, wanted, log).await
+        self.deploy_stack(existing, &storage, options, log).await
     }
 
     /// Returns `WriteBucketDefaults=off` for a first installation, unless the user has `given` that parameter. Service control policies
@@ -259,8 +262,8 @@ impl Client {
         package: &Package,
         given: &BTreeMap<String, String>,
     ) -> Option<(String, String)> {
-        (package.has_parameter(BUCKET_DEFAULTS) && !given.contains_key(BUCKET_DEFAULTS))
-            .then(|| (BUCKET_DEFAULTS.to_owned(), "off".to_owned()))
+        (package.has_parameter(BUCKET_DEFAULTS_PARAMETER) && !given.contains_key(BUCKET_DEFAULTS_PARAMETER))
+            .then(|| (BUCKET_DEFAULTS_PARAMETER.to_owned(), "off".to_owned()))
     }
 
     /// Notes that [`Client::finish_installation`] has to create asset storage. A first installation calls this before it creates the stack.
@@ -331,15 +334,21 @@ impl Client {
             return Ok(());
         }
         let doing = format!("upload cdkd's functions and template to the bucket `{bucket}`");
-        let mut last: Option<(String, Vec<u8>)> = None;
+        let mut last_upload: Option<(String, Vec<u8>)> = None;
         log(&format!("uploading the package to `{bucket}`"));
         for (name, path) in package.files()? {
             let content = fs::read(&path).map_err(|error| unusable(&path, &error))?;
             let key = format!("{prefix}{name}");
             // A package for tests has the same archive for all functions.
-            if let Some((earlier, _)) = last.as_ref().filter(|(_, earlier)| *earlier == content) {
-                let copy =
-                    self.s3.copy_object().bucket(bucket).key(&key).copy_source(format!("{bucket}/{earlier}"));
+            if let Some((earlier_key, _)) =
+                last_upload.as_ref().filter(|(_, earlier_content)| *earlier_content == content)
+            {
+                let copy = self
+                    .s3
+                    .copy_object()
+                    .bucket(bucket)
+                    .key(&key)
+                    .copy_source(format!("{bucket}/{earlier_key}"));
                 copy.send().await.map_err(|error| Error::from_sdk(&error, &doing))?;
                 continue;
             }
@@ -351,7 +360,7 @@ impl Client {
                 .send()
                 .await;
             sent.map_err(|error| Error::from_sdk(&error, &doing))?;
-            last = Some((key, content));
+            last_upload = Some((key, content));
         }
         Ok(())
     }
@@ -374,15 +383,15 @@ impl Client {
     /// Adds a statement that denies requests without TLS to the policy of a bucket.
     async fn require_tls(&self, bucket: &str) -> Result<()> {
         let doing = format!("set the policy of the bucket `{bucket}`");
-        let found = match self.s3.get_bucket_policy().bucket(bucket).send().await {
+        let existing_policy = match self.s3.get_bucket_policy().bucket(bucket).send().await {
             Err(error) if error.raw_response().is_some_and(|response| response.status().as_u16() == 404) => {
                 None
             }
-            found => found.map_err(|error| Error::from_sdk(&error, &doing))?.policy,
+            existing_policy => existing_policy.map_err(|error| Error::from_sdk(&error, &doing))?.policy,
         };
-        let found = found.and_then(|text| text.parse().ok()).unwrap_or_default();
+        let existing_policy = existing_policy.and_then(|text| text.parse().ok()).unwrap_or_default();
         let Some(policy) =
-            with_tls_only(&found, &format!("arn:{}:s3:::{bucket}", self.region.partition().name))
+            with_tls_only(&existing_policy, &format!("arn:{}:s3:::{bucket}", self.region.partition().name))
         else {
             return Ok(());
         };
@@ -407,15 +416,15 @@ impl Client {
         self.stack_driver(&self.region, stack)
     }
 
-    /// Creates the stack `cdkd`, or updates it if it was `found`, and waits for the end.
+    /// Creates the stack `cdkd`, or updates the `existing` one, and waits for the end.
     async fn deploy_stack(
         &self,
-        found: Option<Installation>,
+        existing: Option<Installation>,
         ArtifactStorage { bucket, prefix }: &ArtifactStorage,
         InstallOptions { parameters, role, tags }: InstallOptions,
         log: &dyn Fn(&str),
     ) -> Result<Installation> {
-        let driver = self.driver(STACK).with_role(role);
+        let driver = self.driver(CDKD_STACK_NAME).with_role(role);
         let template = TemplateSource::Url(self.object_url(bucket, &format!("{prefix}template.yaml")));
         let settings = StackSettings {
             parameters: parameters.into_iter().map(|(name, value)| (name, Some(value))).collect(),
@@ -423,11 +432,11 @@ impl Client {
             topics: Vec::new(),
         };
 
-        let (stack_id, earlier) = if let Some(found) = found {
-            let earlier = self.event_ids(&found.stack_id).await?;
+        let (stack_id, earlier_event_ids) = if let Some(existing) = existing {
+            let earlier_event_ids = self.event_ids(&existing.stack_id).await?;
             match driver.update(template, &settings, UpdateOptions::default()).await {
-                Ok(_) => (found.stack_id, earlier),
-                Err(failure) if failure.stack_message() == StackMessage::NoUpdates => return Ok(found),
+                Ok(_) => (existing.stack_id, earlier_event_ids),
+                Err(failure) if failure.stack_message() == StackMessage::NoUpdates => return Ok(existing),
                 Err(failure) => return Err(Error::from_failure(failure, "update the stack `cdkd`")),
             }
         } else {
@@ -438,39 +447,48 @@ impl Client {
             )
         };
 
-        let done = self.wait_for_stack(&stack_id, &earlier, log).await?;
-        match done {
-            Some(done) if ["CREATE_COMPLETE", "UPDATE_COMPLETE"].contains(&done.status.as_str()) => Ok(done),
-            _ => Err(self.stack_failure(&stack_id, &earlier, "create or update").await),
+        let final_stack = self.wait_for_stack(&stack_id, &earlier_event_ids, log).await?;
+        match final_stack {
+            Some(final_stack)
+                if ["CREATE_COMPLETE", "UPDATE_COMPLETE"].contains(&final_stack.status.as_str()) =>
+            {
+                Ok(final_stack)
+            }
+            _ => Err(self.stack_failure(&stack_id, &earlier_event_ids, "create or update").await),
         }
     }
 
-    /// Waits until CloudFormation has finished its work on a stack. `earlier` has the ids of the events of previous operations.
+    /// Waits until CloudFormation has finished its work on a stack. `earlier_event_ids` has the ids of the events of previous operations.
     async fn wait_for_stack(
         &self,
         stack_id: &str,
-        earlier: &BTreeSet<String>,
+        earlier_event_ids: &BTreeSet<String>,
         log: &dyn Fn(&str),
     ) -> Result<Option<Installation>> {
-        let mut wait = FIRST_POLL;
-        let mut logged = 0;
+        let mut poll_interval = FIRST_POLL_INTERVAL;
+        let mut logged_count = 0;
         loop {
             let found = self.describe_stack(stack_id).await?;
             if found.as_ref().is_none_or(|found| !found.is_in_progress()) {
                 return Ok(found);
             }
             // Events cost a request of their own, so they are read only during a long wait.
-            if wait > Duration::from_secs(1) {
+            if poll_interval > Duration::from_secs(1) {
                 let events = self.events(stack_id).await?;
-                let done = events.iter().filter(|event| is_new(event, earlier) && is_complete_event(event));
-                let done = done.filter_map(StackEvent::logical_resource_id).collect::<BTreeSet<_>>().len();
-                if done > logged {
-                    logged = done;
-                    log(&format!("CloudFormation has finished {}", several(done, "resource")));
+                let completed_events = events
+                    .iter()
+                    .filter(|event| is_new_event(event, earlier_event_ids) && is_complete_event(event));
+                let completed_count = completed_events
+                    .filter_map(StackEvent::logical_resource_id)
+                    .collect::<BTreeSet<_>>()
+                    .len();
+                if completed_count > logged_count {
+                    logged_count = completed_count;
+                    log(&format!("CloudFormation has finished {}", several(completed_count, "resource")));
                 }
             }
-            tokio::time::sleep(wait).await;
-            wait = (wait * 3 / 2).min(LONGEST_POLL);
+            tokio::time::sleep(poll_interval).await;
+            poll_interval = (poll_interval * 3 / 2).min(LONGEST_POLL_INTERVAL);
         }
     }
 
@@ -493,9 +511,9 @@ impl Client {
     }
 
     /// Returns the error for a failed operation, with the reasons from its events. `verb` names the operation in the message.
-    async fn stack_failure(&self, stack_id: &str, earlier: &BTreeSet<String>, verb: &str) -> Error {
+    async fn stack_failure(&self, stack_id: &str, earlier_event_ids: &BTreeSet<String>, verb: &str) -> Error {
         let mut events = self.events(stack_id).await.unwrap_or_default();
-        events.retain(|event| is_new(event, earlier));
+        events.retain(|event| is_new_event(event, earlier_event_ids));
 
         let stack = FailedOperation { region: &self.region, stack: stack_id, change_set: None };
         let operation = if verb == "delete" { StackOperation::Delete } else { StackOperation::Change };
@@ -514,12 +532,12 @@ impl Client {
     /// # Errors
     /// Fails with `NotInstalled`, or with `InstallationFailed` if CloudFormation cannot delete a resource.
     pub async fn uninstall(&self, log: &dyn Fn(&str)) -> Result<()> {
-        let found = self.installation().await?.ok_or_else(|| self.not_installed())?;
+        let installation = self.installation().await?.ok_or_else(|| self.not_installed())?;
         self.empty_buckets(log).await?;
-        self.delete_stack(&found, log).await?;
+        self.delete_stack(&installation, log).await?;
         // Only cdkd's own artifacts bucket is deleted. A bucket that the user has chosen may contain other things.
         let own_bucket = self.bucket("artifacts");
-        if found.parameters.get("ArtifactBucket") == Some(&own_bucket) {
+        if installation.parameters.get("ArtifactBucket") == Some(&own_bucket) {
             self.empty_bucket(&own_bucket).await?;
             let deleted =
                 self.s3.delete_bucket().bucket(&own_bucket).expected_bucket_owner(&self.account).send().await;
@@ -528,14 +546,14 @@ impl Client {
         Ok(())
     }
 
-    async fn delete_stack(&self, found: &Installation, log: &dyn Fn(&str)) -> Result<()> {
+    async fn delete_stack(&self, installation: &Installation, log: &dyn Fn(&str)) -> Result<()> {
         log("deleting the CloudFormation stack `cdkd`");
-        let earlier = self.event_ids(&found.stack_id).await?;
-        let deleted = self.driver(&found.stack_id).delete().await;
+        let earlier_event_ids = self.event_ids(&installation.stack_id).await?;
+        let deleted = self.driver(&installation.stack_id).delete().await;
         deleted.map_err(|failure| Error::from_failure(failure, "delete the stack `cdkd`"))?;
-        match self.wait_for_stack(&found.stack_id, &earlier, log).await? {
-            Some(left) if left.status != "DELETE_COMPLETE" => {
-                Err(self.stack_failure(&found.stack_id, &earlier, "delete").await)
+        match self.wait_for_stack(&installation.stack_id, &earlier_event_ids, log).await? {
+            Some(remaining_stack) if remaining_stack.status != "DELETE_COMPLETE" => {
+                Err(self.stack_failure(&installation.stack_id, &earlier_event_ids, "delete").await)
             }
             _ => Ok(()),
         }
@@ -589,8 +607,8 @@ impl Client {
     }
 }
 
-fn is_new(event: &StackEvent, earlier: &BTreeSet<String>) -> bool {
-    !event.event_id().is_some_and(|id| earlier.contains(id))
+fn is_new_event(event: &StackEvent, earlier_event_ids: &BTreeSet<String>) -> bool {
+    !event.event_id().is_some_and(|id| earlier_event_ids.contains(id))
 }
 
 fn is_complete_event(event: &StackEvent) -> bool {

@@ -53,7 +53,7 @@ impl Package {
         })?;
         let path = folder.join("template.yaml");
         let template = fs::read_to_string(&path).map_err(|error| unusable(&path, &error))?;
-        Ok(Self { folder: folder.to_path_buf(), description, parameters: parameters(&template) })
+        Ok(Self { folder: folder.to_path_buf(), description, parameters: parameter_names(&template) })
     }
 
     pub fn has_parameter(&self, name: &str) -> bool {
@@ -98,7 +98,7 @@ impl Package {
 }
 
 /// Returns the names in the section `Parameters` of cdkd's own template.
-fn parameters(template: &str) -> BTreeSet<String> {
+fn parameter_names(template: &str) -> BTreeSet<String> {
     let section = template.lines().skip_while(|line| *line != "Parameters:").skip(1);
     let section = section.take_while(|line| !line.starts_with(char::is_alphabetic));
     let names = section.filter_map(|line| line.strip_prefix("  ")?.strip_suffix(':'));
@@ -109,13 +109,13 @@ fn parameters(template: &str) -> BTreeSet<String> {
 pub(crate) fn defaults(template: &str) -> BTreeMap<&str, &str> {
     let section = template.lines().skip_while(|line| *line != "Parameters:").skip(1);
     let mut defaults = BTreeMap::new();
-    let mut parameter = "";
+    let mut current_parameter = "";
 
     for line in section.take_while(|line| !line.starts_with(char::is_alphabetic)) {
         if let Some(value) = line.strip_prefix("    Default: ") {
-            defaults.insert(parameter, value.trim_matches('"'));
+            defaults.insert(current_parameter, value.trim_matches('"'));
         } else if let Some(name) = line.strip_prefix("  ").and_then(|rest| rest.strip_suffix(':')) {
-            parameter = name;
+            current_parameter = name;
         }
     }
     defaults

@@ -70,7 +70,7 @@ pub fn refuse_release(mut obstacles: Vec<Error>) -> Result<()> {
     Err(Error::new(&first.code, lines.join("\n")).hint("fix all of them, and run the command again"))
 }
 
-fn unknown(key: &RecordKey) -> Error {
+fn unknown_stack_error(key: &RecordKey) -> Error {
     Error::with_code(Code::StackNotFound, format!("neither cdkd nor CloudFormation has {key}"))
         .hint(format!("{} lists all stacks with their regions", NextCommand::status()))
 }
@@ -103,7 +103,7 @@ impl Client {
             Some(record) if record.is_empty() && stack.wait_until_idle().await?.is_some() => {
                 stack.deployed().await?.is_some()
             }
-            None if stack.wait_until_idle().await?.is_none() => return Err(unknown(root)),
+            None if stack.wait_until_idle().await?.is_none() => return Err(unknown_stack_error(root)),
             record => record.is_none(),
         };
         if is_forgotten {
@@ -123,17 +123,23 @@ impl Client {
         let revision = revision.map_err(|error| error.with_code(Code::CannotRelease))?;
 
         // Read the live state of the resources, and let the core draft the plans from it.
-        let mut problems = Vec::new();
-        let mut observed = BTreeMap::new();
+        let mut core_obstacles = Vec::new();
+        let mut observed_by_path = BTreeMap::new();
         for (path, record) in &mut records {
-            self.compare_unadopted(&root.region, record).await?;
-            observed.insert(path.clone(), self.observe(&path.record_key(root), record).await?);
+            self.reconcile_unadopted_resources(&root.region, record).await?;
+            observed_by_path.insert(path.clone(), self.observe(&path.record_key(root), record).await?);
         }
-        if !observed.get("").is_some_and(|observed| observed.keeps_stack_id) {
-            problems.extend(release::check_new_stack_id(root, &revision).err());
+        if !observed_by_path.get("").is_some_and(|of_root| of_root.keeps_stack_id) {
+            core_obstacles.extend(release::check_new_stack_id(root, &revision).err());
         }
-        let plans =
-            release::draft(&self.account.parse()?, root, &records, &revision, &observed, &mut problems);
+        let plans = release::draft(
+            &self.account.parse()?,
+            root,
+            &records,
+            &revision,
+            &observed_by_path,
+            &mut core_obstacles,
+        );
         // Check the values that the stacks have imported against the current exports.
         for (path, record) in &records {
             let imports = record.reads::<Import>().unwrap_or_default();
@@ -141,15 +147,16 @@ impl Client {
                 .iter()
                 .filter_map(|import| RecordKey::parse(&import.source_stack, &import.source_region).ok());
             let exports = self.exports_of(&producers.collect::<BTreeSet<_>>()).await?;
-            problems.extend(release::check_current_imports(&path.record_key(root), record, &exports).err());
+            core_obstacles
+                .extend(release::check_current_imports(&path.record_key(root), record, &exports).err());
         }
-        obstacles.extend(problems.into_iter().map(Error::from));
+        obstacles.extend(core_obstacles.into_iter().map(Error::from));
         Ok(plans)
     }
 
     /// An adoption may have had to leave resources in the stack's former CloudFormation stack. This corrects, in memory, the entries of the
     /// record that expect a resource there that is gone. It fails if that stack has such a resource that the record no longer lists.
-    async fn compare_unadopted(&self, region: &Region, record: &mut Record) -> Result<()> {
+    async fn reconcile_unadopted_resources(&self, region: &Region, record: &mut Record) -> Result<()> {
         let stack_id = record.deploy().map(|deploy| deploy.stack_id).unwrap_or_default();
         // A stack id is an ARN that ends with `stack/NAME/UUID`.
         let Some(name) = stack_id.split('/').nth(1) else { return Ok(()) };
@@ -175,33 +182,33 @@ impl Client {
         Ok(exports)
     }
 
-    /// Makes CloudFormation import the resources of stacks. It may not change them until [`Client::finish_release`]. `begin` is called
-    /// before the import of each stack.
+    /// Makes CloudFormation import the resources of stacks. It may not change them until [`Client::finish_release`]. `before_import` is
+    /// called before the import of each stack.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation refuses a resource, or would replace one when it gets the template of the app.
     /// Then CloudFormation has none of the stacks.
-    pub async fn import_stacks(&self, plans: &[&HandBack], begin: impl Fn(&HandBack)) -> Result<()> {
-        self.import_stacks_recreating(plans, &[], begin).await
+    pub async fn import_stacks(&self, plans: &[&HandBack], before_import: impl Fn(&HandBack)) -> Result<()> {
+        self.import_stacks_recreating(plans, &[], before_import).await
     }
 
-    /// Like [`Client::import_stacks`]. `accepted` names custom resources that may be created a second time.
+    /// Like [`Client::import_stacks`]. `may_recreate` names custom resources that may be created a second time.
     ///
     /// # Errors
     /// Fails as [`Client::import_stacks`].
     pub async fn import_stacks_recreating(
         &self,
         plans: &[&HandBack],
-        accepted: &[String],
-        begin: impl Fn(&HandBack),
+        may_recreate: &[String],
+        before_import: impl Fn(&HandBack),
     ) -> Result<()> {
-        refuse_release(self.obstacles_of_release(plans, accepted).await?)?;
-        for (number, plan) in plans.iter().enumerate() {
-            begin(plan);
+        refuse_release(self.obstacles_of_release(plans, may_recreate).await?)?;
+        for (position, plan) in plans.iter().enumerate() {
+            before_import(plan);
             let imported = Box::pin(self.import_stack(plan)).await;
             // After a failure, undo this import and all earlier ones.
             if imported.is_err() {
-                for plan in plans.iter().take(number + 1) {
+                for plan in plans.iter().take(position + 1) {
                     let stack = self.released_stack(&plan.key.region, &plan.name);
                     // Undoing the import deletes nothing, because all resources are retained. But it is skipped if a concurrent attempt has
                     // made cdkd forget the stack.
@@ -227,15 +234,19 @@ impl Client {
         refuse_release(self.obstacles_of_release(plans, &[]).await?)
     }
 
-    /// Returns everything that [`Client::check_release`] would refuse, except for the resources whose recreation is `accepted`.
+    /// Returns everything that [`Client::check_release`] would refuse, except for the resources that `may_recreate` names.
     ///
     /// # Errors
     /// Fails if the stacks cannot be read.
-    pub async fn obstacles_of_release(&self, plans: &[&HandBack], accepted: &[String]) -> Result<Vec<Error>> {
-        let mut obstacles = self.obstacles_of_handlers(plans, accepted).await?;
+    pub async fn obstacles_of_release(
+        &self,
+        plans: &[&HandBack],
+        may_recreate: &[String],
+    ) -> Result<Vec<Error>> {
+        let mut obstacles = self.obstacles_of_handlers(plans, may_recreate).await?;
         obstacles.extend(self.check_export_names(plans).await.err());
         for plan in plans {
-            obstacles.extend(release::obstacles_of_servers(plan, accepted).into_iter().map(Error::from));
+            obstacles.extend(release::obstacles_of_servers(plan, may_recreate).into_iter().map(Error::from));
             obstacles.extend(self.missing_parameters(plan).await);
             obstacles.extend(self.target(plan).await?.check(plan).await.err());
         }
@@ -300,7 +311,7 @@ impl Client {
     }
 
     /// Checks with a change set that CloudFormation could update an imported stack to the app's template without replacing a resource.
-    async fn check_template(&self, plan: &HandBack) -> Result<()> {
+    async fn refuse_replacements_by_app_template(&self, plan: &HandBack) -> Result<()> {
         let Some(deployed) = Deployed::from_template(&plan.template) else { return Ok(()) };
         let exports = self.exports_of(&deployed.needs).await?;
         let stack = self.released_stack(&plan.key.region, &plan.name);
@@ -314,17 +325,21 @@ impl Client {
 
     async fn import_stack(&self, plan: &HandBack) -> Result<()> {
         self.target(plan).await?.import(plan).await?;
-        self.check_template(plan).await
+        self.refuse_replacements_by_app_template(plan).await
     }
 
     /// Updates an imported stack with the template that cdkd had deployed. cdkd must have forgotten the stack already. If the stack imports
-    /// from stacks in `waiting`, this does nothing and returns those stacks.
+    /// from stacks in `unfinished_stacks`, this does nothing and returns those stacks.
     ///
     /// # Errors
     /// Fails with `CannotRelease` if CloudFormation cannot update the stack, or has not imported it.
-    pub async fn finish_release(&self, key: &RecordKey, waiting: &[RecordKey]) -> Result<Vec<RecordKey>> {
+    pub async fn finish_release(
+        &self,
+        key: &RecordKey,
+        unfinished_stacks: &[RecordKey],
+    ) -> Result<Vec<RecordKey>> {
         let stack = self.released_stack(&key.region, key.stack.as_str());
-        stack.wait_until_idle().await?.ok_or_else(|| unknown(key))?;
+        stack.wait_until_idle().await?.ok_or_else(|| unknown_stack_error(key))?;
         let template = stack.template().await?;
         if template.as_ref().is_some_and(proxy::is_proxy) {
             let message = format!(
@@ -342,10 +357,10 @@ impl Client {
         }
         // The import template carries the app's template as metadata. A stack without that metadata is already updated.
         let deployed = template.as_ref().and_then(Deployed::from_template).unwrap_or_default();
-        let needs: Vec<RecordKey> =
-            deployed.needs.iter().filter(|need| waiting.contains(need)).cloned().collect();
-        if !needs.is_empty() {
-            return Ok(needs);
+        let awaited_producers: Vec<RecordKey> =
+            deployed.needs.iter().filter(|need| unfinished_stacks.contains(need)).cloned().collect();
+        if !awaited_producers.is_empty() {
+            return Ok(awaited_producers);
         }
         for nested in deployed.nested() {
             self.released_stack(&key.region, nested).finish().await?;

@@ -63,13 +63,13 @@ impl DeployedResource {
             && resource.strip_suffix(id).is_some_and(|kind| kind.ends_with(['/', ':']))
     }
 
-    fn has_id_or_arn(&self, wanted: &str) -> bool {
+    fn has_id_or_arn(&self, id_or_arn: &str) -> bool {
         let physical_id = self.state.id();
         // The ARN of a log group is written both with and without `:*` at its end.
-        let is_arn = |arn: &str| arn.trim_end_matches(":*") == wanted.trim_end_matches(":*");
-        physical_id == wanted
-            || physical_id.starts_with("https://") && physical_id.rsplit('/').next() == Some(wanted)
-            || self.arn().map_or_else(|| self.matches_arn_by_id(wanted), is_arn)
+        let is_same_arn = |arn: &str| arn.trim_end_matches(":*") == id_or_arn.trim_end_matches(":*");
+        physical_id == id_or_arn
+            || physical_id.starts_with("https://") && physical_id.rsplit('/').next() == Some(id_or_arn)
+            || self.arn().map_or_else(|| self.matches_arn_by_id(id_or_arn), is_same_arn)
     }
 }
 
@@ -86,18 +86,20 @@ impl Client {
         }
         // Construct paths come from the deployed templates, and are left out if those cannot be read.
         let revision = self.revision_of(root, &records).await.ok().and_then(std::result::Result::ok);
-        let paths = revision.map(|revision| revision.construct_paths()).unwrap_or_default();
+        let construct_paths = revision.map(|revision| revision.construct_paths()).unwrap_or_default();
         Ok(records
             .iter()
-            .flat_map(|(nested, record)| resources_in_record(root, nested, record, &paths))
+            .flat_map(|(nested_path, record)| {
+                resources_in_record(root, nested_path, record, &construct_paths)
+            })
             .collect())
     }
 
-    /// Finds the resources in all stacks whose physical id or ARN is `wanted`.
+    /// Finds the resources in all stacks whose physical id or ARN is `id_or_arn`.
     ///
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
-    pub async fn find_resources(&self, wanted: &str) -> Result<Vec<DeployedResource>> {
+    pub async fn find_resources(&self, id_or_arn: &str) -> Result<Vec<DeployedResource>> {
         let mut found = Vec::new();
         self.each_record(|_, key, body| {
             let Some((record, key)) = key.and_then(|key| Some((Record::parse_other(body, &key).ok()?, key)))
@@ -105,22 +107,23 @@ impl Client {
                 return;
             };
             let root = root_stack_of(&key);
-            let all = resources_in_record(
+            let resources_of_record = resources_in_record(
                 &root,
                 &StackPath::below(&root, &key).unwrap_or_default(),
                 &record,
                 &BTreeMap::new(),
             );
-            found.extend(all.into_iter().filter(|resource| resource.has_id_or_arn(wanted)));
+            found
+                .extend(resources_of_record.into_iter().filter(|resource| resource.has_id_or_arn(id_or_arn)));
         })
         .await?;
         // Construct paths need the templates, so they are read only for the stacks with a match.
         for resource in &mut found {
-            let named = self.resources(&resource.stack).await.unwrap_or_default();
-            resource.path = named
+            let resources_with_paths = self.resources(&resource.stack).await.unwrap_or_default();
+            resource.path = resources_with_paths
                 .into_iter()
-                .find(|named| named.logical_id == resource.logical_id)
-                .and_then(|named| named.path);
+                .find(|with_path| with_path.logical_id == resource.logical_id)
+                .and_then(|with_path| with_path.path);
         }
         Ok(found)
     }
@@ -128,9 +131,9 @@ impl Client {
 
 fn resources_in_record(
     root: &RecordKey,
-    nested: &StackPath,
+    nested_path: &StackPath,
     record: &Record,
-    paths: &BTreeMap<ResourceAddress, String>,
+    construct_paths: &BTreeMap<ResourceAddress, String>,
 ) -> Vec<DeployedResource> {
     let current = record.resource_states().map(|entry| (entry, false));
     let pending = record.pending_resources().map(|entry| (entry, true));
@@ -142,8 +145,8 @@ fn resources_in_record(
             continue;
         }
 
-        let logical_id = nested.join(address);
-        let path = paths.get(&logical_id).cloned();
+        let logical_id = nested_path.join(address);
+        let path = construct_paths.get(&logical_id).cloned();
         resources.push(DeployedResource {
             stack: root.clone(),
             logical_id: logical_id.into(),

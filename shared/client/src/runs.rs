@@ -17,8 +17,8 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 /// The time between the first two polls of an execution. Later polls are rarer.
-const FIRST_POLL: Duration = Duration::from_millis(200);
-const LONGEST_POLL: Duration = Duration::from_secs(2);
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long Step Functions may report a newly started execution as missing (Step Functions API Reference, `DescribeExecution`: "eventually
 /// consistent").
@@ -83,7 +83,7 @@ pub struct Outcome {
     pub error: Option<Error>,
 }
 
-const AFTER_STOP: &str = "nothing is rolled back: the run's changes stay in AWS and in the state, and its stacks are unlocked in a \
+const HINT_AFTER_STOP: &str = "nothing is rolled back: the run's changes stay in AWS and in the state, and its stacks are unlocked in a \
  moment. Run the same command again to finish, or deploy the version of the app that you want";
 
 /// The prefix of the cause of an execution that a client has stopped.
@@ -120,16 +120,16 @@ impl Client {
     ///
     /// # Errors
     /// Fails if Step Functions refuses to list them.
-    pub async fn executions(&self, machine: Machine, most: i32) -> Result<Vec<Execution>> {
-        self.list_executions(machine, machine.name(), None, most).await
+    pub async fn executions(&self, machine: Machine, max_count: i32) -> Result<Vec<Execution>> {
+        self.list_executions(machine, machine.name(), None, max_count).await
     }
 
     /// Returns the most recent executions of `cdkd-plan`. They are listed as dry runs of [`Machine::Deploy`].
     ///
     /// # Errors
     /// Fails if Step Functions refuses to list them.
-    pub async fn plans(&self, most: i32) -> Result<Vec<Execution>> {
-        self.list_executions(Machine::Deploy, PLAN, None, most).await
+    pub async fn plans(&self, max_count: i32) -> Result<Vec<Execution>> {
+        self.list_executions(Machine::Deploy, PLAN, None, max_count).await
     }
 
     /// Lists up to a hundred running executions, even if many newer ones have already ended.
@@ -145,9 +145,10 @@ impl Client {
         machine: Machine,
         name: &str,
         status: Option<ExecutionStatus>,
-        most: i32,
+        max_count: i32,
     ) -> Result<Vec<Execution>> {
-        let list = self.states.list_executions().state_machine_arn(self.machine_arn(name)).max_results(most);
+        let list =
+            self.states.list_executions().state_machine_arn(self.machine_arn(name)).max_results(max_count);
         let listed = list.set_status_filter(status).send().await;
         let listed = listed.map_err(|error| {
             self.explain(Failure::from_sdk(&error), &format!("list the runs of `{name}`"))
@@ -193,18 +194,18 @@ impl Client {
         }
     }
 
-    async fn start_by_machine_name(&self, machine: &str, input: &Value) -> Result<String> {
-        let arn = self.machine_arn(machine);
+    async fn start_by_machine_name(&self, machine_name: &str, input: &Value) -> Result<String> {
+        let arn = self.machine_arn(machine_name);
         // With an explicit name, a retry by the SDK cannot start a second run.
-        let name = uuid::Uuid::new_v4().to_string();
-        let start = self.states.start_execution().state_machine_arn(&arn).name(&name);
+        let run_name = uuid::Uuid::new_v4().to_string();
+        let start = self.states.start_execution().state_machine_arn(&arn).name(&run_name);
         match start.input(input.to_string()).send().await.map_err(|error| Failure::from_sdk(&error)) {
             Ok(started) => Ok(started.execution_arn),
             // This was a retry, and the run that the first request started has already ended.
             Err(failure) if failure.code == "ExecutionAlreadyExists" => {
-                Ok(format!("{}:{name}", arn.replace(":stateMachine:", ":execution:")))
+                Ok(format!("{}:{run_name}", arn.replace(":stateMachine:", ":execution:")))
             }
-            Err(failure) => Err(self.explain(failure, &format!("start `{machine}`"))),
+            Err(failure) => Err(self.explain(failure, &format!("start `{machine_name}`"))),
         }
     }
 
@@ -221,36 +222,40 @@ impl Client {
     /// # Errors
     /// Fails if Step Functions refuses to return the status, or has not answered for five minutes.
     pub async fn follow(&self, execution: &str) -> Result<Outcome> {
-        let mut wait = FIRST_POLL;
-        let mut seen = Instant::now();
+        let mut poll_interval = FIRST_POLL_INTERVAL;
+        let mut last_response = Instant::now();
         loop {
-            if let Some(outcome) = self.poll_with_retries(execution, &mut seen).await? {
+            if let Some(outcome) = self.poll_with_retries(execution, &mut last_response).await? {
                 return Ok(outcome);
             }
-            tokio::time::sleep(wait).await;
-            wait = (wait * 3 / 2).min(LONGEST_POLL);
+            tokio::time::sleep(poll_interval).await;
+            poll_interval = (poll_interval * 3 / 2).min(LONGEST_POLL_INTERVAL);
         }
     }
 
-    /// Like [`Client::poll`], but also returns `None` for a failure that may be temporary. `seen` is the time of the last successful poll,
-    /// and is updated here.
+    /// Like [`Client::poll`], but also returns `None` for a failure that may be temporary. `last_response` is the time of the last
+    /// successful poll, and is updated here.
     ///
     /// # Errors
     /// Fails as [`Client::follow`].
-    pub async fn poll_with_retries(&self, execution: &str, seen: &mut Instant) -> Result<Option<Outcome>> {
+    pub async fn poll_with_retries(
+        &self,
+        execution: &str,
+        last_response: &mut Instant,
+    ) -> Result<Option<Outcome>> {
         let error = match self.poll(execution).await {
             Ok(outcome) => {
-                *seen = Instant::now();
+                *last_response = Instant::now();
                 return Ok(outcome);
             }
             Err(error) => error,
         };
-        let timeout = match error.code.as_str() {
+        let tolerated_outage = match error.code.as_str() {
             "ExecutionDoesNotExist" => CONSISTENCY_DELAY,
             "AccessDenied" | "InvalidArn" | "NoCredentials" => Duration::ZERO,
             _ => MAX_OUTAGE,
         };
-        if seen.elapsed() < timeout {
+        if last_response.elapsed() < tolerated_outage {
             return Ok(None);
         }
         let name = execution_name(execution);
@@ -289,9 +294,11 @@ impl Client {
             let code = described.error.unwrap_or_else(|| status.clone());
             match described.cause.filter(|cause| !cause.is_empty()) {
                 None if status != "FAILED" => {
-                    Error::new(&code, "the run was stopped before it finished").hint(AFTER_STOP)
+                    Error::new(&code, "the run was stopped before it finished").hint(HINT_AFTER_STOP)
                 }
-                Some(cause) if cause.starts_with(STOPPED_BY) => Error::new(&code, cause).hint(AFTER_STOP),
+                Some(cause) if cause.starts_with(STOPPED_BY) => {
+                    Error::new(&code, cause).hint(HINT_AFTER_STOP)
+                }
                 cause => error_from_cause(code, cause.unwrap_or_default()),
             }
         });

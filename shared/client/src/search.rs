@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use crate::{Client, Error, Machine, Result};
 
 /// The beginnings of the names of cdkd's log groups.
-const LOG_GROUPS: [&str; 2] = ["/aws/lambda/cdkd-", "/aws/codebuild/cdkd-"];
+const LOG_GROUP_PREFIXES: [&str; 2] = ["/aws/lambda/cdkd-", "/aws/codebuild/cdkd-"];
 
 /// How many of the newest executions of each state machine are searched.
-const EXECUTIONS: i32 = 100;
+const SEARCHED_EXECUTIONS: i32 = 100;
 
 struct Search<'s> {
     client: &'s Client,
@@ -31,17 +31,17 @@ impl Client {
     pub async fn places_with(&self, text: &str, since: i64) -> Result<Vec<String>> {
         let mut search =
             Search { client: self, secret: SecretSearch::new(text), since, locations: Vec::new() };
-        let state = self.state_storage().await?;
-        search.in_bucket(&state.s3, &state.bucket, &state.prefix).await?;
+        let state_storage = self.state_storage().await?;
+        search.in_bucket(&state_storage.s3, &state_storage.bucket, &state_storage.prefix).await?;
         search.in_bucket(&self.s3, &self.bucket("runs"), "").await?;
         for machine in Machine::ALL {
-            for execution in self.executions(machine, EXECUTIONS).await? {
+            for execution in self.executions(machine, SEARCHED_EXECUTIONS).await? {
                 if execution.started >= since {
                     search.in_history(&execution.arn).await?;
                 }
             }
         }
-        for prefix in LOG_GROUPS {
+        for prefix in LOG_GROUP_PREFIXES {
             search.in_logs(prefix).await?;
         }
         Ok(search.locations)
@@ -123,12 +123,12 @@ impl Search<'_> {
                 cdkd_http::json(&self.client.config, &self.client.region, service, operation, &input).await;
             let page =
                 page.map_err(|failure| Error::from_failure(failure, &format!("call `{operation}`")))?;
-            let next = page["nextToken"].clone();
+            let next_token = page["nextToken"].clone();
             pages.push(page);
-            if next.is_null() {
+            if next_token.is_null() {
                 return Ok(pages);
             }
-            input["nextToken"] = next;
+            input["nextToken"] = next_token;
         }
     }
 }

@@ -38,18 +38,20 @@ impl Client {
         })?;
         let reference = reference::parse(token)?;
         // A reference with an ARN names the region and the account of its secret.
-        let home = reference.home();
-        if home.is_none() && secret.account.as_ref().is_some_and(|account| *account != self.account) {
+        let location_in_arn = reference.home();
+        if location_in_arn.is_none()
+            && secret.account.as_ref().is_some_and(|account| *account != self.account)
+        {
             return Err(
                 not_found("belongs to another account").hint("refer to the secret by its ARN in the app")
             );
         }
-        let region = home
+        let region = location_in_arn
             .map(|location| location.region)
             .or(secret.region.as_deref())
             .unwrap_or(region.as_str())
             .parse()?;
-        let call = async |service: &'static str, action: &str, mut input: Value| {
+        let call_service = async |service: &'static str, action: &str, mut input: Value| {
             if let Some(fields) = input.as_object_mut() {
                 fields.retain(|_, value| !value.is_null());
             }
@@ -59,9 +61,9 @@ impl Client {
         let value = match reference {
             Reference::SecretsManager { id, key, stage, version } => {
                 let input = json!({ "SecretId": id, "VersionStage": stage, "VersionId": version });
-                let secret_string =
-                    call("secretsmanager", "secretsmanager.GetSecretValue", input).await?["SecretString"]
-                        .take();
+                let secret_string = call_service("secretsmanager", "secretsmanager.GetSecretValue", input)
+                    .await?["SecretString"]
+                    .take();
                 let parsed =
                     || secret_string.as_str().and_then(|text| text.parse::<Value>().ok()).unwrap_or_default();
                 key.map_or_else(|| secret_string.clone(), |key| parsed()[key].clone())
@@ -69,7 +71,7 @@ impl Client {
             Reference::Parameter { name, version } => {
                 let name = version.map_or_else(|| name.to_owned(), |version| format!("{name}:{version}"));
                 let input = json!({ "Name": name, "WithDecryption": true });
-                call("ssm", "AmazonSSM.GetParameter", input).await?["Parameter"]["Value"].take()
+                call_service("ssm", "AmazonSSM.GetParameter", input).await?["Parameter"]["Value"].take()
             }
         };
         match value {
@@ -106,7 +108,7 @@ impl Client {
         // For some types, the identifier itself is a credential. It has to be looked up, and must not appear in an error.
         let secret_identifier = SecretIdentifier::parse(type_name, identifier);
         let doing = format!("read `{attribute}` of {type_name} through Cloud Control");
-        let failed = |mut failure: Failure| {
+        let concealed_error = |mut failure: Failure| {
             if let Some(secret_identifier) = secret_identifier {
                 failure.message = secret_identifier.conceal(&failure.message);
             }
@@ -114,14 +116,14 @@ impl Client {
         };
         let identifier = match secret_identifier {
             Some(secret_identifier) => {
-                self.find_identifier(type_name, secret_identifier, &region).await.map_err(failed)?
+                self.find_identifier(type_name, secret_identifier, &region).await.map_err(concealed_error)?
             }
             None => Some(identifier.clone()),
         };
         let identifier = identifier.ok_or_else(|| not_found("no longer exists"))?;
 
         let input = json!({ "TypeName": type_name, "Identifier": identifier });
-        let found = self.cloud_control("GetResource", &input, &region).await.map_err(failed)?;
+        let found = self.cloud_control("GetResource", &input, &region).await.map_err(concealed_error)?;
         let properties = found["ResourceDescription"]["Properties"].as_str().unwrap_or_default();
         let model: Value = properties.parse().unwrap_or_default();
 
@@ -199,7 +201,7 @@ impl Client {
     /// # Errors
     /// Fails with `NoCredentials`.
     pub async fn credentials(&self) -> Result<Credentials> {
-        let missing = || {
+        let credentials_error = || {
             Error::with_code(Code::NoCredentials, "your AWS credentials are no longer available").hint(
                 "sign in again, \
             and repeat the command",
@@ -207,9 +209,9 @@ impl Client {
         };
         self.config
             .credentials_provider()
-            .ok_or_else(missing)?
+            .ok_or_else(credentials_error)?
             .provide_credentials()
             .await
-            .map_err(|_| missing())
+            .map_err(|_| credentials_error())
     }
 }

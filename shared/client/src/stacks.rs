@@ -86,10 +86,10 @@ impl Client {
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn stacks(&self) -> Result<Vec<DeployedStack>> {
         let storage = self.state_storage().await?;
-        let records = self.list_write_times(&storage, &format!("{}/", storage.prefix)).await?;
-        let templates =
+        let record_write_times = self.list_write_times(&storage, &format!("{}/", storage.prefix)).await?;
+        let template_write_times =
             self.list_write_times(&storage, &format!("cdkd-templates/{}/", storage.prefix)).await?;
-        Ok(stacks_from_object_keys(&storage.prefix, &records, &templates))
+        Ok(stacks_from_object_keys(&storage.prefix, &record_write_times, &template_write_times))
     }
 
     /// Returns the deployed stacks that have no record under `prefix` in `bucket`, which cdkd would not find if it used that
@@ -121,9 +121,10 @@ impl Client {
 
         let mut missing = Vec::new();
         for key in unlisted {
-            let traces = self.list_write_times(&storage, &key.templates(&storage.prefix)).await?;
-            let of_version_1 = self.list_write_times(&storage, &key.legacy_state(&storage.prefix)).await?;
-            if traces.is_empty() && of_version_1.is_empty() {
+            let stored_templates = self.list_write_times(&storage, &key.templates(&storage.prefix)).await?;
+            let records_of_version_1 =
+                self.list_write_times(&storage, &key.legacy_state(&storage.prefix)).await?;
+            if stored_templates.is_empty() && records_of_version_1.is_empty() {
                 missing.push(key);
             }
         }
@@ -207,14 +208,14 @@ impl Client {
     /// Fails if one of them cannot be read.
     pub async fn records(&self, root: &RecordKey) -> Result<BTreeMap<StackPath, Record>> {
         let mut records = BTreeMap::new();
-        let mut paths = vec![StackPath::ROOT];
-        while let Some(path) = paths.pop() {
+        let mut paths_to_read = vec![StackPath::ROOT];
+        while let Some(path) = paths_to_read.pop() {
             let record = match self.record(&path.record_key(root)).await {
                 Err(error) if path.is_root() && error.is(Code::StackNotFound) => break,
                 record => record?,
             };
             let nested = record.resource_states().filter(|(_, state)| state.type_name() == NESTED);
-            paths.extend(nested.map(|(logical_id, _)| path.child(logical_id)));
+            paths_to_read.extend(nested.map(|(logical_id, _)| path.child(logical_id)));
             records.insert(path, record);
         }
         Ok(records)
@@ -274,39 +275,39 @@ impl Client {
     /// # Errors
     /// Fails if the installation or the state bucket cannot be read.
     pub async fn endings(&self) -> Result<Endings> {
-        let mut found = Endings::default();
+        let mut endings = Endings::default();
         let mut on_record = BTreeSet::new();
-        let mut unwanted = BTreeSet::new();
+        let mut dropped_from_templates = BTreeSet::new();
         let mut pending_deletes = Vec::new();
         self.each_record(|_, key, body| {
             let Some((record, key)) = key.and_then(|key| Some((Record::parse(body, &key).ok()?, key))) else {
                 return;
             };
-            found.expiring.extend(
+            endings.expiring.extend(
                 record.deploy().and_then(|deploy| deploy.expires_at).map(|at| (key.clone(), at / 1000)),
             );
             let root = root_stack_of(&key);
-            let with_root_stack = |logical_id: &str| {
+            let root_and_address = |logical_id: &str| {
                 (root.clone(), StackPath::below(&root, &key).unwrap_or_default().join(logical_id))
             };
-            on_record.extend(record.addresses().map(|address| with_root_stack(address)));
+            on_record.extend(record.addresses().map(|address| root_and_address(address)));
             // A resource that has moved to another stack is only removed from the record, and is not deleted.
             let pending = record.pending_resources().filter(|(_, state)| state.destination().is_none());
             let failed_deletes =
                 record.resource_states().filter(|(_, state)| state.failed_delete().is_some());
             pending_deletes
-                .extend(pending.chain(failed_deletes).map(|(logical_id, _)| with_root_stack(logical_id)));
-            unwanted
-                .extend(record.deploy().unwrap_or_default().left_over.iter().map(|id| with_root_stack(id)));
-            found.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
+                .extend(pending.chain(failed_deletes).map(|(logical_id, _)| root_and_address(logical_id)));
+            dropped_from_templates
+                .extend(record.deploy().unwrap_or_default().left_over.iter().map(|id| root_and_address(id)));
+            endings.partly_destroyed.extend(record.is_being_destroyed().then_some(key));
         })
         .await?;
-        // `unwanted` has the resources that the deployed templates no longer have. That list may be out of date, so such a resource
-        // counts only while a record still has it (`on_record`).
-        for (key, id) in unwanted.intersection(&on_record).cloned().chain(pending_deletes) {
-            found.pending_deletes.entry(key).or_default().insert(id.into());
+        // `dropped_from_templates` has the resources that the deployed templates no longer have. That list may be out of date, so such a
+        // resource counts only while a record still has it (`on_record`).
+        for (key, id) in dropped_from_templates.intersection(&on_record).cloned().chain(pending_deletes) {
+            endings.pending_deletes.entry(key).or_default().insert(id.into());
         }
-        Ok(found)
+        Ok(endings)
     }
 
     /// Reads all state records. `visit` gets the object key, the stack if the key is well-formed, and the body.
@@ -358,9 +359,10 @@ impl Client {
 
     pub(crate) async fn state_storage(&self) -> Result<StateStorage> {
         let installation = self.installation().await?.ok_or_else(|| self.not_installed())?;
-        let text = |from: &BTreeMap<String, String>, name: &str| from.get(name).cloned().unwrap_or_default();
-        let bucket = text(&installation.outputs, "StateBucket");
-        self.storage_at(bucket, text(&installation.parameters, "StatePrefix")).await
+        let value_or_empty =
+            |from: &BTreeMap<String, String>, name: &str| from.get(name).cloned().unwrap_or_default();
+        let bucket = value_or_empty(&installation.outputs, "StateBucket");
+        self.storage_at(bucket, value_or_empty(&installation.parameters, "StatePrefix")).await
     }
 
     async fn storage_at(&self, bucket: String, prefix: String) -> Result<StateStorage> {
@@ -412,23 +414,26 @@ fn stack_of(prefix: &str, object_key: &str) -> Option<RecordKey> {
 /// Derives the stacks and their states from the listings of records, locks and templates, without reading any object.
 fn stacks_from_object_keys(
     prefix: &str,
-    records: &BTreeMap<String, i64>,
-    templates: &BTreeMap<String, i64>,
+    record_write_times: &BTreeMap<String, i64>,
+    template_write_times: &BTreeMap<String, i64>,
 ) -> Vec<DeployedStack> {
-    let keys = records.keys().filter_map(|object_key| stack_of(prefix, object_key));
+    let keys = record_write_times.keys().filter_map(|object_key| stack_of(prefix, object_key));
     let keys: BTreeSet<RecordKey> = keys.filter(|key| key.stack.parent().is_none()).collect();
-    let histories = history::from_object_keys(templates.keys().map(String::as_str), prefix);
+    let histories = history::from_object_keys(template_write_times.keys().map(String::as_str), prefix);
     let stacks = keys.into_iter().map(|key| {
-        let record = records.get(&key.state(prefix));
-        let lock = records.get(&key.lock(prefix));
-        let changed = record.or(lock).copied().unwrap_or_default();
+        let record_written_at = record_write_times.get(&key.state(prefix));
+        let lock_written_at = record_write_times.get(&key.lock(prefix));
+        let changed = record_written_at.or(lock_written_at).copied().unwrap_or_default();
         // A failed deploy writes a failure marker, which the next successful one deletes. Earlier versions of cdkd write neither that nor
         // a history, but store the template of a failed deploy as `attempted.json`. It counts unless it is older than the record.
-        let attempted =
-            if histories.contains_key(&key) { None } else { templates.get(&key.attempted_template(prefix)) };
-        let has_failed = templates.contains_key(&history::failure_marker(&key, prefix))
-            || attempted.is_some_and(|attempted| *attempted >= changed);
-        let state = if lock.is_some() {
+        let attempted_at = if histories.contains_key(&key) {
+            None
+        } else {
+            template_write_times.get(&key.attempted_template(prefix))
+        };
+        let has_failed = template_write_times.contains_key(&history::failure_marker(&key, prefix))
+            || attempted_at.is_some_and(|attempted_at| *attempted_at >= changed);
+        let state = if lock_written_at.is_some() {
             StackState::Locked
         } else if has_failed {
             StackState::DeployFailed

@@ -105,9 +105,9 @@ struct File {
 }
 
 impl File {
-    /// Describes a file, without its checksum yet. `special` is the mode of a symbolic link or an empty folder.
-    fn new(path: PathBuf, special: Option<u32>) -> std::io::Result<Self> {
-        let (mode, size) = match special {
+    /// Describes a file, without its checksum yet. `special_mode` is the mode of a symbolic link or an empty folder.
+    fn new(path: PathBuf, special_mode: Option<u32>) -> std::io::Result<Self> {
+        let (mode, size) = match special_mode {
             Some(mode) => (mode, 0),
             None => (mode_of(&path).map_err(std::io::Error::other)?, fs::metadata(&path)?.len()),
         };
@@ -118,14 +118,14 @@ impl File {
     fn read(
         &self,
         meter: &mut Meter<'_>,
-        mut take: impl FnMut(&[u8]) -> std::io::Result<()>,
+        mut on_piece: impl FnMut(&[u8]) -> std::io::Result<()>,
     ) -> std::io::Result<()> {
         if let Some(content) = &self.generated {
-            return take(content);
+            return on_piece(content);
         }
         match self.mode {
             FOLDER => return Ok(()),
-            LINK => return take(fs::read_link(&self.path)?.as_os_str().as_encoded_bytes()),
+            LINK => return on_piece(fs::read_link(&self.path)?.as_os_str().as_encoded_bytes()),
             _ => {}
         }
         let mut content = BufReader::with_capacity(1 << 16, fs::File::open(&self.path)?);
@@ -135,7 +135,7 @@ impl File {
             if length == 0 {
                 return Ok(());
             }
-            take(piece)?;
+            on_piece(piece)?;
             content.consume(length);
             meter.add(length);
         }
@@ -211,8 +211,8 @@ impl Assembly {
         report: OnProgress<'_>,
     ) -> Result<Self> {
         let paths = files::to_upload(folder, asset_manifests)?;
-        let describe = |(name, (path, special)): (String, (PathBuf, Option<u32>))| {
-            Ok((name, File::new(path.clone(), special).map_err(|error| unusable(&path, &error))?))
+        let describe = |(name, (path, special_mode)): (String, (PathBuf, Option<u32>))| {
+            Ok((name, File::new(path.clone(), special_mode).map_err(|error| unusable(&path, &error))?))
         };
         let mut files = paths.into_iter().map(describe).collect::<Result<BTreeMap<_, _>>>()?;
         let mut meter =
@@ -292,15 +292,15 @@ impl Assembly {
         offset: u64,
         report: OnProgress<'_>,
     ) -> Result<Option<Vec<u8>>> {
-        let kept: Vec<&ZipEntry> = self
+        let reused_entries: Vec<&ZipEntry> = self
             .files
             .iter()
             .filter(|(name, file)| file.is_in(name, earlier))
             .filter_map(|(name, _)| earlier.get(name))
             .collect();
-        let used: u64 = kept.iter().map(|entry| entry.compressed_size).sum();
+        let reused_bytes: u64 = reused_entries.iter().map(|entry| entry.compressed_size).sum();
         if !(SMALLEST_PART..=LARGEST_PART).contains(&offset)
-            || used < offset / 2
+            || reused_bytes < offset / 2
             || self.files.len() >= MAX_FILES
         {
             return Ok(None);
@@ -316,7 +316,7 @@ impl Assembly {
         let added = zip::read_directory(&bytes, size)?;
         bytes.truncate(usize::try_from(end.offset - offset).unwrap_or(usize::MAX));
         let entries: Vec<&ZipEntry> =
-            kept.into_iter().chain(added.entries()).chain(added.folders()).collect();
+            reused_entries.into_iter().chain(added.entries()).chain(added.folders()).collect();
         let directory: Vec<u8> = entries.iter().flat_map(|entry| directory_entry(entry)).collect();
         bytes.extend(&directory);
         bytes.extend(end_of_directory(entries.len(), directory.len(), end.offset));
@@ -332,6 +332,7 @@ fn asset_in(name: &str) -> Option<&str> {
 /// Returns a record of the central directory (PKWARE's APPNOTE, section 4.3.12).
 fn directory_entry(entry: &ZipEntry) -> Vec<u8> {
     let as_u32_bytes = |number: u64| u32::try_from(number).unwrap_or(u32::MAX).to_le_bytes();
+    // In the zip format, the method 0 is "stored" and 8 is "deflated".
     let method: u16 = if entry.method == Method::Stored { 0 } else { 8 };
     let name_length = u16::try_from(entry.path.len()).unwrap_or(u16::MAX);
     // Written on Unix. The sizes follow the content of the file, and the name is in UTF-8.
@@ -352,12 +353,12 @@ fn directory_entry(entry: &ZipEntry) -> Vec<u8> {
 }
 
 /// Returns the record at the end of an archive (PKWARE's APPNOTE, section 4.3.16).
-fn end_of_directory(entries: usize, length: usize, offset: u64) -> Vec<u8> {
-    let entries = u16::try_from(entries).unwrap_or(u16::MAX).to_le_bytes();
+fn end_of_directory(entry_count: usize, directory_length: usize, offset: u64) -> Vec<u8> {
+    let entry_count = u16::try_from(entry_count).unwrap_or(u16::MAX).to_le_bytes();
     let mut record = b"PK\x05\x06\0\0\0\0".to_vec();
-    record.extend(entries);
-    record.extend(entries);
-    record.extend(u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
+    record.extend(entry_count);
+    record.extend(entry_count);
+    record.extend(u32::try_from(directory_length).unwrap_or(u32::MAX).to_le_bytes());
     record.extend(u32::try_from(offset).unwrap_or(u32::MAX).to_le_bytes());
     record.extend([0, 0]);
     record
@@ -389,8 +390,8 @@ impl Client {
         report: OnProgress<'_>,
     ) -> Result<String> {
         // The large assets go first, if the installation accepts them separately. The remaining files become the main archive.
-        let rest = Box::pin(self.upload_assets(prefix, assembly, report)).await?;
-        let assembly = rest.as_ref().unwrap_or(assembly);
+        let without_large_assets = Box::pin(self.upload_assets(prefix, assembly, report)).await?;
+        let assembly = without_large_assets.as_ref().unwrap_or(assembly);
         let bucket = self.bucket("uploads");
         let key = format!("{prefix}{}", assembly.key());
         let address = format!("s3://{bucket}/{key}");
@@ -401,14 +402,14 @@ impl Client {
         }
         // Try to reuse the app's last archive, and to send only what is new. If that fails for any reason, all files are sent.
         if assembly.size() > SMALLEST_PART / 2
-            && let Some((earlier, index, offset)) =
+            && let Some((earlier_key, earlier_index, directory_offset)) =
                 self.last_archive(&bucket, &format!("{prefix}{}", assembly.app)).await
-            && let Some(appendix) = assembly.continue_archive(&index, offset, report)?
+            && let Some(appendix) = assembly.continue_archive(&earlier_index, directory_offset, report)?
             && self
                 .upload_parts(
                     &bucket,
                     &key,
-                    Some((&earlier, offset)),
+                    Some((&earlier_key, directory_offset)),
                     Box::new(Cursor::new(appendix)),
                     report,
                 )
@@ -492,45 +493,47 @@ impl Client {
         Some((key.to_owned(), zip::read_directory(&tail, size).ok()?, directory.offset))
     }
 
-    /// Creates an object with a multipart upload. `earlier` is the key of an object, and how many of its bytes S3 copies to the start.
+    /// Creates an object with a multipart upload. `copied_start` is the key of an object, and how many of its bytes S3 copies to the start.
     async fn upload_parts(
         &self,
         bucket: &str,
         key: &str,
-        earlier: Option<(&str, u64)>,
-        mut rest: Box<dyn Content>,
+        copied_start: Option<(&str, u64)>,
+        mut new_content: Box<dyn Content>,
         report: OnProgress<'_>,
     ) -> Result<()> {
         let doing = &format!("upload the assembly to `{bucket}`");
         let create = self.s3.create_multipart_upload().bucket(bucket).key(key);
         let upload = create.expected_bucket_owner(&self.account).send().await;
-        let id = &upload
+        let upload_id = &upload
             .map_err(|error| self.explain(Failure::from_sdk(&error), doing))?
             .upload_id
             .unwrap_or_default();
 
-        let part = |number, e_tag| CompletedPart::builder().part_number(number).set_e_tag(e_tag).build();
+        let completed_part =
+            |number, e_tag| CompletedPart::builder().part_number(number).set_e_tag(e_tag).build();
         let copied = async {
-            let Some((earlier, length)) = earlier else { return Ok(None) };
-            let copy = self.s3.upload_part_copy().bucket(bucket).key(key).upload_id(id).part_number(1);
+            let Some((earlier_key, length)) = copied_start else { return Ok(None) };
+            let copy = self.s3.upload_part_copy().bucket(bucket).key(key).upload_id(upload_id).part_number(1);
             let copy = copy
-                .copy_source(format!("{bucket}/{earlier}"))
+                .copy_source(format!("{bucket}/{earlier_key}"))
                 .copy_source_range(format!("bytes=0-{}", length.saturating_sub(1)));
             let copied = copy.send().await.map_err(|error| Error::from_sdk(&error, doing))?;
-            Ok(Some(part(1, copied.copy_part_result.and_then(|part| part.e_tag))))
+            Ok(Some(completed_part(1, copied.copy_part_result.and_then(|part| part.e_tag))))
         };
 
-        let total = rest.size()?;
+        let total = new_content.size()?;
         let mut meter = Meter { doing: "uploading", done: 0, total, report };
         meter.add(0);
 
-        // Each part is read only when its upload starts, which limits the memory.
-        let numbers = (1 + i32::from(earlier.is_some())..).zip(0..total.div_ceil(MULTIPART_SIZE));
+        // The new parts are numbered from 1, or from 2 after a copied part. Each is read only when its upload starts, to save memory.
+        let numbers = (1 + i32::from(copied_start.is_some())..).zip(0..total.div_ceil(MULTIPART_SIZE));
         let sends = numbers.map(move |(number, _)| {
-            let piece = rest.next_part();
+            let piece = new_content.next_part();
             async move {
                 let (length, piece) = piece.map(|piece| (piece.len(), ByteStream::from(piece)))?;
-                let request = self.s3.upload_part().bucket(bucket).key(key).upload_id(id).part_number(number);
+                let request =
+                    self.s3.upload_part().bucket(bucket).key(key).upload_id(upload_id).part_number(number);
                 let response = request
                     .body(piece)
                     .customize()
@@ -538,7 +541,7 @@ impl Client {
                     .send()
                     .await
                     .map_err(|error| Error::from_sdk(&error, doing))?;
-                Ok::<_, Error>((part(number, response.e_tag), length))
+                Ok::<_, Error>((completed_part(number, response.e_tag), length))
             }
         });
         let uploaded = stream::iter(sends).buffered(PARTS_AT_ONCE).map_ok(|(part, length)| {
@@ -549,7 +552,7 @@ impl Client {
         let (copied, uploaded): (_, Vec<_>) = tokio::try_join!(copied, uploaded.try_collect())?;
         let parts =
             CompletedMultipartUpload::builder().set_parts(Some(copied.into_iter().chain(uploaded).collect()));
-        let complete = self.s3.complete_multipart_upload().bucket(bucket).key(key).upload_id(id);
+        let complete = self.s3.complete_multipart_upload().bucket(bucket).key(key).upload_id(upload_id);
         let done = complete.multipart_upload(parts.build()).send().await;
         done.map(drop).map_err(|error| Error::from_sdk(&error, doing))
     }

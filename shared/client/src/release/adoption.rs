@@ -135,12 +135,10 @@ impl<'c> ReleasedStack<'c> {
         }
         for (path, stack) in self.tree().await? {
             // This is the template without the changes that the adoption has made to it.
-            let adopted = unpinned(&original(&stack.template().await?.unwrap_or_default()));
-            if revision
-                .templates
-                .get(&path)
-                .is_some_and(|deployed| property_sources(deployed) != property_sources(&adopted))
-            {
+            let template_before_adoption = unpinned(&original(&stack.template().await?.unwrap_or_default()));
+            if revision.templates.get(&path).is_some_and(|deployed| {
+                property_sources(deployed) != property_sources(&template_before_adoption)
+            }) {
                 return Err(refusal());
             }
         }
@@ -151,20 +149,20 @@ impl<'c> ReleasedStack<'c> {
     /// unfinished.
     pub(super) async fn roll_back_adoption(&self) -> Result<()> {
         for (_, stack) in self.tree().await?.iter().rev() {
-            let Some(found) = stack.wait_until_idle().await? else { continue };
+            let Some(description) = stack.wait_until_idle().await? else { continue };
             if let Some(template) = stack.template().await?.filter(is_being_adopted) {
-                stack.restore(&found, &template).await?;
+                stack.restore_original_template(&description, &template).await?;
             }
         }
         Ok(())
     }
 
     /// Gives one stack its original template, stack policy and termination protection back.
-    async fn restore(&self, found: &Stack, adoption_template: &Value) -> Result<()> {
+    async fn restore_original_template(&self, description: &Stack, adoption_template: &Value) -> Result<()> {
         if StackProtection::from_template(adoption_template).termination_protection {
             self.enable_termination_protection().await?;
         }
-        let template = self.template_without_changes(found, adoption_template).await?;
+        let template = self.template_without_changes(description, adoption_template).await?;
         let source = self.template_source(&template).await?;
         let owner_policy = self.policy_to_restore(adoption_template).await?;
         let for_rollback = stack_policy::for_rollback(adoption_template);
@@ -174,7 +172,7 @@ impl<'c> ReleasedStack<'c> {
             ..UpdateOptions::default()
         };
 
-        let sent = self.driver().update(source, &previous_settings(found, &template), options).await;
+        let sent = self.driver().update(source, &previous_settings(description, &template), options).await;
         sent.map_err(|failure| Error::from_failure(failure, &format!("update the stack {self}")))?;
         if self.is_being_adopted().await? {
             let message = format!(
@@ -189,12 +187,12 @@ impl<'c> ReleasedStack<'c> {
 
     /// Returns the owner's stack policy, or `None` if the stack already has it. The owner may have set a new one since the adoption began.
     async fn policy_to_restore(&self, adoption_template: &Value) -> Result<Option<String>> {
-        let found = self.api.get_stack_policy().stack_name(&self.name).send().await;
-        let found =
-            found.map_err(|error| Error::from_sdk(&error, &format!("read the stack policy of {self}")))?;
-        let present = found.stack_policy_body.unwrap_or_default();
-        Ok(match stack_policy::set_by_owner(&present, adoption_template) {
-            owner_policy if owner_policy == present => None,
+        let response = self.api.get_stack_policy().stack_name(&self.name).send().await;
+        let response =
+            response.map_err(|error| Error::from_sdk(&error, &format!("read the stack policy of {self}")))?;
+        let current_policy = response.stack_policy_body.unwrap_or_default();
+        Ok(match stack_policy::set_by_owner(&current_policy, adoption_template) {
+            owner_policy if owner_policy == current_policy => None,
             // A stack policy cannot be removed, so one that allows everything takes its place.
             owner_policy if owner_policy.is_empty() => Some(ALLOW_ALL.to_owned()),
             owner_policy => Some(owner_policy),
@@ -203,29 +201,34 @@ impl<'c> ReleasedStack<'c> {
 
     /// Returns the original template in a form that changes no resource. CloudFormation reads Parameter Store again in each update. If a
     /// value there has changed, such parameters are *pinned*: the template refers to new ones whose defaults are the deployed values.
-    async fn template_without_changes(&self, found: &Stack, adoption_template: &Value) -> Result<Value> {
+    async fn template_without_changes(
+        &self,
+        description: &Stack,
+        adoption_template: &Value,
+    ) -> Result<Value> {
         let original_template = original(adoption_template);
-        let values = found.parameters().iter();
-        let values = values
+        let resolved_values = description.parameters().iter();
+        let resolved_values = resolved_values
             .filter_map(|parameter| {
                 Some((parameter.parameter_key.clone()?, parameter.resolved_value.clone()?))
             })
             .collect();
         // Preview the original template, and then its pinned form. The first one that changes no resource is used.
-        let mut changed = Vec::new();
-        for template in [original_template.clone(), pinned(&original_template, &values)] {
+        let mut changed_resources = Vec::new();
+        for template in [original_template.clone(), pinned(&original_template, &resolved_values)] {
             let change_set = change_set_name();
-            let previewed =
-                self.preview_update(&change_set, &template, previous_settings(found, &template)).await?;
+            let previewed = self
+                .preview_update(&change_set, &template, previous_settings(description, &template))
+                .await?;
             self.delete_change_set(&change_set).await?;
             // `probes::SECRET` is the temporary secret that the adoption has added to the stack, so its removal is expected.
-            changed = previewed
+            changed_resources = previewed
                 .into_iter()
                 .filter(|change| changes_resource(change, &template))
                 .filter_map(|change| change.logical_resource_id)
                 .filter(|logical_id| logical_id != probes::SECRET)
                 .collect();
-            if changed.is_empty() {
+            if changed_resources.is_empty() {
                 return Ok(template);
             }
         }
@@ -233,7 +236,7 @@ impl<'c> ReleasedStack<'c> {
             "{self} cannot go back to CloudFormation yet: its move to cdkd (`adopt`) was interrupted, \
              and cannot be undone. Restoring the original template would make CloudFormation change \
              these resources: {}",
-            changed.join(", ")
+            changed_resources.join(", ")
         );
         let adopt = NextCommand::adopt_named([self.name.as_str()], self.region.as_str());
         Err(refused(message).hint(format!("finish the adoption with {adopt}, and run this command again")))
@@ -253,16 +256,16 @@ fn has_other_parameters(stack: &Stack, revision: &Revision) -> bool {
     // The empty path is that of the root stack.
     let template = revision.templates.get("").cloned().unwrap_or_default();
     let deployed = Deployed { template, parameters: revision.parameters.clone(), ..Deployed::default() };
-    let given = deployed.parameter_texts();
+    let deployed_values = deployed.parameter_texts();
     // CloudFormation trims the items of a list.
-    let items = |text: &str| text.split(',').map(|item| item.trim().to_owned()).collect::<Vec<_>>();
+    let trimmed_items = |text: &str| text.split(',').map(|item| item.trim().to_owned()).collect::<Vec<_>>();
     stack.parameters().iter().any(|parameter| {
         let name = parameter.parameter_key().unwrap_or_default();
         let declared = &deployed.template["Parameters"][name];
-        let value = given.get(name).cloned().or_else(|| json::scalar(&declared["Default"]));
+        let value = deployed_values.get(name).cloned().or_else(|| json::scalar(&declared["Default"]));
         // CloudFormation shows a `NoEcho` parameter as `****`, so its value cannot be compared.
         let shown = parameter.parameter_value().filter(|shown| *shown != "****");
-        value.zip(shown).is_some_and(|(value, shown)| items(&value) != items(shown))
+        value.zip(shown).is_some_and(|(value, shown)| trimmed_items(&value) != trimmed_items(shown))
     })
 }
 

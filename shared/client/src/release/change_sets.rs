@@ -31,6 +31,7 @@ pub(super) fn previous_settings(stack: &Stack, template: &Value) -> StackSetting
     let declared = names.filter(|name| template["Parameters"].get(name).is_some());
     let tags =
         stack.tags.clone().map(|tags| tags.into_iter().filter_map(|tag| tag.key.zip(tag.value)).collect());
+    // A parameter with the value `None` keeps its previous value.
     StackSettings {
         parameters: declared.map(|name| (name.to_owned(), None)).collect(),
         tags,
@@ -62,12 +63,13 @@ impl ReleasedStack<'_> {
         change_set: &str,
         doing: &str,
     ) -> Result<std::result::Result<Vec<ResourceChange>, String>> {
-        let has_time = || true;
-        let state = self.driver().wait_for_change_set(change_set, has_time).await;
+        // Unlike a Lambda function, the client has no deadline.
+        let has_time_left = || true;
+        let state = self.driver().wait_for_change_set(change_set, has_time_left).await;
         let refusal = match state.map_err(|failure| Error::from_failure(failure, doing))? {
-            ChangeSetState::Created(found) if found["ExecutionStatus"] == "AVAILABLE" => None,
-            ChangeSetState::Created(found) => {
-                Some(found["StatusReason"].as_str().unwrap_or_default().to_owned())
+            ChangeSetState::Created(description) if description["ExecutionStatus"] == "AVAILABLE" => None,
+            ChangeSetState::Created(description) => {
+                Some(description["StatusReason"].as_str().unwrap_or_default().to_owned())
             }
             ChangeSetState::NoChanges { reason } | ChangeSetState::Failed { reason } => Some(reason),
             ChangeSetState::Pending => Some("the change set is not complete".to_owned()),
@@ -77,16 +79,16 @@ impl ReleasedStack<'_> {
         }
 
         let mut changes = Vec::new();
-        let mut next = None;
+        let mut next_token = None;
         loop {
-            let found = self.api.describe_change_set().stack_name(&self.name).change_set_name(change_set);
-            let found = found.include_property_values(true).set_next_token(next.clone()).send().await;
-            let found = found.map_err(|error| Error::from_sdk(&error, doing))?;
+            let page = self.api.describe_change_set().stack_name(&self.name).change_set_name(change_set);
+            let page = page.include_property_values(true).set_next_token(next_token.clone()).send().await;
+            let page = page.map_err(|error| Error::from_sdk(&error, doing))?;
             changes.extend(
-                found.changes.unwrap_or_default().into_iter().filter_map(|change| change.resource_change),
+                page.changes.unwrap_or_default().into_iter().filter_map(|change| change.resource_change),
             );
-            next = found.next_token;
-            if next.is_none() {
+            next_token = page.next_token;
+            if next_token.is_none() {
                 return Ok(Ok(changes));
             }
         }
@@ -106,7 +108,7 @@ pub(super) fn change_set_name() -> String {
 
 /// Whether a change set gives a property another value that replaces the resource. CloudFormation also lists properties that are only
 /// written in another way, such as a reference instead of its value (cloudformation-coverage-roadmap issue 290).
-fn replaces(detail: &ResourceChangeDetail) -> bool {
+fn replaces_resource(detail: &ResourceChangeDetail) -> bool {
     let Some(target) = detail.target() else { return false };
     let before = target.before_value();
     let after = target.after_value();
@@ -120,7 +122,7 @@ fn replaces(detail: &ResourceChangeDetail) -> bool {
 /// Fails if an update would replace resources, because CloudFormation would delete the old ones.
 pub(super) fn refuse_replacements(stack: &ReleasedStack<'_>, changes: &[ResourceChange]) -> Result<()> {
     let replaced = changes.iter().filter(|change| {
-        change.action() == Some(&ChangeAction::Modify) && change.details().iter().any(replaces)
+        change.action() == Some(&ChangeAction::Modify) && change.details().iter().any(replaces_resource)
     });
     let replaced: Vec<&str> = replaced.filter_map(|change| change.logical_resource_id()).collect();
     if replaced.is_empty() {
@@ -154,7 +156,7 @@ mod tests {
             let target = ResourceTargetDefinition::builder().requires_recreation(recreation);
             let target = target.before_value(before).after_value(after).build();
             assert_eq!(
-                replaces(&ResourceChangeDetail::builder().target(target).build()),
+                replaces_resource(&ResourceChangeDetail::builder().target(target).build()),
                 expected,
                 "{after}"
             );

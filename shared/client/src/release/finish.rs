@@ -29,31 +29,32 @@ impl ReleasedStack<'_> {
         // The first import has left a stack policy that denies all updates.
         self.set_policy(ALLOW_ALL).await?;
         // Import what is still in stacks of its own: each nested stack as a whole, and the one resource of each helper stack.
-        let mut resources = Vec::new();
+        let mut resources_to_import = Vec::new();
         for moved in deployed.missing(&template.clone()) {
-            let other = self.client.released_stack(&self.region, &moved.stack);
+            let source_stack = self.client.released_stack(&self.region, &moved.stack);
             let mut resource = moved.resource.clone();
             let mut definition = moved.definition.clone();
             if moved.is_nested() {
-                let found = other.wait_until_idle().await?.and_then(|found| found.stack_id);
-                resource.identifier.insert("StackId".to_owned(), found.unwrap_or_default());
-                let nested_template = other.template().await?.unwrap_or_default();
-                definition["Properties"]["TemplateURL"] = json!(other.upload(&nested_template).await?);
+                let nested_stack_id =
+                    source_stack.wait_until_idle().await?.and_then(|nested| nested.stack_id);
+                resource.identifier.insert("StackId".to_owned(), nested_stack_id.unwrap_or_default());
+                let nested_template = source_stack.template().await?.unwrap_or_default();
+                definition["Properties"]["TemplateURL"] = json!(source_stack.upload(&nested_template).await?);
             } else {
-                other.delete_retaining_resources().await?;
+                source_stack.delete_retaining_resources().await?;
             }
             template["Resources"][&resource.logical_id] = definition;
-            resources.push(resource);
+            resources_to_import.push(resource);
         }
-        if !resources.is_empty() {
-            self.import(&template, &resources).await?;
+        if !resources_to_import.is_empty() {
+            self.import(&template, &resources_to_import).await?;
         }
         self.set_policy(&release::policy_after_release(&template)?).await?;
         // These helper stacks are deleted instead of moved, because the update creates their resources again.
-        for unused in &deployed.unused {
-            let unused = self.client.released_stack(&self.region, unused);
-            if unused.wait_until_idle().await?.is_some() {
-                unused.delete().await?;
+        for helper_name in &deployed.unused {
+            let helper_stack = self.client.released_stack(&self.region, helper_name);
+            if helper_stack.wait_until_idle().await?.is_some() {
+                helper_stack.delete().await?;
             }
         }
         // From here on, `template` is the app's template, and no longer the temporary one.
@@ -67,12 +68,13 @@ impl ReleasedStack<'_> {
     /// Handles a stack that already has the app's template, and repeats the update if it failed. Otherwise it only does what follows an
     /// update: it restores lost statements of ECR repository policies, and deletes the temporary copies of inline policies.
     async fn repeat_failed_update(&self, template: &Value) -> Result<()> {
-        let Some(found) = self.wait_until_idle().await?.filter(|found| status(found) == "UPDATE_FAILED")
+        let Some(failed_stack) =
+            self.wait_until_idle().await?.filter(|found| status(found) == "UPDATE_FAILED")
         else {
             self.restore_statements(template).await?;
             return self.delete_policy_copies(template).await;
         };
-        self.send_update(template, previous_settings(&found, template), &[]).await
+        self.send_update(template, previous_settings(&failed_stack, template), &[]).await
     }
 
     /// Updates the stack with a template, unless that would replace a resource. `policies` are the IAM inline policies that the update
@@ -106,8 +108,8 @@ impl ReleasedStack<'_> {
         let source = self.template_source(template).await?;
 
         self.set_policies_aside(policies).await?;
-        let executed = self.driver().update(source, &settings, options).await;
-        executed.map_err(|failure| Error::from_failure(failure, &format!("give {self} its template")))?;
+        let sent = self.driver().update(source, &settings, options).await;
+        sent.map_err(|failure| Error::from_failure(failure, &format!("give {self} its template")))?;
         let found = self.wait_until_idle().await?;
         let final_status = found.as_ref().map(status).unwrap_or_default();
         self.restore_statements(template).await?;

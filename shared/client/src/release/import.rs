@@ -58,11 +58,11 @@ impl ReleasedStack<'_> {
             .map_err(|failure| Error::from_failure(failure, &format!("import {self} into CloudFormation")))?;
 
         loop {
-            let found = self.wait_until_idle().await?;
-            match found.as_ref() {
-                Some(found) if status(found) == "REVIEW_IN_PROGRESS" => {}
+            let description = self.wait_until_idle().await?;
+            match description.as_ref() {
+                Some(description) if status(description) == "REVIEW_IN_PROGRESS" => {}
                 // The status may still be that of an earlier operation, so the template is checked too.
-                Some(found) if is_complete(found) => {
+                Some(description) if is_complete(description) => {
                     if self.template().await?.as_ref() == Some(template) {
                         return Ok(());
                     }
@@ -86,7 +86,7 @@ impl ReleasedStack<'_> {
             }
             _ => Value::Null,
         };
-        let Some(prefix) = proxy::owner(&template) else { return self.delete().await };
+        let Some(owner_prefix) = proxy::owner(&template) else { return self.delete().await };
         // The owner stays in the template during a release, but `is_proxy` holds only while the stack has imported nothing.
         if proxy::is_proxy(&template) {
             return Ok(());
@@ -94,7 +94,7 @@ impl ReleasedStack<'_> {
         self.set_policy(ALLOW_ALL).await?;
         // The proxy stack keeps its exports and imports, and the resources that an adoption has left in it.
         let proxy_template = UnadoptedResources::from_template(&template)
-            .add_to(Proxy::from_template(&template).template(prefix));
+            .add_to(Proxy::from_template(&template).template(owner_prefix));
         self.update_and_wait(&proxy_template).await?;
         if self.template().await?.is_some_and(|template| proxy::is_proxy(&template)) {
             return Ok(());

@@ -27,19 +27,22 @@ impl Client {
     pub(super) async fn observe(&self, key: &RecordKey, record: &Record) -> Result<Observed> {
         let stack_id = record.deploy().unwrap_or_default().stack_id;
         // A stack id is an ARN that ends with `stack/NAME/UUID`.
-        let found = match stack_id.split('/').nth(1) {
+        let cloudformation_stack = match stack_id.split('/').nth(1) {
             Some(name) => self.released_stack(&key.region, name).describe().await?,
             None => None,
         };
-        let keeps_stack_id = found.is_some_and(|found| found.stack_id() == Some(stack_id.as_str()));
+        let keeps_stack_id =
+            cloudformation_stack.is_some_and(|found| found.stack_id() == Some(stack_id.as_str()));
 
         let account = self.account.parse()?;
         let resources = release::resources_to_read(record);
-        let reads: Vec<_> = resources.iter().map(|resource| self.model(&account, key, resource)).collect();
-        let read: Vec<Option<Value>> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+        let reads: Vec<_> =
+            resources.iter().map(|resource| self.read_live_model(&account, key, resource)).collect();
+        let live_models: Vec<Option<Value>> =
+            stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
 
         let mut models = BTreeMap::new();
-        for (resource, model) in resources.iter().zip(read) {
+        for (resource, model) in resources.iter().zip(live_models) {
             models.extend(model.map(|model| (resource.address.clone(), model)));
         }
         Ok(Observed { models, keeps_stack_id })
@@ -76,7 +79,12 @@ impl Client {
 
     /// Reads a resource through Cloud Control. Returns `None` if its read handler fails: CloudFormation can still import some such
     /// resources, and reports a missing one itself.
-    async fn model(&self, account: &Account, key: &RecordKey, resource: &Resource) -> Result<Option<Value>> {
+    async fn read_live_model(
+        &self,
+        account: &Account,
+        key: &RecordKey,
+        resource: &Resource,
+    ) -> Result<Option<Value>> {
         // The identifier on record may have `*` or a mask instead of the region and the account. `located` fills them in.
         let identifier = located(&resource.identifier, account, &key.region);
         let input = json!({ "TypeName": resource.type_name, "Identifier": identifier });
@@ -105,21 +113,21 @@ impl ReleasedStack<'_> {
             let doing = format!(
                 "restore the statements that AWS services had added to the policy of the ECR repository `{repository}`"
             );
-            let failed = |failure| {
+            let restore_error = |failure| {
                 Error::from_failure(failure, &doing)
                     .hint("correct that cause, and run the same command again")
             };
 
-            let present = match self.ecr("GetRepositoryPolicy", json!({ "repositoryName": repository })).await
-            {
-                Ok(found) => found["policyText"].as_str().and_then(|text| text.parse().ok()),
-                Err(failure) if failure.code == "RepositoryPolicyNotFoundException" => None,
-                Err(failure) if failure.code == "RepositoryNotFoundException" => continue,
-                Err(failure) => return Err(failed(failure)),
-            };
-            if let Some(policy) = added.completed(present) {
+            let current_policy =
+                match self.call_ecr("GetRepositoryPolicy", json!({ "repositoryName": repository })).await {
+                    Ok(found) => found["policyText"].as_str().and_then(|text| text.parse().ok()),
+                    Err(failure) if failure.code == "RepositoryPolicyNotFoundException" => None,
+                    Err(failure) if failure.code == "RepositoryNotFoundException" => continue,
+                    Err(failure) => return Err(restore_error(failure)),
+                };
+            if let Some(policy) = added.completed(current_policy) {
                 let input = json!({ "repositoryName": repository, "policyText": policy.to_string() });
-                self.ecr("SetRepositoryPolicy", input).await.map_err(failed)?;
+                self.call_ecr("SetRepositoryPolicy", input).await.map_err(restore_error)?;
             }
         }
         Ok(())
@@ -133,7 +141,7 @@ impl ReleasedStack<'_> {
         Ok(())
     }
 
-    async fn ecr(&self, action: &str, input: Value) -> std::result::Result<Value, Failure> {
+    async fn call_ecr(&self, action: &str, input: Value) -> std::result::Result<Value, Failure> {
         let operation = format!("AmazonEC2ContainerRegistry_V20150921.{action}");
         cdkd_http::json(&self.client.config, &self.region, "ecr", &operation, &input).await
     }

@@ -68,12 +68,12 @@ impl ReleasedStack<'_> {
         deleted.map_err(|failure| Error::from_failure(failure, &format!("delete the stack {self}")))?;
         match self.wait_until_idle().await? {
             None => Ok(()),
-            Some(left) => {
+            Some(remaining_stack) => {
                 let message = format!(
                     "the release has stopped, because it could not delete the CloudFormation stack \
                      {self}, which it no longer needs. That stack is {}. Deleting it keeps all \
                      resources that your app uses",
-                    status(&left)
+                    status(&remaining_stack)
                 );
                 let hint = "correct the cause that the stack's events show, and run the same command again";
                 Err(refused(message).hint(hint))
@@ -96,11 +96,12 @@ impl ReleasedStack<'_> {
     pub(super) async fn upload(&self, template: &Value) -> Result<String> {
         let client = self.client;
         let bucket = self.client.bucket("uploads");
-        let object = format!("released/{}/{}.json", self.region, self.name);
-        let put = client.s3.put_object().bucket(&bucket).key(&object).expected_bucket_owner(&client.account);
+        let object_key = format!("released/{}/{}.json", self.region, self.name);
+        let put =
+            client.s3.put_object().bucket(&bucket).key(&object_key).expected_bucket_owner(&client.account);
         let sent = put.body(in_ascii(template).into_bytes().into()).send().await;
         sent.map_err(|error| client.explain(Failure::from_sdk(&error), &format!("write to `{bucket}`")))?;
-        Ok(client.object_url(&bucket, &object))
+        Ok(client.object_url(&bucket, &object_key))
     }
 
     /// Returns a template in the form for a request: inline if it is small enough, and otherwise as the URL of an upload.
@@ -117,8 +118,9 @@ impl ReleasedStack<'_> {
         let events = self.api.describe_stack_events().stack_name(&self.name).send().await;
         let events = events.ok().and_then(|events| events.stack_events).unwrap_or_default();
 
-        let stack = FailedOperation { region: &self.region, stack: &self.name, change_set: None };
-        let mut reasons = failure_reasons(&self.client.config, stack, StackOperation::Change, &events).await;
+        let failed_operation = FailedOperation { region: &self.region, stack: &self.name, change_set: None };
+        let mut reasons =
+            failure_reasons(&self.client.config, failed_operation, StackOperation::Change, &events).await;
         reasons.truncate(3);
         reasons.join("; ")
     }

@@ -21,25 +21,33 @@ use crate::error::Result;
 /// What CloudFormation has under the name of a stack before the import.
 pub(super) struct Target<'c> {
     stack: ReleasedStack<'c>,
-    found: Option<Stack>,
+    description: Option<Stack>,
     /// Whether there is no stack, or only an empty one that was created for a change set.
     is_new: bool,
     /// The template, or null if there is none.
     template: Value,
     /// The template after its macros have run, if a resource that an adoption has left in the stack uses a macro. Otherwise it is null.
-    processed: Value,
+    processed_template: Value,
 }
 
 impl Client {
     pub(super) async fn target(&self, plan: &HandBack) -> Result<Target<'_>> {
         let stack = self.released_stack(&plan.key.region, &plan.name);
-        let found = stack.wait_until_idle().await?;
-        let is_new = found.as_ref().is_none_or(|found| status(found) == "REVIEW_IN_PROGRESS");
+        let description = stack.wait_until_idle().await?;
+        let is_new =
+            description.as_ref().is_none_or(|description| status(description) == "REVIEW_IN_PROGRESS");
         let template = if is_new { Value::Null } else { stack.template().await?.unwrap_or_default() };
 
         let has_macros = UnadoptedResources::from_template(&template).has_macros();
-        let processed = if has_macros { stack.template_at(TemplateStage::Processed).await? } else { None };
-        Ok(Target { stack, found, is_new, template, processed: processed.unwrap_or_default() })
+        let processed_template =
+            if has_macros { stack.template_at(TemplateStage::Processed).await? } else { None };
+        Ok(Target {
+            stack,
+            description,
+            is_new,
+            template,
+            processed_template: processed_template.unwrap_or_default(),
+        })
     }
 }
 
@@ -89,18 +97,19 @@ impl Target<'_> {
 
     /// Adds to an import template what a proxy stack has to keep: its exports, and any resources that an adoption left in it.
     fn with_proxy_content(&self, template: &Value) -> Value {
-        let Some(prefix) = proxy::owner(&self.template) else { return template.clone() };
-        let with_exports = Proxy::from_template(&self.template).template_with(prefix, template);
-        UnadoptedResources::from_template(&self.template).add_to_import(with_exports, &self.processed)
+        let Some(owner_prefix) = proxy::owner(&self.template) else { return template.clone() };
+        let with_exports = Proxy::from_template(&self.template).template_with(owner_prefix, template);
+        UnadoptedResources::from_template(&self.template)
+            .add_to_import(with_exports, &self.processed_template)
     }
 
     /// Imports the resources, and denies all updates until the release is finished. A partial import is undone first.
     pub async fn import(&self, plan: &HandBack) -> Result<()> {
         let stack = &self.stack;
         self.check(plan).await?;
-        if let Some(found) = &self.found {
+        if let Some(description) = &self.description {
             // An earlier attempt may have completed this very import.
-            if self.template == self.with_proxy_content(&plan.template) && is_complete(found) {
+            if self.template == self.with_proxy_content(&plan.template) && is_complete(description) {
                 return stack.set_policy(DENY_ALL).await;
             }
             stack.roll_back_import().await?;
@@ -127,16 +136,19 @@ impl Target<'_> {
         let stack = &self.stack;
         for (mut template, resources) in plan.imports() {
             // A rehearsal executes nothing, so the stack lacks the resources of the earlier imports, and the template must not have them.
-            if let Some(all) = template["Resources"].as_object_mut() {
-                all.retain(|logical_id, _| {
+            if let Some(template_resources) = template["Resources"].as_object_mut() {
+                template_resources.retain(|logical_id, _| {
                     resources.iter().any(|resource| resource.logical_id == *logical_id)
                 });
             }
 
             let prepared = stack.prepare_import(&self.with_proxy_content(&template), resources).await;
             // A change set for a new stack creates an empty stack, which has to be removed too.
-            let has_made_stack = self.found.is_none()
-                && stack.describe().await?.is_some_and(|found| status(&found) == "REVIEW_IN_PROGRESS");
+            let has_made_stack = self.description.is_none()
+                && stack
+                    .describe()
+                    .await?
+                    .is_some_and(|description| status(&description) == "REVIEW_IN_PROGRESS");
             if has_made_stack {
                 stack.delete().await?;
             } else if let Ok(change_set) = &prepared {

@@ -86,14 +86,19 @@ impl Client {
             return Ok(None);
         }
 
-        let shared = stack.physical_ids().await?.intersection(&unique_ids(&record)).cloned().collect();
+        let shared = stack
+            .physical_ids()
+            .await?
+            .intersection(&ids_that_identify_resources(&record))
+            .cloned()
+            .collect();
         Ok(Some(Twin { key: key.clone(), shared }))
     }
 }
 
 /// Returns the physical ids in a state record, except for types whose ids can be equal in two separate copies of a stack. These are
 /// custom resources, and the types that cdkd deploys as several parts (`is_expanded`), such as `AWS::IAM::Policy`.
-fn unique_ids(record: &Record) -> BTreeSet<String> {
+fn ids_that_identify_resources(record: &Record) -> BTreeSet<String> {
     let states = record.resource_states().map(|(_, state)| state);
     let unique = states.filter(|state| !is_custom(state.type_name()) && !is_expanded(state.type_name()));
     unique.map(|state| state.id().to_string()).collect()
@@ -102,8 +107,9 @@ fn unique_ids(record: &Record) -> BTreeSet<String> {
 impl ReleasedStack<'_> {
     /// Whether the stack exists and was deployed by somebody other than cdkd.
     async fn has_resources_of_app(&self) -> Result<bool> {
-        let is_empty = |found: &_| ["REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE"].contains(&status(found));
-        if self.describe().await?.as_ref().is_none_or(is_empty) {
+        let has_no_resources =
+            |found: &_| ["REVIEW_IN_PROGRESS", "ROLLBACK_COMPLETE"].contains(&status(found));
+        if self.describe().await?.as_ref().is_none_or(has_no_resources) {
             return Ok(false);
         }
 

@@ -84,30 +84,30 @@ pub(crate) fn with_origin_of_region(error: cdkd_core::Error, region: &str) -> cd
 async fn load(name: &str, is_explicit: bool) -> SdkConfig {
     let name = &name_for_sdk(name);
     let profile_files = ProfileFiles::read();
-    let files = profile_files.for_sdk();
+    let files_for_sdk = profile_files.for_sdk();
     let profiles =
-        aws_config::profile::load(&Fs::real(), &Env::real(), &files, None).await.unwrap_or_default();
+        aws_config::profile::load(&Fs::real(), &Env::real(), &files_for_sdk, None).await.unwrap_or_default();
     // First everything but the credentials: TLS, timeouts, retries and the region.
-    let bundle =
+    let ca_bundle =
         variable("AWS_CA_BUNDLE").or_else(|| Some(profiles.get_profile(name)?.get("ca_bundle")?.to_owned()));
-    let tls = bundle.map_or_else(|| Ok(TlsContext::default()), |file| trusting(&file));
+    let tls = ca_bundle.map_or_else(|| Ok(TlsContext::default()), |file| trusting(&file));
     let http = http_client(tls.clone().unwrap_or_default());
     let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
         .http_client(http.clone())
         .timeout_config(crate::session::time_limits::ordinary())
         .identity_cache(IdentityCache::lazy().load_timeout(SIGN_IN).build())
-        .profile_files(files.clone())
+        .profile_files(files_for_sdk.clone())
         .profile_name(name);
     if let Some(retries) = fallback_retries(profiles.get_profile(name)) {
         loader = loader.retry_config(retries);
     }
 
-    let provider = ProviderConfig::without_region()
+    let provider_config = ProviderConfig::without_region()
         .with_http_client(http)
         .with_behavior_version(Some(BehaviorVersion::v2026_01_12()));
-    let mut regions = RegionProviderChain::first_try(region(&profiles, name));
+    let mut regions = RegionProviderChain::first_try(chosen_region(&profiles, name));
     if !is_explicit {
-        regions = regions.or_else(ImdsRegionProvider::builder().configure(&provider).build());
+        regions = regions.or_else(ImdsRegionProvider::builder().configure(&provider_config).build());
     }
     let config = loader.region(regions).load().await;
 
@@ -115,25 +115,29 @@ async fn load(name: &str, is_explicit: bool) -> SdkConfig {
     let uses_profile = is_explicit || variable("AWS_ACCESS_KEY_ID").is_none();
     // This function cannot fail, so a broken CA bundle or profile file is reported when credentials are first needed.
     if let Some(why) = tls.err().or_else(|| profile_files.error().filter(|_| uses_profile)) {
-        let refuse = move || std::future::ready(Err(CredentialsError::invalid_configuration(why.clone())));
-        return with_credentials(SharedCredentialsProvider::new(provide_credentials_fn(refuse)));
+        let failing_provider =
+            move || std::future::ready(Err(CredentialsError::invalid_configuration(why.clone())));
+        return with_credentials(SharedCredentialsProvider::new(provide_credentials_fn(failing_provider)));
     }
     let profile_credentials = |name: &str| {
-        let provider = provider.clone().with_region(config.region().cloned());
-        let builder = ProfileFileCredentialsProvider::builder().configure(&provider);
-        SharedCredentialsProvider::new(builder.profile_files(files.clone()).profile_name(name).build())
+        let provider_config = provider_config.clone().with_region(config.region().cloned());
+        let builder = ProfileFileCredentialsProvider::builder().configure(&provider_config);
+        SharedCredentialsProvider::new(
+            builder.profile_files(files_for_sdk.clone()).profile_name(name).build(),
+        )
     };
     // The SDK ignores `mfa_serial`, so roles that need MFA get a provider of their own.
     let roles = mfa::roles(&profiles, name);
+    // `roles` is empty if no role needs MFA.
     match roles.first().filter(|_| uses_profile) {
-        Some(first) => {
-            let setting = |name: &str| first.get(name).unwrap_or_default();
+        Some(first_role) => {
+            let setting = |name: &str| first_role.get(name).unwrap_or_default();
             // The first role is assumed with the credentials of its source profile, with its own access keys, or with those of the
             // environment.
-            let source = match first.get("source_profile") {
-                Some(source) if source != first.name() => profile_credentials(source),
+            let source = match first_role.get("source_profile") {
+                Some(source) if source != first_role.name() => profile_credentials(source),
                 Some(_) => {
-                    let token = first.get("aws_session_token").map(str::to_owned);
+                    let token = first_role.get("aws_session_token").map(str::to_owned);
                     let id = setting("aws_access_key_id");
                     let secret = setting("aws_secret_access_key");
                     SharedCredentialsProvider::new(aws_credential_types::Credentials::new(
@@ -153,7 +157,7 @@ async fn load(name: &str, is_explicit: bool) -> SdkConfig {
 }
 
 /// Returns the region of the environment, or else of the profile, the default profile, or a `source_profile`, in this order.
-fn region(profiles: &ProfileSet, name: &str) -> Option<Region> {
+fn chosen_region(profiles: &ProfileSet, name: &str) -> Option<Region> {
     let chosen = profiles.get_profile(name);
     let sources = successors(chosen, |profile| profiles.get_profile(profile.get("source_profile")?));
     let mut candidates =

@@ -90,34 +90,34 @@ impl ProfileFile {
         let path = PathBuf::from(variable(path_variable).unwrap_or_else(|| default_path.to_owned()));
         // Both tools prefer `HOME` on Windows too.
         let home = variable("HOME").map(PathBuf::from).or_else(env::home_dir);
-        let at_home = path.strip_prefix("~").ok().zip(home).map(|(rest, home)| home.join(rest));
-        let path = at_home.unwrap_or(path);
+        let path_in_home = path.strip_prefix("~").ok().zip(home).map(|(rest, home)| home.join(rest));
+        let path = path_in_home.unwrap_or(path);
 
-        let name = path.display().to_string();
+        let file_name = path.display().to_string();
         match fs::read(&path) {
-            Ok(bytes) => Self::parse(kind, &name, &String::from_utf8_lossy(&to_utf8(bytes))),
+            Ok(bytes) => Self::parse(kind, &file_name, &String::from_utf8_lossy(&to_utf8(bytes))),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                 Self::default()
             }
             Err(error) => {
-                Self { warnings: vec![format!("{name} cannot be read: {error}")], ..Self::default() }
+                Self { warnings: vec![format!("{file_name} cannot be read: {error}")], ..Self::default() }
             }
         }
     }
 
-    /// Normalizes the text of a file line by line. `name` is its path, for messages.
-    fn parse(kind: EnvConfigFileKind, name: &str, text: &str) -> Self {
+    /// Normalizes the text of a file line by line. `file_name` is its path, for messages.
+    fn parse(kind: EnvConfigFileKind, file_name: &str, text: &str) -> Self {
         let mut file = Self::default();
         let mut is_in_section = false;
         // A key without a value, such as `s3 =`, begins a group of the lines that are indented further.
-        let mut group: Option<Group> = None;
+        let mut group: Option<NestedSetting> = None;
 
         for (index, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
             // Files that were joined have a byte order mark in the middle.
             let line = line.trim_start_matches('\u{feff}');
             let indent = line.chars().take_while(|letter| letter.is_whitespace()).count();
             let content = without_comment(line).trim();
-            let location = || format!("{name}, line {}", index + 1);
+            let location = || format!("{file_name}, line {}", index + 1);
             if content.is_empty() {
                 continue;
             }
@@ -126,7 +126,7 @@ impl ProfileFile {
                 group = None;
                 let section = header.rsplit_once(']').map(|(section, _)| normalized_section(kind, section));
                 is_in_section = section.is_some();
-                if section.as_deref().is_some_and(|section| lacks_prefix(kind, section)) {
+                if section.as_deref().is_some_and(|section| lacks_profile_prefix(kind, section)) {
                     file.warnings.push(format!(
                         "{} is not a valid heading of a profile, so the settings below it are ignored: \
                          in this file, write `[profile NAME]`",
@@ -144,7 +144,7 @@ impl ProfileFile {
                 continue;
             }
 
-            let Some((key, value)) = setting(content).filter(|_| is_in_section) else {
+            let Some((key, value)) = parse_setting(content).filter(|_| is_in_section) else {
                 if file.error.is_none() {
                     file.warnings.push(format!(
                         "{} is ignored, because it is not a setting of a profile; write it as `name = \
@@ -164,7 +164,7 @@ impl ProfileFile {
                     }
                     file.add_line(&format!("  {key} = {value}"));
                 }
-                None if value.is_empty() => group = Some(Group { indent, unwritten_key: Some(key) }),
+                None if value.is_empty() => group = Some(NestedSetting { indent, unwritten_key: Some(key) }),
                 // These settings refer to sections, so their values are encoded like the names of sections.
                 None if ["services", "source_profile", "sso_session"].contains(&key.as_str()) => {
                     file.add_line(&format!("{key} = {}", name_for_sdk(value)));
@@ -197,7 +197,7 @@ impl ProfileFile {
 }
 
 /// A nested setting, such as `s3 =` followed by indented lines.
-struct Group {
+struct NestedSetting {
     indent: usize,
     /// The group's key, until its first member is written. A key without members is dropped, because an empty setting means none.
     unwritten_key: Option<String>,
@@ -215,7 +215,7 @@ fn without_comment(line: &str) -> &str {
 }
 
 /// Reads `key = value` or `key: value`.
-fn setting(line: &str) -> Option<(String, &str)> {
+fn parse_setting(line: &str) -> Option<(String, &str)> {
     let (key, value) = line.split_once(['=', ':'])?;
     let key = key.trim().to_ascii_lowercase();
     // A line of a shell, such as `export AWS_REGION=…`, sets nothing here.
@@ -223,7 +223,7 @@ fn setting(line: &str) -> Option<(String, &str)> {
 }
 
 /// Whether a section of the config file is written as `[NAME]` instead of `[profile NAME]`. The AWS tools ignore such a section.
-fn lacks_prefix(kind: EnvConfigFileKind, section: &str) -> bool {
+fn lacks_profile_prefix(kind: EnvConfigFileKind, section: &str) -> bool {
     const WITHOUT_PREFIX: [&str; 3] = ["default", "plugins", "preview"];
 
     matches!(kind, EnvConfigFileKind::Config) && !section.contains(' ') && !WITHOUT_PREFIX.contains(&section)

@@ -72,13 +72,13 @@ impl Release {
                 .hint("use `--dry-run` to see what the release would do"));
         }
         let client = connect(config, terminal).await?;
-        let deployed = deployed::Deployed { client: &client, config, terminal };
+        let stack_finder = deployed::Deployed { client: &client, config, terminal };
         if !self.resources.is_empty() {
-            NamedStacks { stacks: self.stacks, region: self.region } = deployed.find().await?;
+            NamedStacks { stacks: self.stacks, region: self.region } = stack_finder.find().await?;
             return Box::pin(self.forget_resources(client, config, terminal)).await;
         }
 
-        let stacks = Box::pin(deployed.to_release()).await?;
+        let stacks = Box::pin(stack_finder.to_release()).await?;
         NamedStacks { stacks: self.stacks, region: self.region } = NamedStacks::from_keys(stacks.keys());
         Box::pin(self.release_stacks(&client, stacks, terminal)).await
     }
@@ -86,21 +86,21 @@ impl Release {
     /// Checks and carries out the release of whole stacks.
     async fn release_stacks(&self, client: &Client, stacks: Dependencies, terminal: &Terminal) -> Result<()> {
         let keys: Vec<RecordKey> = stacks.keys().cloned().collect();
-        check_records(client, &keys).await?;
+        refuse_lost_records_and_copies(client, &keys).await?;
 
         // Draft the plans: a `HandBack` says how CloudFormation imports one stack or nested stack. The state records on which the plans are
         // based are kept, so that a deploy in the meantime is noticed.
         let mut planned_records = BTreeMap::new();
         let mut plans = Vec::new();
         // The stacks that cdkd still has to forget.
-        let mut on_record = Dependencies::new();
+        let mut stacks_to_forget = Dependencies::new();
         let mut obstacles = Vec::new();
-        for (key, needs) in stacks {
+        for (key, dependencies) in stacks {
             let records = client.records(&key).await?;
             let stack_plans = Box::pin(client.draft_release(&key, &mut obstacles)).await?;
             // A stack has no plans if an earlier attempt has emptied or deleted its state record, or if its adoption is unfinished.
             if !stack_plans.is_empty() || !records.is_empty() {
-                on_record.insert(key.clone(), needs);
+                stacks_to_forget.insert(key.clone(), dependencies);
             }
             if !stack_plans.is_empty() {
                 plans.extend(stack_plans);
@@ -128,22 +128,23 @@ impl Release {
 
         // Collect all obstacles, so that one error lists them all.
         let plans: Vec<&HandBack> = plans.iter().collect();
-        let consumers = consumers(client, on_record.keys(), &keys).await?;
+        let consumers = consumers(client, stacks_to_forget.keys(), &keys).await?;
         obstacles.extend(check_consumers(&consumers, self.alone, terminal).err());
-        obstacles.extend(refuse_producers(client, plans.iter().copied(), &keys).await.err());
+        obstacles.extend(refuse_remaining_producers(client, plans.iter().copied(), &keys).await.err());
         obstacles.extend(client.obstacles_of_release(&plans, &self.recreate).await?);
         summary::refuse(obstacles)?;
 
         // The destroys are prepared now, because the installation's rules must not refuse them after CloudFormation has imported.
         // `hand_over` lets them proceed although stacks that stay with cdkd still import from the released ones.
-        let forget = StartDestroy {
+        let destroy_input = StartDestroy {
             retain_all: true,
             hand_over: !consumers.is_empty(),
             plan_id: self.plan.clone(),
             started_by: show::person(&client.caller).to_owned(),
             ..StartDestroy::default()
         };
-        let runs = Box::pin(self.runs_that_forget(client, &on_record, &forget, terminal)).await?;
+        let destroy_runs =
+            Box::pin(self.runs_that_forget(client, &stacks_to_forget, &destroy_input, terminal)).await?;
         if self.dry_run {
             return Box::pin(rehearse(client, &plans, terminal)).await;
         }
@@ -154,9 +155,9 @@ impl Release {
         // Step 1: CloudFormation imports the resources.
         let show_status = |plan: &HandBack| terminal.status(&format!("CloudFormation imports {}", plan.key));
         client.import_stacks_recreating(&plans, &self.recreate, show_status).await?;
-        for (key, planned) in &planned_records {
-            let now = client.records(key).await?;
-            if !now.is_empty() && now != *planned {
+        for (key, records_when_planned) in &planned_records {
+            let current_records = client.records(key).await?;
+            if !current_records.is_empty() && current_records != *records_when_planned {
                 let message = format!(
                     "the release is not finished: somebody deployed {key} with cdkd while CloudFormation was importing its resources"
                 );
@@ -166,11 +167,11 @@ impl Release {
 
         // Step 2: cdkd forgets the stacks. Their attribute stores, which are deleted at the very end, are looked up first.
         let mut attribute_stores = Vec::new();
-        for key in on_record.keys() {
+        for key in stacks_to_forget.keys() {
             attribute_stores
                 .extend(client.attribute_stores(key).await?.into_iter().map(|store| (store, &key.region)));
         }
-        for run in runs {
+        for run in destroy_runs {
             let execution = client.start(Machine::Destroy, &json!(run)).await?;
             follow(client, &execution, terminal).await?.succeeded()?;
         }
@@ -193,24 +194,26 @@ impl Release {
         &self,
         client: &Client,
         stacks: &Dependencies,
-        forget: &StartDestroy,
+        destroy_input: &StartDestroy,
         terminal: &Terminal,
     ) -> Result<Vec<StartDestroy>> {
-        let mut on_record = BTreeSet::new();
+        let mut all_recorded_stacks = BTreeSet::new();
         if self.region.is_none() {
-            on_record.extend(client.stacks().await?.into_iter().map(|stack| stack.key));
+            all_recorded_stacks.extend(client.stacks().await?.into_iter().map(|stack| stack.key));
         }
         // The stacks are split into runs as `destroy` splits them.
-        let found = Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record }.runs();
-        if found.len() > 1 && self.plan.is_some() {
+        let stacks_per_run =
+            Existing::Found { stacks: stacks.clone(), missing: Vec::new(), on_record: all_recorded_stacks }
+                .runs();
+        if stacks_per_run.len() > 1 && self.plan.is_some() {
             let message = "`--plan` works in one region at a time, and these stacks are in several regions";
             return Err(Error::with_code(Code::AmbiguousStack, message)
                 .hint("add `--region`, and run the command once for each region"));
         }
 
         let mut runs = Vec::new();
-        for NamedStacks { stacks, region } in found {
-            let mut run = StartDestroy { stacks, region, ..forget.clone() };
+        for NamedStacks { stacks, region } in stacks_per_run {
+            let mut run = StartDestroy { stacks, region, ..destroy_input.clone() };
             if let Some(id) = Box::pin(check_rules(client, &run, terminal)).await? {
                 self.check_saved_plan(&run, &id, terminal)?;
                 run.plan_id = Some(id);
@@ -243,23 +246,27 @@ impl Release {
     /// Stops managing single resources, which stay in AWS. The rest of their stacks is deployed again unchanged.
     async fn forget_resources(self, client: Client, config: &Config, terminal: &Terminal) -> Result<()> {
         let has_paths = self.resources.iter().any(|name| name.contains('/'));
-        let deployed = if has_paths {
+        let deployed_resources = if has_paths {
             resources_of(&client, &self.stacks, self.region.as_deref()).await
         } else {
             Vec::new()
         };
         // The run identifies resources by logical id in all of its stacks, so no other resource may have the same logical id.
-        let is_named = |resource: &&DeployedResource| {
+        let is_named_by_user = |resource: &&DeployedResource| {
             resource.path.as_ref().is_some_and(|path| self.resources.contains(path))
         };
-        for named in deployed.iter().filter(is_named) {
-            let has_same_id = |resource: &&DeployedResource| {
-                resource.address().logical_id() == named.address().logical_id()
+        for named_resource in deployed_resources.iter().filter(is_named_by_user) {
+            let has_same_logical_id = |resource: &&DeployedResource| {
+                resource.address().logical_id() == named_resource.address().logical_id()
             };
-            if let Some(other) = deployed.iter().filter(has_same_id).find(|resource| !is_named(resource)) {
+            if let Some(other) = deployed_resources
+                .iter()
+                .filter(has_same_logical_id)
+                .find(|resource| !is_named_by_user(resource))
+            {
                 let message = format!(
                     "`{}` cannot be released alone, because `{}` has the same logical id",
-                    named.name(),
+                    named_resource.name(),
                     other.name()
                 );
                 return Err(Error::with_code(Code::InvalidInput, message)
@@ -267,15 +274,15 @@ impl Release {
             }
         }
         // A name that is no construct path is passed on as it is, because a physical id may contain slashes too.
-        let id_of = |name: &String| {
-            let found = deployed.iter().find(|resource| resource.path.as_ref() == Some(name));
+        let id_for_name = |name: &String| {
+            let found = deployed_resources.iter().find(|resource| resource.path.as_ref() == Some(name));
             found.map_or(name.clone(), |resource| resource.address().logical_id().into())
         };
         let input = StartDeploy {
             redeploy: true,
             stacks: self.stacks.clone(),
             region: self.region.clone(),
-            forget: self.resources.iter().map(id_of).collect(),
+            forget: self.resources.iter().map(id_for_name).collect(),
             options: Options { dry_run: self.dry_run, ..Options::default() },
             started_by: show::person(&client.caller).to_owned(),
             ..StartDeploy::default()
@@ -317,7 +324,7 @@ async fn rehearse(client: &Client, plans: &[&HandBack], terminal: &Terminal) -> 
 }
 
 /// Refuses a stack whose state record is lost, or of which CloudFormation already has a separate copy.
-async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
+async fn refuse_lost_records_and_copies(client: &Client, keys: &[RecordKey]) -> Result<()> {
     // An earlier installation cannot report lost records. The run that forgets the stacks checks again.
     let lost = client.lost_records().await.unwrap_or_default();
     if let Some(lost) = lost.iter().find(|lost| keys.contains(&root_stack_of(&lost.key))) {
@@ -332,16 +339,21 @@ async fn check_records(client: &Client, keys: &[RecordKey]) -> Result<()> {
 }
 
 /// Fails if the installation's rules forbid the release, before CloudFormation imports anything. Returns the id of a saved plan if the
-/// rules require one. The check is a dry run of the destroy `forget`, which is skipped if the installation has no such rules.
-async fn check_rules(client: &Client, forget: &StartDestroy, terminal: &Terminal) -> Result<Option<String>> {
+/// rules require one. The check is a dry run of the destroy `destroy_input`, which is skipped if the installation has no such rules.
+async fn check_rules(
+    client: &Client,
+    destroy_input: &StartDestroy,
+    terminal: &Terminal,
+) -> Result<Option<String>> {
     let parameters =
         client.installation().await?.map(|installation| installation.parameters).unwrap_or_default();
     let is_set = |name: &&str| parameters.get(*name).is_some_and(|value| !value.is_empty());
-    if forget.stacks.is_empty() || !["SavedPlanStacks", "ReviewFunction"].iter().any(is_set) {
+    if destroy_input.stacks.is_empty() || !["SavedPlanStacks", "ReviewFunction"].iter().any(is_set) {
         return Ok(None);
     }
-    let execution =
-        client.start(Machine::Destroy, &json!(StartDestroy { dry_run: true, ..forget.clone() })).await?;
+    let execution = client
+        .start(Machine::Destroy, &json!(StartDestroy { dry_run: true, ..destroy_input.clone() }))
+        .await?;
     let planned = follow(client, &execution, &terminal.for_tentative_run()).await?.succeeded()?;
     match planned.view.destroy.refusals.iter().find(|refusal| {
         [Code::RefusedByRule, Code::PlanOutdated].iter().any(|code| refusal.code == code.name())
@@ -351,15 +363,15 @@ async fn check_rules(client: &Client, forget: &StartDestroy, terminal: &Terminal
     }
 }
 
-/// Returns the stacks that import from the released stacks, and that stay with cdkd. `all` are the stacks of the release, and `released`
-/// those among them that cdkd has not forgotten yet.
+/// Returns the stacks that import from the released stacks, and that stay with cdkd. `all_released` are the stacks of the release, and
+/// `not_yet_forgotten` those among them that cdkd has not forgotten yet.
 async fn consumers(
     client: &Client,
-    released: impl Iterator<Item = &RecordKey>,
-    all: &[RecordKey],
+    not_yet_forgotten: impl Iterator<Item = &RecordKey>,
+    all_released: &[RecordKey],
 ) -> Result<Vec<String>> {
-    let mut others = BTreeSet::new();
-    for key in released {
+    let mut remaining_consumers = BTreeSet::new();
+    for key in not_yet_forgotten {
         let (consumers, _) = client.consumers(key).await?;
         for Consumer { stack, region, .. } in consumers {
             // A stack without a state record belongs to CloudFormation, and keeps importing as before.
@@ -369,21 +381,23 @@ async fn consumers(
             let is_same_stack =
                 |key: &RecordKey| key.stack.as_str() == stack && key.region.as_str() == region;
             let is_managed_by_cdkd = !record.is_err_and(|error| error.is(Code::StackNotFound));
-            if is_managed_by_cdkd && !all.iter().any(is_same_stack) {
-                others.insert(stack.to_owned());
+            if is_managed_by_cdkd && !all_released.iter().any(is_same_stack) {
+                remaining_consumers.insert(stack.to_owned());
             }
         }
     }
-    Ok(others.into_iter().collect())
+    Ok(remaining_consumers.into_iter().collect())
 }
 
-/// Refuses a release while `others` import from the released stacks. With `--alone`, it only warns.
-fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Result<()> {
-    if others.is_empty() {
+/// Refuses a release while `remaining_consumers` import from the released stacks. With `--alone`, it only warns.
+fn check_consumers(remaining_consumers: &[String], alone: bool, terminal: &Terminal) -> Result<()> {
+    if remaining_consumers.is_empty() {
         return Ok(());
     }
-    let message =
-        format!("these stacks import from the stacks that you are releasing: {}", others.join(", "));
+    let message = format!(
+        "these stacks import from the stacks that you are releasing: {}",
+        remaining_consumers.join(", ")
+    );
     if alone {
         terminal.announce(&format!(
             "{message}. They stay with cdkd. CloudFormation will not know of their imports, so it will \
@@ -396,7 +410,7 @@ fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Resul
     let hint = format!(
         "release them together: add {} to the command. Or add `--alone`, so that they stay with cdkd \
          and import from CloudFormation",
-        others.join(" ")
+        remaining_consumers.join(" ")
     );
     Err(cdkd_core::Error::new(Code::StackHasActiveImportsError, message)
         .hint(hint)
@@ -405,28 +419,28 @@ fn check_consumers(others: &[String], alone: bool, terminal: &Terminal) -> Resul
 }
 
 /// Refuses to release stacks that import from others that stay with cdkd, because CloudFormation would not find the exports.
-async fn refuse_producers(
+async fn refuse_remaining_producers(
     client: &Client,
     plans: impl Iterator<Item = &HandBack>,
-    all: &[RecordKey],
+    all_released: &[RecordKey],
 ) -> Result<()> {
     // This `Deployed` is the metadata of an import template: what cdkd has deployed. Its `needs` are the stacks from which it imports.
     let deployed = plans.filter_map(|plan| Deployed::from_template(&plan.template));
-    let needs: BTreeSet<RecordKey> = deployed.flat_map(|deployed| deployed.needs).collect();
-    for need in needs.iter().filter(|need| !all.contains(need)) {
-        match client.record(need).await {
+    let producers: BTreeSet<RecordKey> = deployed.flat_map(|deployed| deployed.needs).collect();
+    for producer in producers.iter().filter(|producer| !all_released.contains(producer)) {
+        match client.record(producer).await {
             // The producer is already a CloudFormation stack.
             Err(error) if error.is(Code::StackNotFound) => {}
             Err(error) => return Err(error),
             Ok(_) => {
                 let message = format!(
-                    "the stacks that you are releasing import from {need}, which would stay with cdkd, so CloudFormation \
+                    "the stacks that you are releasing import from {producer}, which would stay with cdkd, so CloudFormation \
                      would not find its exports"
                 );
-                let hint = if all.iter().any(|key| key.region == need.region) {
-                    format!("release them together: add {} to the command", need.stack)
+                let hint = if all_released.iter().any(|key| key.region == producer.region) {
+                    format!("release them together: add {} to the command", producer.stack)
                 } else {
-                    format!("release it first: {}", NextCommand::release([need]))
+                    format!("release it first: {}", NextCommand::release([producer]))
                 };
                 return Err(Error::with_code(Code::CannotRelease, message).hint(hint));
             }

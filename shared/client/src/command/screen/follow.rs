@@ -1,7 +1,7 @@
 //! Waits for a *run* (an execution of a deploy or destroy) to end, and shows its progress meanwhile.
 //!
 //! [`follow`] polls Step Functions for the end. In parallel it reads the documents that the run writes to its folder in the runs bucket:
-//! `run.json` lists the stacks, and each stack has a `progress.json` with its *steps*, the operations on single resources. [`RunView`]
+//! `run.json` lists the stacks, and each stack has a `progress.json` with its *steps*, the operations on single resources. [`RunDisplay`]
 //! remembers what was already printed. At the end, `result.json` becomes an [`Ended`].
 //!
 //! The end of a step can appear in `progress.json`, in the stack's `done/0.json` or `ended.json`, and in `result.json`. All of them go
@@ -46,16 +46,16 @@ const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::fro
 /// The shortest time between two reads of the progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// A run that shows no progress after this time may be waiting in line.
-const USUAL_START: Duration = Duration::from_secs(2);
+const USUAL_START_DELAY: Duration = Duration::from_secs(2);
 /// The time between two checks for stacks that have finished while others are still running.
 const ENDED_STACKS_INTERVAL: Duration = Duration::from_secs(5);
 /// How many earlier runs are used to estimate durations.
-const EARLIER_RUNS: i32 = 5;
+const RUNS_FOR_ESTIMATES: i32 = 5;
 /// How many resources in progress are shown. The others are counted.
 const MAX_SHOWN_STEPS: usize = 8;
 /// Without a terminal, a step is printed only when it ends, unless it takes longer than this. Some pipelines stop a job that is silent for
 /// too long.
-const SLOW_STEP: Duration = Duration::from_secs(20);
+const SLOW_STEP_THRESHOLD: Duration = Duration::from_secs(20);
 
 /// A run that has ended.
 pub struct Ended {
@@ -183,10 +183,10 @@ pub async fn follow(client: &Client, execution: &str, terminal: &Terminal) -> Re
 pub async fn follow_with(
     client: &Client,
     execution: &str,
-    names: Constructs,
+    construct_paths: Constructs,
     terminal: &Terminal,
 ) -> Result<Ended> {
-    Box::pin(follow_as(Follower::Starter, client, execution, names, terminal)).await
+    Box::pin(follow_as(Follower::Starter, client, execution, construct_paths, terminal)).await
 }
 
 /// Like [`follow`], for a run that another command has started.
@@ -198,7 +198,7 @@ async fn follow_as(
     follower: Follower,
     client: &Client,
     execution: &str,
-    names: Constructs,
+    construct_paths: Constructs,
     terminal: &Terminal,
 ) -> Result<Ended> {
     let name = execution_name(execution);
@@ -209,12 +209,16 @@ async fn follow_as(
     ));
     let kind = if execution.contains(":cdkd-plan:") { " (plan)" } else { "" };
     let heading = Some(format!("run {}{kind}", show::short(name)));
-    let mut run_view =
-        RunView { run: show::short(name).to_owned(), heading, constructs: names, ..RunView::default() };
+    let mut run_display = RunDisplay {
+        run: show::short(name).to_owned(),
+        heading,
+        constructs: construct_paths,
+        ..RunDisplay::default()
+    };
     // A tentative run, such as the plan before a deploy, may be followed by another. Its id is held back until it shows progress, waits in
     // line, or ends without leading to a question.
     if !terminal.is_for_tentative_run() {
-        run_view.print_heading(terminal);
+        run_display.print_heading(terminal);
     }
 
     let interrupts = Interrupts::catch();
@@ -222,15 +226,15 @@ async fn follow_as(
     let began = Instant::now();
     let [shortest, longest] = POLL_INTERVALS;
     // The polls slow down as the run gets older, so that its end is noticed about 2% late at most.
-    let pause = || (began.elapsed() / 50).clamp(shortest, longest);
-    let wait = async {
+    let poll_interval = || (began.elapsed() / 50).clamp(shortest, longest);
+    let wait_for_end = async {
         let mut last_response = Instant::now();
         loop {
-            let next = tokio::time::sleep(pause());
+            let next_poll = tokio::time::sleep(poll_interval());
             if let Some(outcome) = client.poll_with_retries(execution, &mut last_response).await? {
                 break Ok::<_, Error>(outcome);
             }
-            next.await;
+            next_poll.await;
         }
     };
     // Progress is read concurrently with the polling, because with many stacks it is slow, and must not delay the end.
@@ -238,32 +242,33 @@ async fn follow_as(
         let mut last_stack_check = began;
         loop {
             if let Some(task) = estimates_task.take_if(|task| task.is_finished()) {
-                run_view.estimates = task.await.unwrap_or_default();
+                run_display.estimates = task.await.unwrap_or_default();
             }
             // A failure to read the progress, such as a missing permission, is ignored.
-            let found = read_progress(client, &folder, &mut run_view).await.unwrap_or_default();
-            if found.is_empty() && began.elapsed() > USUAL_START {
-                run_view.note_wait(client, &folder).await;
+            let progress_of_stacks =
+                read_progress(client, &folder, &mut run_display).await.unwrap_or_default();
+            if progress_of_stacks.is_empty() && began.elapsed() > USUAL_START_DELAY {
+                run_display.note_wait(client, &folder).await;
             }
-            if !found.is_empty() || run_view.waits_for.is_some() {
-                run_view.print_heading(terminal);
+            if !progress_of_stacks.is_empty() || run_display.last_wait_notice.is_some() {
+                run_display.print_heading(terminal);
             }
-            for note in run_view.notes.drain(..) {
+            for note in run_display.notes.drain(..) {
                 terminal.note(&note);
             }
-            for (stack, progress) in found {
-                run_view.update(&stack, progress, terminal);
+            for (stack, progress) in progress_of_stacks {
+                run_display.update(&stack, progress, terminal);
             }
             if last_stack_check.elapsed() > ENDED_STACKS_INTERVAL {
-                run_view.show_ended_stacks(client, &folder, terminal).await;
+                run_display.show_ended_stacks(client, &folder, terminal).await;
                 last_stack_check = Instant::now();
             }
-            terminal.status(&run_view.status(began.elapsed(), terminal));
-            tokio::time::sleep(pause().max(PROGRESS_INTERVAL)).await;
+            terminal.status(&run_display.status(began.elapsed(), terminal));
+            tokio::time::sleep(poll_interval().max(PROGRESS_INTERVAL)).await;
         }
     };
     let outcome = tokio::select! {
-        outcome = wait => outcome?,
+        outcome = wait_for_end => outcome?,
         error = on_signal(client, execution, follower, &interrupts, terminal) => return Err(error),
         never = show_progress => return never,
     };
@@ -271,15 +276,15 @@ async fn follow_as(
     terminal.clear();
     let ended = read_result(client, &folder, &outcome).await;
     if !ended.leads_to_question() {
-        run_view.print_heading(terminal);
+        run_display.print_heading(terminal);
     }
     // A run that ended before its stacks were read has not had its construct paths read either.
-    if run_view.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
-        run_view.constructs.stacks.extend(read_constructs(client, &folder).await.stacks);
+    if run_display.stacks.is_none() && ended.view.stacks.iter().any(|stack| stack.steps.is_some()) {
+        run_display.constructs.stacks.extend(read_constructs(client, &folder).await.stacks);
     }
-    run_view.read_deleted_paths_of_result(client, &folder, &ended.view.stacks).await;
+    run_display.read_deleted_paths_of_result(client, &folder, &ended.view.stacks).await;
     // The last steps, and all steps of a quick run, never appeared in a `progress.json`.
-    for line in run_view.remaining_lines(&ended.view.stacks, terminal) {
+    for line in run_display.remaining_lines(&ended.view.stacks, terminal) {
         terminal.row(&line);
     }
     Ok(ended)
@@ -299,6 +304,7 @@ async fn read_constructs(client: &Client, folder: &str) -> Constructs {
 
 /// Reads what a run has left in the runs bucket.
 pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::Outcome) -> Ended {
+    // `view` parses JSON into typed fields. Here, `plan` and `result` are the keys of documents, not their contents.
     let output: OutputView = view(&outcome.output);
     let read = async |key: &str| client.document(key).await.ok().flatten();
     let plan = match &output.plan {
@@ -316,7 +322,7 @@ pub async fn read_result(client: &Client, folder: &str, outcome: &cdkd_client::O
 
 /// Reads how long steps took in earlier runs.
 async fn read_estimates(client: Client) -> Estimates {
-    let runs = client.executions(Machine::Deploy, EARLIER_RUNS).await.unwrap_or_default();
+    let runs = client.executions(Machine::Deploy, RUNS_FOR_ESTIMATES).await.unwrap_or_default();
     let mut results = Vec::new();
     for run in runs.iter().filter(|run| !run.is_at_work()) {
         let document = client.document(&format!("runs/{}/result.json", run.name())).await.ok().flatten();
@@ -327,8 +333,8 @@ async fn read_estimates(client: Client) -> Estimates {
 
 /// Returns the document `run.json` of a run, once it has selected its stacks.
 async fn config_of_run(client: &Client, folder: &str) -> Result<Option<Value>> {
-    let run = client.document(&format!("{folder}/run.json")).await?;
-    Ok(run.and_then(|text| serde_json::from_slice(&text).ok()))
+    let document = client.document(&format!("{folder}/run.json")).await?;
+    Ok(document.and_then(|text| serde_json::from_slice(&text).ok()))
 }
 
 /// Returns the stacks that `run.json` lists. It groups them into levels by their dependencies.
@@ -372,16 +378,17 @@ pub async fn steps_of_ended(
     ended: &Ended,
     terminal: &Terminal,
 ) -> Vec<String> {
-    let mut view = RunView::default();
-    let progress = read_progress(client, folder, &mut view).await.unwrap_or_default();
-    view.read_deleted_paths_of_result(client, folder, &ended.view.stacks).await;
+    let mut run_display = RunDisplay::default();
+    let progress = read_progress(client, folder, &mut run_display).await.unwrap_or_default();
+    run_display.read_deleted_paths_of_result(client, folder, &ended.view.stacks).await;
     // These lines are results, which have other colors than the progress.
     let terminal = &terminal.for_results();
-    let mut lines = view.remaining_lines(&ended.view.stacks, terminal);
+    let mut lines = run_display.remaining_lines(&ended.view.stacks, terminal);
     if ended.error.is_some() {
         for (stack, progress) in &progress {
             lines.extend(
-                view.new_step_lines(stack, &progress.ended, &progress.failed, terminal)
+                run_display
+                    .new_step_lines(stack, &progress.ended, &progress.failed, terminal)
                     .into_iter()
                     .map(|(_, line)| line),
             );
@@ -390,36 +397,42 @@ pub async fn steps_of_ended(
     lines
 }
 
-/// Reads `progress.json` of each stack. It also adds to `view` what is still missing there: the list of stacks, construct paths and notes.
-async fn read_progress(client: &Client, folder: &str, view: &mut RunView) -> Result<Vec<(String, Progress)>> {
-    let RunView { stacks, constructs: names, notes, awaits_warnings, .. } = view;
+/// Reads `progress.json` of each stack. It also adds to `run_display` what is still missing there: the list of stacks, construct paths and
+/// notes.
+async fn read_progress(
+    client: &Client,
+    folder: &str,
+    run_display: &mut RunDisplay,
+) -> Result<Vec<(String, Progress)>> {
+    let RunDisplay { stacks, constructs: construct_paths, notes, awaits_warnings, .. } = run_display;
     if stacks.is_none() {
         let config = config_of_run(client, folder).await?;
         notes.extend(config.as_ref().and_then(note_on_alarms));
         *awaits_warnings = config.as_ref().and_then(watched_alarms).is_some();
-        let run = config.as_ref().and_then(stacks_in);
-        if run.is_some() {
-            names.stacks.extend(read_constructs(client, folder).await.stacks);
+        let selected_stacks = config.as_ref().and_then(stacks_in);
+        if selected_stacks.is_some() {
+            construct_paths.stacks.extend(read_constructs(client, folder).await.stacks);
         }
-        *stacks =
-            run.map(|run| run.iter().map(|stack| format!("{}/{}", stack.stack, stack.region)).collect());
+        *stacks = selected_stacks
+            .map(|listed| listed.iter().map(|stack| format!("{}/{}", stack.stack, stack.region)).collect());
     }
     if *awaits_warnings && let Some(warnings) = warnings_of_plan(client, folder).await? {
         notes.extend(warnings);
         *awaits_warnings = false;
     }
-    let mut found = Vec::<(String, Progress)>::new();
+    let mut progress_of_stacks = Vec::<(String, Progress)>::new();
     for stack in stacks.iter().flatten() {
         let document = client.document(&format!("{folder}/{stack}/progress.json")).await?;
-        found.extend(document.and_then(|text| Some((stack.clone(), serde_json::from_slice(&text).ok()?))));
+        progress_of_stacks
+            .extend(document.and_then(|text| Some((stack.clone(), serde_json::from_slice(&text).ok()?))));
     }
-    for (stack, progress) in &found {
+    for (stack, progress) in &progress_of_stacks {
         let running = progress.running.iter().filter(|step| step.operation == Some(Work::Delete));
         let mut deleted = deleted_ids(&progress.ended, &progress.failed);
         deleted.extend(running.map(|step| step.address.as_str()));
-        view.read_deleted_paths(client, folder, stack, &deleted).await;
+        run_display.read_deleted_paths(client, folder, stack, &deleted).await;
     }
-    Ok(found)
+    Ok(progress_of_stacks)
 }
 
 /// Returns the logical ids of the resources that these steps have deleted, or have failed to delete.
@@ -430,7 +443,7 @@ fn deleted_ids<'s>(done: &'s [DoneStep], failed: &'s [DoneStep]) -> Vec<&'s str>
 
 /// What is known about a run so far, and what was printed of it.
 #[derive(Default)]
-struct RunView {
+struct RunDisplay {
     /// The name of the run, as other commands take it.
     run: String,
     /// The line with the id of the run, until it is printed.
@@ -447,20 +460,20 @@ struct RunView {
     /// The construct paths of the resources. Its method `name` returns the logical id if it knows no path.
     constructs: Constructs,
     /// What was printed last about the run that this one waits for.
-    waits_for: Option<WaitNotice>,
+    last_wait_notice: Option<WaitNotice>,
     /// The stacks whose plans were read for the construct paths of deleted resources.
-    read_plans: BTreeSet<String>,
+    stacks_with_read_plan: BTreeSet<String>,
     /// The steps whose end was printed, as stack, logical id and start time.
-    printed: BTreeSet<(String, String, Timestamp)>,
+    printed_steps: BTreeSet<(String, String, Timestamp)>,
     /// The steps that were announced as slow: stack, logical id, start time, and whether the step was waiting for a service.
-    announced: BTreeSet<(String, String, Timestamp, bool)>,
+    announced_slow_steps: BTreeSet<(String, String, Timestamp, bool)>,
     /// The resources that the run has replaced, as stack and logical id.
-    replaced: BTreeSet<(String, String)>,
+    replaced_resources: BTreeSet<(String, String)>,
     /// The stacks whose end was seen.
     ended_stacks: BTreeSet<String>,
 }
 
-impl RunView {
+impl RunDisplay {
     fn print_heading(&mut self, terminal: &Terminal) {
         if let Some(heading) = self.heading.take() {
             terminal.note(&terminal.paint(Color::Gray, &heading));
@@ -474,9 +487,9 @@ impl RunView {
         };
         let Ok(notice) = WaitNotice::decode(&document) else { return };
 
-        if self.waits_for.as_ref() != Some(&notice) {
+        if self.last_wait_notice.as_ref() != Some(&notice) {
             self.notes.push(format!("waiting in line: {}", notice.reason));
-            self.waits_for = Some(notice);
+            self.last_wait_notice = Some(notice);
         }
     }
 
@@ -504,7 +517,7 @@ impl RunView {
                 if ended.summary.outcome == Outcome::Deployed {
                     terminal.row(&format!(
                         "{}  {}",
-                        name_of(&stack),
+                        stack_name_without_region(&stack),
                         terminal.paint(Color::Green, "is live")
                     ));
                 }
@@ -538,14 +551,14 @@ impl RunView {
     async fn read_deleted_paths(&mut self, client: &Client, folder: &str, stack: &str, ids: &[&str]) {
         let lacks_path = ids.iter().any(|id| self.constructs.name(stack, id) == *id);
         // Templates that CDK has not written have no paths to find.
-        if !lacks_path || self.constructs.stacks.is_empty() || self.read_plans.contains(stack) {
+        if !lacks_path || self.constructs.stacks.is_empty() || self.stacks_with_read_plan.contains(stack) {
             return;
         }
         let document = client.document(&format!("{folder}/{stack}/plan.json")).await.ok().flatten();
         let plan: PlanView = document.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         self.constructs.add_paths(stack, plan.deleted_paths);
         // The end of the run may cancel the read above, so the plan is marked as read only now.
-        self.read_plans.insert(stack.to_owned());
+        self.stacks_with_read_plan.insert(stack.to_owned());
     }
 
     /// Calls [`Self::read_deleted_paths`] for each stack in `result.json`.
@@ -559,14 +572,14 @@ impl RunView {
 
     /// Takes what `progress.json` of a stack says, and prints what is new.
     fn update(&mut self, stack: &str, progress: Progress, terminal: &Terminal) {
-        for line in self.new_lines(stack, &progress, now(), terminal) {
+        for line in self.new_progress_lines(stack, &progress, now(), terminal) {
             terminal.row(&line);
         }
         self.progress.insert(stack.to_owned(), progress);
     }
 
     /// Returns a line for each step that has ended since the last call. Without a live display, it also returns a line for each slow step.
-    fn new_lines(
+    fn new_progress_lines(
         &mut self,
         stack: &str,
         progress: &Progress,
@@ -576,9 +589,10 @@ impl RunView {
         let ended = self.new_step_lines(stack, &progress.ended, &progress.failed, terminal);
         let mut lines: Vec<String> = ended.into_iter().map(|(_, line)| line).collect();
         let has_no_live_display = !terminal.is_interactive();
-        let takes_long = |step: &&RunningStep| step.awaits_service || now.since(step.started) > SLOW_STEP;
+        let takes_long =
+            |step: &&RunningStep| step.awaits_service || now.since(step.started) > SLOW_STEP_THRESHOLD;
         for step in progress.running.iter().filter(|step| has_no_live_display && takes_long(step)) {
-            if self.announced.insert((
+            if self.announced_slow_steps.insert((
                 stack.to_owned(),
                 step.address.to_string(),
                 step.started,
@@ -586,15 +600,16 @@ impl RunView {
             )) {
                 let type_suffix =
                     step.type_name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-                let usual = self.estimates.step(step.type_name.as_deref(), step.operation);
-                let takes = if usual > SLOW_STEP {
-                    format!("about {}", span(usual))
+                let usual_duration = self.estimates.step(step.type_name.as_deref(), step.operation);
+                let duration_in_words = if usual_duration > SLOW_STEP_THRESHOLD {
+                    format!("about {}", span(usual_duration))
                 } else {
                     "longer than usual".to_owned()
                 };
-                let name = name_of(stack);
+                let name = stack_name_without_region(stack);
                 let resource = self.constructs.name(stack, &step.address);
-                let outlook = reason_for_waiting(step, &self.run).unwrap_or_else(|| format!("takes {takes}"));
+                let outlook = reason_for_waiting(step, &self.run)
+                    .unwrap_or_else(|| format!("takes {duration_in_words}"));
                 lines.push(format!("{name}  working on {resource}{type_suffix}, which {outlook}"));
             }
         }
@@ -612,31 +627,40 @@ impl RunView {
         let steps = done.iter().map(|step| (step, false)).chain(failed.iter().map(|step| (step, true)));
         let mut steps: Vec<(&DoneStep, bool)> = steps.collect();
         steps.sort_by_key(|(step, _)| step.ended_at());
-        let new = steps.into_iter().filter(|(step, _)| {
-            self.printed.insert((stack.to_owned(), step.logical_id.clone(), step.started_at()))
+        let unprinted_steps = steps.into_iter().filter(|(step, _)| {
+            self.printed_steps.insert((stack.to_owned(), step.logical_id.clone(), step.started_at()))
         });
-        new.filter_map(|(step, has_failed)| {
-            let mut resource = self.constructs.name(stack, &step.logical_id).to_owned();
-            let resource_key = (stack.to_owned(), step.logical_id.clone());
-            match step.operation {
-                Work::Replace => drop(self.replaced.insert(resource_key)),
-                // This is the old resource, or the new one in a rollback.
-                Work::Delete if self.replaced.contains(&resource_key) => {
-                    resource.push_str(" (the unused copy)");
+        unprinted_steps
+            .filter_map(|(step, has_failed)| {
+                let mut resource = self.constructs.name(stack, &step.logical_id).to_owned();
+                let resource_key = (stack.to_owned(), step.logical_id.clone());
+                match step.operation {
+                    Work::Replace => drop(self.replaced_resources.insert(resource_key)),
+                    // This is the old resource, or the new one in a rollback.
+                    Work::Delete if self.replaced_resources.contains(&resource_key) => {
+                        resource.push_str(" (the unused copy)");
+                    }
+                    _ => {}
                 }
-                _ => {}
-            }
-            Some((step.ended_at(), line(name_of(stack), &resource, step, has_failed, terminal)?))
-        })
-        .collect()
+                Some((
+                    step.ended_at(),
+                    ended_step_line(stack_name_without_region(stack), &resource, step, has_failed, terminal)?,
+                ))
+            })
+            .collect()
     }
 
     /// Returns the lines for the remaining steps of the stacks in `result.json`, in the order in which they have ended.
     fn remaining_lines(&mut self, stacks: &[StackResult], terminal: &Terminal) -> Vec<String> {
         let mut lines = Vec::new();
         for StackResult { summary, steps, failed, .. } in stacks {
-            let name = format!("{}/{}", summary.stack, summary.region);
-            lines.extend(self.new_step_lines(&name, steps.as_deref().unwrap_or_default(), failed, terminal));
+            let stack_with_region = format!("{}/{}", summary.stack, summary.region);
+            lines.extend(self.new_step_lines(
+                &stack_with_region,
+                steps.as_deref().unwrap_or_default(),
+                failed,
+                terminal,
+            ));
         }
         lines.sort_by_key(|(ended, _)| *ended);
         lines.into_iter().map(|(_, line)| line).collect()
@@ -667,6 +691,7 @@ impl RunView {
                 let doing = step.operation.and_then(verb_forms).map_or("working on", |(_, _, doing)| doing);
                 let name = self.constructs.name(stack, &step.address);
                 let mut resource = format!("{name}  {}", type_name.unwrap_or_default());
+                // The reason is shown at once for a wait on a service, and otherwise only when the step is overdue.
                 if let Some(reason_for_waiting) = reason_for_waiting(step, &self.run)
                     .filter(|_| step.awaits_service || took > expected.max(ENDED_STACKS_INTERVAL))
                 {
@@ -717,7 +742,7 @@ pub fn now() -> Timestamp {
 }
 
 /// Returns the name of a stack from `name/region`.
-fn name_of(stack: &str) -> &str {
+fn stack_name_without_region(stack: &str) -> &str {
     stack.split('/').next().unwrap_or(stack)
 }
 
@@ -737,7 +762,7 @@ const fn verb_forms(operation: Work) -> Option<(&'static str, &'static str, &'st
 }
 
 /// Says in a line what a step has done. Returns `None` if it has only changed the record.
-fn line(
+fn ended_step_line(
     stack: &str,
     resource: &str,
     step: &DoneStep,
@@ -746,7 +771,7 @@ fn line(
 ) -> Option<String> {
     let (past, present, _) = verb_forms(step.operation)?;
     // The fixed-width columns come first, because rows are printed one at a time and cannot be aligned afterwards.
-    let did = if has_failed {
+    let colored_verb = if has_failed {
         terminal.paint(Color::Red, &format!("could not {present}"))
     } else {
         terminal.paint(Color::Green, &format!("{past:8}"))
@@ -757,7 +782,7 @@ fn line(
     } else {
         span(step.duration())
     };
-    Some(format!("{stack}  {did}  {took:>6}  {resource}  {type_name}"))
+    Some(format!("{stack}  {colored_verb}  {took:>6}  {resource}  {type_name}"))
 }
 
 #[cfg(test)]
@@ -775,7 +800,7 @@ mod tests {
 
     #[test]
     fn each_step_is_told_once() {
-        let mut view = RunView::default();
+        let mut view = RunDisplay::default();
         let plain = Terminal::plain();
         let progress = |document: Value| serde_json::from_value::<Progress>(document).unwrap();
         let running = json!([{ "logicalId": "Db", "type": "AWS::RDS::DBInstance", "operation": "create", "since": "", "started": 0 }]);
@@ -787,10 +812,19 @@ mod tests {
             "Web  created    1.2 s  B  AWS::SQS::Queue",
             "Web  could not update  1 min 1 s  C  AWS::SQS::Queue",
         ];
-        assert_eq!(view.new_lines("Web/eu-west-1", &first, Timestamp::from_millis(1000), &plain), told);
+        assert_eq!(
+            view.new_progress_lines("Web/eu-west-1", &first, Timestamp::from_millis(1000), &plain),
+            told
+        );
         let long = ["Web  working on Db (AWS::RDS::DBInstance), which takes about 5 min 39 s"];
-        assert_eq!(view.new_lines("Web/eu-west-1", &first, Timestamp::from_millis(30_000), &plain), long);
-        assert_eq!(view.new_lines("Web/eu-west-1", &first, Timestamp::from_millis(60_000), &plain), [""; 0]);
+        assert_eq!(
+            view.new_progress_lines("Web/eu-west-1", &first, Timestamp::from_millis(30_000), &plain),
+            long
+        );
+        assert_eq!(
+            view.new_progress_lines("Web/eu-west-1", &first, Timestamp::from_millis(60_000), &plain),
+            [""; 0]
+        );
 
         let stacks = json!([
             {"stack": "Net", "region": "eu-west-1", "outcome": "deployed", "steps": [step("E", "delete", 90, 80)]},

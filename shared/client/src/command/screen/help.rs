@@ -8,20 +8,20 @@ use std::fmt::Write as _;
 use clap::{Arg, ArgAction, Command};
 
 /// Words with spaces between them.
-type Names = &'static str;
+type SpacedNames = &'static str;
 
-const COMMANDS: [(&str, Names); 5] = [
+const COMMANDS_BY_HEADING: [(&str, SpacedNames); 5] = [
     ("Deploy", "deploy plan watch cancel rollback destroy list synth local publish-assets"),
     ("Inspect", "status outputs logs history runs resources uses graph timeline drift explain"),
     ("Migrate", "adopt import release"),
     ("Maintain", "scrub gc unlock state"),
     ("Set up", "install bootstrap doctor verify uninstall completions"),
 ];
-const EVERYDAY_COMMANDS: Names =
+const EVERYDAY_COMMANDS: SpacedNames =
     "deploy plan watch cancel rollback destroy list status outputs logs history drift adopt install doctor";
 
 /// The groups of the commands that have many options. The other options of a command come first, under "Options".
-const OPTIONS: [(&str, Names); 7] = [
+const OPTIONS_BY_HEADING: [(&str, SpacedNames); 7] = [
     (
         "App and stacks",
         "app context output all exclusively region app-name role-path strict ignore-no-stacks",
@@ -36,12 +36,12 @@ const OPTIONS: [(&str, Names); 7] = [
     ("Failures", "no-rollback rollback rollback-trigger-alarm-arns monitoring-time-minutes"),
     ("Waiting and concurrency", "wait-in-line supersede settled no-early-creates stack-concurrency"),
 ];
-const GROUPED_COMMANDS: Names = "deploy watch plan rollback destroy import";
-const EVERYDAY_OPTIONS: Names = "context all exclusively parameter yes refuse-data-loss allow-data-loss plan dry-run moves prune \
+const COMMANDS_WITH_OPTION_HEADINGS: SpacedNames = "deploy watch plan rollback destroy import";
+const EVERYDAY_OPTIONS: SpacedNames = "context all exclusively parameter yes refuse-data-loss allow-data-loss plan dry-run moves prune \
     retain no-rollback wait-in-line profile json verbose";
 
 /// Pairs of commands and the options that are hidden for them, because they exist only for compatibility or have no effect there.
-const HIDDEN_OPTIONS: [(Names, Names); 8] = [
+const HIDDEN_OPTIONS: [(SpacedNames, SpacedNames); 8] = [
     ("deploy watch plan import", "recreate-via-cc-api recreate-via-sdk-provider"),
     ("deploy watch", "force hotswap hotswap-fallback watch"),
     ("deploy", "no-logs"),
@@ -55,13 +55,13 @@ const HIDDEN_OPTIONS: [(Names, Names); 8] = [
     ("explain completions", "quiet json print profile role-arn verbose ci no-color"),
 ];
 
-fn has(names: Names, name: &str) -> bool {
+fn lists_name(names: SpacedNames, name: &str) -> bool {
     names.split_whitespace().any(|listed| listed == name)
 }
 
 /// Arranges the help of all commands. It does not change what they accept.
 pub fn arrange(root: Command) -> Command {
-    let short_list = list_of_commands(&root, |name| has(EVERYDAY_COMMANDS, name));
+    let short_list = list_of_commands(&root, |name| lists_name(EVERYDAY_COMMANDS, name));
     let long_list = list_of_commands(&root, |_| true);
 
     let help = Arg::new("help").short('h').long("help").action(ArgAction::Help).global(true);
@@ -84,13 +84,14 @@ pub fn arrange(root: Command) -> Command {
 fn list_of_commands(root: &Command, is_shown: fn(&str) -> bool) -> String {
     let mut list = String::new();
 
-    for (heading, names) in COMMANDS {
+    for (heading, names) in COMMANDS_BY_HEADING {
         let mut lines = String::new();
         for name in names.split_whitespace().filter(|name| is_shown(name)) {
             let about = root.find_subcommand(name).and_then(Command::get_about).map(ToString::to_string);
-            let first = format!("  {name:16}");
-            let rest = " ".repeat(first.len());
-            let layout = textwrap::Options::new(80).initial_indent(&first).subsequent_indent(&rest);
+            let name_column = format!("  {name:16}");
+            let blank_name_column = " ".repeat(name_column.len());
+            let layout =
+                textwrap::Options::new(80).initial_indent(&name_column).subsequent_indent(&blank_name_column);
             let _infallible = writeln!(lines, "{}", textwrap::fill(&about.unwrap_or_default(), layout));
         }
         if !lines.is_empty() {
@@ -101,21 +102,26 @@ fn list_of_commands(root: &Command, is_shown: fn(&str) -> bool) -> String {
 }
 
 fn arrange_options(command: Command) -> Command {
-    let name = command.get_name().to_owned();
+    let command_name = command.get_name().to_owned();
 
     command.mut_args(|mut option| {
-        let Some(long) = option.get_long().map(str::to_owned) else { return option };
+        let Some(option_name) = option.get_long().map(str::to_owned) else { return option };
 
-        if HIDDEN_OPTIONS.iter().any(|(commands, options)| has(commands, &name) && has(options, &long)) {
+        if HIDDEN_OPTIONS.iter().any(|(commands, options)| {
+            lists_name(commands, &command_name) && lists_name(options, &option_name)
+        }) {
             return option.hide(true);
         }
-        if has(GROUPED_COMMANDS, &name)
-            && let Some((heading, _)) = OPTIONS.iter().find(|(_, options)| has(options, &long))
+        if lists_name(COMMANDS_WITH_OPTION_HEADINGS, &command_name)
+            && let Some((heading, _)) =
+                OPTIONS_BY_HEADING.iter().find(|(_, options)| lists_name(options, &option_name))
         {
             option = option.help_heading(*heading);
         }
 
-        let is_rare = option.get_help_heading().is_some() && !has(EVERYDAY_OPTIONS, &long) && long != "help";
+        let is_rare = option.get_help_heading().is_some()
+            && !lists_name(EVERYDAY_OPTIONS, &option_name)
+            && option_name != "help";
         option.hide_short_help(is_rare)
     })
 }
@@ -158,13 +164,13 @@ mod tests {
                 .any(|option| option.get_long() == Some(long))
         };
 
-        for long in OPTIONS
+        for long in OPTIONS_BY_HEADING
             .iter()
             .map(|(_, options)| *options)
             .chain([EVERYDAY_OPTIONS])
             .flat_map(str::split_whitespace)
         {
-            assert!(GROUPED_COMMANDS.split(' ').any(|command| exists(command, long)), "{long}");
+            assert!(COMMANDS_WITH_OPTION_HEADINGS.split(' ').any(|command| exists(command, long)), "{long}");
         }
         for (commands, options) in HIDDEN_OPTIONS {
             assert!(

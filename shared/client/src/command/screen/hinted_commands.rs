@@ -108,7 +108,7 @@ fn each_constructor_has_a_sample() {
 fn no_command_is_free_text() {
     let root = definition();
     let mut problems = Vec::new();
-    let mut sentences = 0;
+    let mut mentions_of_program = 0;
 
     for (path, code) in code_of_product() {
         for (start, program) in code.match_indices("cdkdctl ") {
@@ -122,21 +122,22 @@ fn no_command_is_free_text() {
             if is_command && is_printed {
                 problems.push(format!("{}: make `cdkdctl {word}` a `NextCommand`", path.display()));
             }
-            sentences += 1;
+            mentions_of_program += 1;
         }
     }
     assert!(problems.is_empty(), "{problems:#?}");
-    assert!(sentences > 0, "the search finds nothing");
+    assert!(mentions_of_program > 0, "the search finds nothing");
 }
 
 #[test]
 fn no_command_has_a_placeholder() {
     let mut problems = Vec::new();
-    let mut commands = 0;
+    let mut command_count = 0;
 
     for (path, code) in code_of_product() {
         for rest in code.split("NextCommand::").skip(1) {
             let statement = rest.split([';', '}']).next().unwrap();
+            // Every second piece between quotes is a string literal. One in capitals, such as `STACK` or `RUN~1`, is a placeholder.
             for literal in statement.split('"').skip(1).step_by(2) {
                 let word = literal.trim_end_matches("~1");
                 if word.len() > 1 && word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_') {
@@ -144,11 +145,11 @@ fn no_command_has_a_placeholder() {
                         .push(format!("{}: fill in `{literal}`, or hint another command", path.display()));
                 }
             }
-            commands += 1;
+            command_count += 1;
         }
     }
     assert!(problems.is_empty(), "{problems:#?}");
-    assert!(commands >= 100, "{commands} commands were found");
+    assert!(command_count >= 100, "{command_count} commands were found");
 }
 
 /// Returns the source files of the product, without their comments and tests.

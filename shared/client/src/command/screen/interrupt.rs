@@ -26,32 +26,32 @@ pub fn end_command_at_second(was_pressed: Arc<AtomicBool>) {
 }
 
 /// The state that is shared with the handlers of one signal.
-struct Flags {
+struct SignalFlags {
     signal: c_int,
     /// Whether the signal has its default effect. It is false while the signal is being caught.
     ends_command: Arc<AtomicBool>,
     /// Whether the signal has come, and was not taken yet.
-    was_pressed: Arc<AtomicBool>,
+    has_arrived: Arc<AtomicBool>,
 }
 
-impl Flags {
+impl SignalFlags {
     /// Installs the handlers for good, because removing a handler would leave the signal ignored. While `ends_command` is set, the first
     /// handler performs the signal's default action.
     fn register(signal: c_int) -> Self {
         let flags =
-            Self { signal, ends_command: Arc::new(AtomicBool::new(true)), was_pressed: Arc::default() };
+            Self { signal, ends_command: Arc::new(AtomicBool::new(true)), has_arrived: Arc::default() };
         // If the registration fails, the signal simply ends the command, and the run continues in AWS.
         let _registered = flag::register_conditional_default(signal, Arc::clone(&flags.ends_command))
-            .and_then(|_| flag::register(signal, Arc::clone(&flags.was_pressed)));
+            .and_then(|_| flag::register(signal, Arc::clone(&flags.has_arrived)));
         flags
     }
 }
 
-static INTERRUPT: LazyLock<Flags> = LazyLock::new(|| Flags::register(SIGINT));
-static TERMINATION: LazyLock<Flags> = LazyLock::new(|| Flags::register(SIGTERM));
+static INTERRUPT: LazyLock<SignalFlags> = LazyLock::new(|| SignalFlags::register(SIGINT));
+static TERMINATION: LazyLock<SignalFlags> = LazyLock::new(|| SignalFlags::register(SIGTERM));
 
 /// A signal is caught as long as this value lives.
-pub struct Interrupts(&'static Flags);
+pub struct Interrupts(&'static SignalFlags);
 
 impl Interrupts {
     /// Catches Ctrl-C.
@@ -64,15 +64,15 @@ impl Interrupts {
         Self::from_flags(&TERMINATION)
     }
 
-    fn from_flags(flags: &'static Flags) -> Self {
-        flags.was_pressed.store(false, Ordering::SeqCst);
+    fn from_flags(flags: &'static SignalFlags) -> Self {
+        flags.has_arrived.store(false, Ordering::SeqCst);
         flags.ends_command.store(false, Ordering::SeqCst);
         Self(flags)
     }
 
     /// Whether the signal has come since the last call.
     pub fn take(&self) -> bool {
-        self.0.was_pressed.swap(false, Ordering::SeqCst)
+        self.0.has_arrived.swap(false, Ordering::SeqCst)
     }
 
     /// Returns when the signal comes.

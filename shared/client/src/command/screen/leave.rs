@@ -36,7 +36,7 @@ pub async fn on_signal(
     // A CI runner cancels a job with either signal. The job's queued run must not deploy an hour later, when nobody is watching.
     let is_ci_job = follower == Follower::Starter && !terminal.can_ask();
     let terminations = is_ci_job.then(Interrupts::catch_termination);
-    let terminated = async || match &terminations {
+    let wait_for_sigterm = async || match &terminations {
         Some(terminations) => terminations.pressed().await,
         None => std::future::pending().await,
     };
@@ -44,12 +44,12 @@ pub async fn on_signal(
     loop {
         let is_terminated = tokio::select! {
             () = interrupts.pressed() => false,
-            () = terminated() => true,
+            () = wait_for_sigterm() => true,
         };
         if !is_terminated {
             interrupts.let_next_end_command();
         }
-        let was_dequeued = is_ci_job && leave_line(client, execution, terminal).await;
+        let was_dequeued = is_ci_job && stop_if_queued(client, execution, terminal).await;
 
         // After the clean-up, SIGTERM ends the process as it normally would.
         if let Some(terminations) = terminations.as_ref().filter(|_| is_terminated) {
@@ -62,16 +62,16 @@ pub async fn on_signal(
                  changed nothing",
             );
         }
-        if let Err(error) = ask(client, execution, interrupts, terminal).await {
+        if let Err(error) = ask_what_to_do_with_run(client, execution, interrupts, terminal).await {
             return error;
         }
     }
 }
 
 /// Stops a run if it is still waiting in line, and returns whether it was stopped.
-async fn leave_line(client: &Client, execution: &str, terminal: &Terminal) -> bool {
+async fn stop_if_queued(client: &Client, execution: &str, terminal: &Terminal) -> bool {
     let folder = folder_of(execution);
-    let stop = async {
+    let try_to_stop = async {
         if client.document(&format!("{folder}/{}", WaitNotice::NAME)).await?.is_none() {
             return Ok(false);
         }
@@ -82,7 +82,7 @@ async fn leave_line(client: &Client, execution: &str, terminal: &Terminal) -> bo
         client.stop(execution).await.map(|()| true)
     };
 
-    stop.await.unwrap_or_else(|error: Error| {
+    try_to_stop.await.unwrap_or_else(|error: Error| {
         terminal.announce(&format!(
             "warning: cdkdctl could not remove this operation from the queue in AWS, so it may still \
              start later and change your stacks: {}; to remove it, run {}",
@@ -104,7 +104,12 @@ pub async fn has_begun(client: &Client, folder: &str, stacks: &[StackOfLevel]) -
 }
 
 /// Asks what to do with the run. Returns `Ok` if the command keeps following it.
-async fn ask(client: &Client, execution: &str, interrupts: &Interrupts, terminal: &Terminal) -> Result<()> {
+async fn ask_what_to_do_with_run(
+    client: &Client,
+    execution: &str,
+    interrupts: &Interrupts,
+    terminal: &Terminal,
+) -> Result<()> {
     let name = show::short(execution_name(execution));
     let still_running = || {
         Error::with_code(Code::StillRunning, "cdkdctl has stopped waiting, but the run continues in AWS")

@@ -52,18 +52,18 @@ struct RunFacts {
 fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String {
     let mut lines = Vec::new();
     let warnings = [result.warnings.clone(), result.warnings_of_retained()].concat();
-    for (sentences, word) in [(&result.notices, "notice"), (&warnings, "warning")] {
-        let word = terminal.paint_result(Color::Yellow, word);
+    for (sentences, label) in [(&result.notices, "notice"), (&warnings, "warning")] {
+        let label = terminal.paint_result(Color::Yellow, label);
         lines.extend(
-            sentences.iter().map(|sentence| terminal.fit_result(&format!("{word}: {sentence}")) + "\n"),
+            sentences.iter().map(|sentence| terminal.fit_result(&format!("{label}: {sentence}")) + "\n"),
         );
     }
 
-    let not_started =
+    let not_started_count =
         result.stacks.iter().filter(|stack| stack.summary.outcome == Outcome::NotStarted).count();
     for StackResult { summary, account, outputs, .. } in &result.stacks {
         let words = match summary.outcome {
-            Outcome::NotStarted if not_started > MAX_LISTED_STACKS => continue,
+            Outcome::NotStarted if not_started_count > MAX_LISTED_STACKS => continue,
             Outcome::Failed if run.was_stopped => "stopped",
             outcome => outcome.in_words_of_run(run.retains_all),
         };
@@ -73,9 +73,9 @@ fn summary_of(result: &ResultView, run: RunFacts, terminal: &Terminal) -> String
         lines.push(format!("{} {account}{}: {outcome}{counts}\n", summary.stack, summary.region));
         lines.extend(output_lines(outputs.iter().flatten(), terminal).map(|line| format!("  {line}\n")));
     }
-    if not_started > MAX_LISTED_STACKS {
+    if not_started_count > MAX_LISTED_STACKS {
         let words = terminal.paint_result(Color::Yellow, Outcome::NotStarted.in_words());
-        lines.push(format!("{not_started} stacks: {words}\n"));
+        lines.push(format!("{not_started_count} stacks: {words}\n"));
     }
     lines.concat()
 }
@@ -103,7 +103,7 @@ const fn color_of(outcome: Outcome) -> Color {
 
 /// Says in parentheses how many resources each operation has changed. Operations that change only the record are left out.
 fn counts_in_words(counts: &Counts) -> String {
-    let all = [
+    let counts_with_verbs = [
         (counts.create, "created"),
         (counts.adopt, "adopted"),
         (counts.r#move, "moved"),
@@ -113,8 +113,11 @@ fn counts_in_words(counts: &Counts) -> String {
         (counts.retain, "retained"),
         (counts.unchanged, "unchanged"),
     ];
-    let parts: Vec<String> =
-        all.iter().filter(|(count, _)| *count > 0).map(|(count, done)| format!("{count} {done}")).collect();
+    let parts: Vec<String> = counts_with_verbs
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, verb)| format!("{count} {verb}"))
+        .collect();
     if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(", ")) }
 }
 
@@ -166,13 +169,13 @@ pub fn short(run: &str) -> &str {
 /// Replaces the run ids in a text by their [short] form. Other UUIDs, such as those of KMS keys, stay whole.
 pub fn with_short_runs(text: &str) -> String {
     // A run id is recognized by the words in front of it. The text is edited from its end, so that the positions stay valid.
-    const BEFORE_RUN: [&str; 6] = ["run `", "deploy `", "run is `", "--to ", " cancel ", " logs "];
+    const WORDS_BEFORE_RUN_ID: [&str; 6] = ["run `", "deploy `", "run is `", "--to ", " cancel ", " logs "];
     const UUID_LENGTH: usize = 36;
 
     let mut text = text.to_owned();
-    for before in BEFORE_RUN {
+    for words_before in WORDS_BEFORE_RUN_ID {
         let starts: Vec<usize> =
-            text.rmatch_indices(before).map(|(position, _)| position + before.len()).collect();
+            text.rmatch_indices(words_before).map(|(position, _)| position + words_before.len()).collect();
         for start in starts {
             let range = start..start + UUID_LENGTH;
             if let Some(name) = text.get(range.clone()).map(|run| short(run).to_owned()) {

@@ -54,17 +54,17 @@ pub struct Terminal {
     /// Whether somebody can see and answer a question.
     has_person: bool,
     /// Whether the progress goes to the standard output.
-    logs_to_output: bool,
+    sends_progress_to_stdout: bool,
     /// The live display: the lines at the bottom that are redrawn. There is none without a terminal, or if only results are printed.
-    live: Option<ProgressBar>,
+    live_display: Option<ProgressBar>,
     /// What stands before each line of the progress.
     prefix: String,
-    progress: OutputStyle,
-    results: OutputStyle,
+    progress_style: OutputStyle,
+    result_style: OutputStyle,
     /// Whether the next run may be only a preliminary one, such as the plan before a deploy.
     run_is_tentative: bool,
     /// Whether an error has pointed to `cdkdctl explain`. All copies of a terminal share this.
-    has_named_explain: Arc<AtomicBool>,
+    has_pointed_to_explain: Arc<AtomicBool>,
     account_flags: AccountFlags,
 }
 
@@ -89,14 +89,14 @@ pub enum Color {
 impl Color {
     /// Puts the placeholder of this color before a text, and that of the code 0, which resets the color, after it.
     fn paint(self, text: &str) -> String {
-        let mark = |wanted: u8| {
+        let placeholder_of = |wanted: u8| {
             COLOR_PLACEHOLDERS
                 .iter()
                 .filter(|(_, code)| *code == wanted)
-                .map(|(mark, _)| mark)
+                .map(|(placeholder, _)| placeholder)
                 .collect::<String>()
         };
-        format!("{}{text}{}", mark(self as u8), mark(0))
+        format!("{}{text}{}", placeholder_of(self as u8), placeholder_of(0))
     }
 }
 
@@ -123,16 +123,16 @@ impl OutputStyle {
 
     /// Returns a text as it is printed. Control characters are escaped as in JSON, so JSON output stays valid and keeps its meaning.
     fn render(self, text: &str) -> String {
-        let rendered = |letter: char| match COLOR_PLACEHOLDERS
+        let render_character = |character: char| match COLOR_PLACEHOLDERS
             .iter()
-            .find(|(mark, _)| *mark == letter && self.has_colors)
+            .find(|(placeholder, _)| *placeholder == character && self.has_colors)
         {
             Some((_, code)) => format!("\x1b[{code}m"),
-            None if is_unprintable(letter) => escape(letter),
-            None => letter.to_string(),
+            None if is_unprintable(character) => escape(character),
+            None => character.to_string(),
         };
         let text = escape_runner_commands(text);
-        if text.contains(is_unprintable) { text.chars().map(rendered).collect() } else { text }
+        if text.contains(is_unprintable) { text.chars().map(render_character).collect() } else { text }
     }
 
     /// Makes prose fit a terminal: runs get their short names, and lines break between words.
@@ -155,22 +155,24 @@ impl OutputStyle {
     /// Aligns as many columns as fit into a line. The remaining cells of each row are printed below it.
     fn fit_table(self, rows: &[Vec<String>]) -> String {
         let Some(width) = self.width else { return table(rows) };
-        let aligned = |columns: usize| {
-            let starts: Vec<Vec<String>> =
+        let table_of_first_columns = |columns: usize| {
+            let leading_cells: Vec<Vec<String>> =
                 rows.iter().map(|row| row.iter().take(columns).cloned().collect()).collect();
-            table(&starts)
+            table(&leading_cells)
         };
-        let fits = |columns: &usize| aligned(*columns).lines().all(|line| line.chars().count() <= width);
-        let all = rows.iter().map(Vec::len).max().unwrap_or(0);
-        let columns = (1..=all).rev().find(fits).unwrap_or(1);
+        let fits = |columns: &usize| {
+            table_of_first_columns(*columns).lines().all(|line| line.chars().count() <= width)
+        };
+        let total_columns = rows.iter().map(Vec::len).max().unwrap_or(0);
+        let columns = (1..=total_columns).rev().find(fits).unwrap_or(1);
 
         let mut text = String::new();
-        for (start, row) in aligned(columns).lines().zip(rows) {
-            text.extend([start, "\n"]);
-            let rest: Vec<&str> =
+        for (aligned_line, row) in table_of_first_columns(columns).lines().zip(rows) {
+            text.extend([aligned_line, "\n"]);
+            let overflowing_cells: Vec<&str> =
                 row.iter().skip(columns).map(String::as_str).filter(|cell| !cell.is_empty()).collect();
-            if !rest.is_empty() {
-                text.extend([self.fit(&format!("    {}", rest.join("  "))).as_str(), "\n"]);
+            if !overflowing_cells.is_empty() {
+                text.extend([self.fit(&format!("    {}", overflowing_cells.join("  "))).as_str(), "\n"]);
             }
         }
         text
@@ -181,26 +183,26 @@ impl Terminal {
     pub fn new(config: &Config) -> Self {
         let quiet = config.quiet || config.json;
         let can_redraw = io::stderr().is_terminal() && !is_dumb();
-        let live = (!quiet && !config.ci && can_redraw).then(ProgressBar::new_spinner);
-        if let Some(live) = &live
+        let live_display = (!quiet && !config.ci && can_redraw).then(ProgressBar::new_spinner);
+        if let Some(live_display) = &live_display
             && let Ok(style) = ProgressStyle::with_template("{msg}")
         {
-            live.set_style(style);
+            live_display.set_style(style);
         }
         Self {
             quiet,
-            live,
+            live_display,
             prefix: String::new(),
             verbose: config.verbose,
             // With `--ci`, the plan that a question is about goes to the standard output.
             has_person: io::stdin().is_terminal()
                 && io::stderr().is_terminal()
                 && (!config.ci || io::stdout().is_terminal()),
-            logs_to_output: config.ci && !quiet,
-            progress: OutputStyle::detect(&Term::stderr(), config.no_color),
-            results: OutputStyle::detect(&Term::stdout(), config.no_color),
+            sends_progress_to_stdout: config.ci && !quiet,
+            progress_style: OutputStyle::detect(&Term::stderr(), config.no_color),
+            result_style: OutputStyle::detect(&Term::stdout(), config.no_color),
             run_is_tentative: false,
-            has_named_explain: Arc::default(),
+            has_pointed_to_explain: Arc::default(),
             account_flags: AccountFlags::new(config),
         }
     }
@@ -208,7 +210,7 @@ impl Terminal {
     /// Returns a terminal for one of several concurrent runs. It prefixes each line with the account, and has no live display.
     pub fn for_account(&self, account: &str) -> Self {
         self.clear();
-        Self { live: None, prefix: format!("{account}  "), ..self.clone() }
+        Self { live_display: None, prefix: format!("{account}  "), ..self.clone() }
     }
 
     /// Returns a terminal for a plan that precedes a question, or for a run that may stop to ask one. The id of such a run is shown only if
@@ -227,12 +229,12 @@ impl Terminal {
 
     /// Returns a terminal whose standard output has only results.
     pub fn keeping_results_apart(&self) -> Self {
-        Self { logs_to_output: false, ..self.clone() }
+        Self { sends_progress_to_stdout: false, ..self.clone() }
     }
 
     /// Returns a terminal that paints the progress as it paints results.
     pub fn for_results(&self) -> Self {
-        Self { progress: self.results, ..self.clone() }
+        Self { progress_style: self.result_style, ..self.clone() }
     }
 
     /// Creates a terminal without colors, for tests.
@@ -247,27 +249,27 @@ impl Terminal {
 
     /// Whether [`Terminal::status`] shows anything.
     pub fn is_interactive(&self) -> bool {
-        self.live.is_some()
+        self.live_display.is_some()
     }
 
     /// Colors a part of the progress.
     pub fn paint(&self, color: Color, text: &str) -> String {
-        self.progress.paint(color, text)
+        self.progress_style.paint(color, text)
     }
 
     /// Colors a part of a result.
     pub fn paint_result(&self, color: Color, text: &str) -> String {
-        self.results.paint(color, text)
+        self.result_style.paint(color, text)
     }
 
     /// Returns the length of a line of results. A pipe has lines of any length.
     pub const fn width(&self) -> Option<usize> {
-        self.results.width
+        self.result_style.width
     }
 
     /// Breaks a sentence of a result into lines that fit.
     pub fn fit_result(&self, prose: &str) -> String {
-        self.results.fit(&self.with_account_flags(prose))
+        self.result_style.fit(&self.with_account_flags(prose))
     }
 
     /// Adds the profile, the role and the region of this command to the commands that a text names.
@@ -285,7 +287,9 @@ impl Terminal {
     /// Prints a sentence to where the progress goes, even with `--quiet` or `--json`.
     pub fn announce(&self, sentence: &str) {
         let sentence = self.with_account_flags(sentence);
-        self.log(&self.progress.render(&self.progress.fit(&format!("{}{sentence}", self.prefix))));
+        self.log(
+            &self.progress_style.render(&self.progress_style.fit(&format!("{}{sentence}", self.prefix))),
+        );
     }
 
     pub fn warn(&self, sentence: &str) {
@@ -302,29 +306,32 @@ impl Terminal {
     /// Prints a plan that needs an approval. It goes with the progress, because it is not the result of the command.
     pub fn announce_plan(&self, plan: &str) {
         let plan = &self.with_account_flags(plan);
-        self.log(&self.progress.render(&show::colored_lines(plan, |color, line| self.paint(color, line))));
+        self.log(
+            &self.progress_style.render(&show::colored_lines(plan, |color, line| self.paint(color, line))),
+        );
     }
 
     /// Writes a rendered line to where the progress goes.
     fn log(&self, rendered: &str) {
-        if self.logs_to_output {
+        if self.sends_progress_to_stdout {
             writeln!(io::stdout(), "{rendered}").unwrap_or_default();
         } else {
-            self.above(|| print_to_standard_error(rendered));
+            self.above_live_display(|| print_to_standard_error(rendered));
         }
     }
 
     /// Returns a callback that shows the progress of hashing, compressing and uploading an assembly.
     pub fn meter(&self) -> impl Fn(&str, u64, u64) + Sync {
         // When the progress was last shown, and the pause until the next time. In a log, the pause doubles up to a limit.
-        let shown =
+        let last_shown_and_pause =
             Mutex::new((Instant::now(), if self.is_interactive() { REDRAW_INTERVAL } else { LOG_INTERVAL }));
         move |doing, done, total| {
-            let (last, pause) = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner);
-            if last.elapsed() < *pause {
+            let (last_shown, pause) =
+                &mut *last_shown_and_pause.lock().unwrap_or_else(PoisonError::into_inner);
+            if last_shown.elapsed() < *pause {
                 return;
             }
-            *last = Instant::now();
+            *last_shown = Instant::now();
             let line = format!(
                 "{doing} the cloud assembly: {} of {} MB",
                 done / 1_000_000,
@@ -348,35 +355,35 @@ impl Terminal {
     pub fn row(&self, row: &str) {
         if !self.quiet {
             let row = self.with_account_flags(row);
-            self.log(&self.progress.cut(&format!("{}{}", self.prefix, row.replace('\n', "\\n"))));
+            self.log(&self.progress_style.cut(&format!("{}{}", self.prefix, row.replace('\n', "\\n"))));
         }
     }
 
     /// Shows lines at the bottom until the next ones replace them. What does not fit on a line is cut off.
     pub fn status(&self, lines: &str) {
-        if let Some(live) = &self.live {
+        if let Some(live_display) = &self.live_display {
             let lines: Vec<_> =
-                self.with_account_flags(lines).lines().map(|line| self.progress.cut(line)).collect();
-            live.enable_steady_tick(REDRAW_INTERVAL);
-            live.set_message(lines.join("\n"));
+                self.with_account_flags(lines).lines().map(|line| self.progress_style.cut(line)).collect();
+            live_display.enable_steady_tick(REDRAW_INTERVAL);
+            live_display.set_message(lines.join("\n"));
         }
     }
 
     /// Removes the lines at the bottom.
     pub fn clear(&self) {
-        if let Some(live) = &self.live {
-            live.disable_steady_tick();
-            live.set_message("");
+        if let Some(live_display) = &self.live_display {
+            live_display.disable_steady_tick();
+            live_display.set_message("");
             // This redraws the display at once, which is empty now.
-            live.suspend(|| ());
+            live_display.suspend(|| ());
         }
     }
 
     /// Prints a result.
     pub fn print(&self, text: &str) {
-        let text = self.results.render(text.trim_end_matches('\n'));
+        let text = self.result_style.render(text.trim_end_matches('\n'));
         // The error is ignored, because a reader such as `head` may have closed the pipe.
-        self.above(|| writeln!(io::stdout(), "{text}").unwrap_or_default());
+        self.above_live_display(|| writeln!(io::stdout(), "{text}").unwrap_or_default());
     }
 
     /// Prints a result that is made of sentences.
@@ -385,13 +392,13 @@ impl Terminal {
     }
 
     pub fn print_table(&self, rows: &[Vec<String>]) {
-        self.print(&self.results.fit_table(rows));
+        self.print(&self.result_style.fit_table(rows));
     }
 
     /// Hides the live display while `print` runs, so that its output appears above the display.
-    fn above(&self, print: impl FnOnce()) {
-        match &self.live {
-            Some(live) => live.suspend(print),
+    fn above_live_display(&self, print: impl FnOnce()) {
+        match &self.live_display {
+            Some(live_display) => live_display.suspend(print),
             None => print(),
         }
     }
@@ -399,16 +406,16 @@ impl Terminal {
     /// Prints an error to the standard error.
     pub fn show_error(&self, error: &Error) {
         self.clear();
-        print_to_standard_error(&self.progress.render(&self.error(error)));
+        print_to_standard_error(&self.progress_style.render(&self.format_error(error)));
     }
 
     /// Prints the error of a run as a result of the command.
     pub fn print_error(&self, error: &Error) {
-        self.print(&format!("\n{}", self.for_results().error(error)));
+        self.print(&format!("\n{}", self.for_results().format_error(error)));
     }
 
     /// Formats an error with its hint and its further failures.
-    fn error(&self, error: &Error) -> String {
+    fn format_error(&self, error: &Error) -> String {
         let mut lines = vec![format!("{}: {}", self.paint(Color::Red, &error.code), error.message)];
         lines.extend(error.diagnosis().map(|line| format!("  | {line}")));
         let code = Code::ALL.iter().find(|code| code.name() == error.code);
@@ -420,19 +427,19 @@ impl Terminal {
         lines.extend(rollback_hint.map(|hint| format!("{}: {hint}", self.paint(Color::Yellow, "hint"))));
         lines.extend(error.other_failures().map(str::to_owned));
 
-        let has_page = code.is_some();
-        let is_named = lines.iter().any(|line| line.contains("cdkdctl explain"));
+        let has_explain_page = code.is_some();
+        let already_mentions_explain = lines.iter().any(|line| line.contains("cdkdctl explain"));
         // The pointer to `explain` is printed once, and not after the user has declined a question.
-        if has_page
+        if has_explain_page
             && !error.is(Code::NotConfirmed)
-            && !self.has_named_explain.swap(true, Ordering::Relaxed)
-            && !is_named
+            && !self.has_pointed_to_explain.swap(true, Ordering::Relaxed)
+            && !already_mentions_explain
         {
             lines.push(self.paint(Color::Gray, &format!("{} says more", NextCommand::explain(&error.code))));
         }
         lines
             .iter()
-            .map(|line| self.progress.fit(&self.with_account_flags(line)))
+            .map(|line| self.progress_style.fit(&self.with_account_flags(line)))
             .collect::<Vec<_>>()
             .join("\n")
     }
@@ -443,7 +450,7 @@ impl Terminal {
             Error::with_code(Code::FileUnusable, format!("could not ask a question on the terminal: {error}"))
         };
         self.clear();
-        let question = self.progress.render(self.progress.fit(question).trim_end());
+        let question = self.progress_style.render(self.progress_style.fit(question).trim_end());
         write!(io::stderr(), "{question} ").map_err(failed)?;
         io::stderr().flush().map_err(failed)?;
         let mut response = String::new();
@@ -487,11 +494,11 @@ fn print_to_standard_error(line: &str) {
 
 /// Escapes what the runner of a pipeline would take for a command, such as `::error::` at the start of a line.
 fn escape_runner_commands(text: &str) -> String {
-    let line = |line: &str| {
+    let escape_leading_colons = |line: &str| {
         let is_command = line.trim_start().starts_with("::");
         if is_command { line.replacen(':', &escape(':'), 1) } else { line.to_owned() }
     };
-    let text: String = text.split_inclusive('\n').map(line).collect();
+    let text: String = text.split_inclusive('\n').map(escape_leading_colons).collect();
     COMMANDS_OF_RUNNERS
         .iter()
         .fold(text, |text, marker| text.replace(marker, &marker.replace('[', &escape('['))))
@@ -563,7 +570,7 @@ mod tests {
     fn only_the_first_error_points_to_explain() {
         let terminal = Terminal::plain();
         let error = Error::with_code(Code::StackLocked, "the stack is locked");
-        let shown = [terminal.error(&error), terminal.for_results().error(&error)].concat();
+        let shown = [terminal.format_error(&error), terminal.for_results().format_error(&error)].concat();
         assert_eq!(shown.matches("cdkdctl explain").count(), 1, "{shown}");
     }
 

@@ -57,9 +57,9 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
     let mut findings =
         vec![Finding::healthy(identity), Finding::healthy(format!("cdkdctl has version {RELEASE}"))];
     let installation = client.installation().await?;
-    findings.push(check_stack(installation.as_ref()));
+    findings.push(check_cloudformation_stack(installation.as_ref()));
     if let Some(installation) = &installation {
-        findings.extend(Box::pin(examine(&client, installation, terminal)).await);
+        findings.extend(Box::pin(check_installation(&client, installation, terminal)).await);
     }
 
     let rows =
@@ -82,8 +82,12 @@ pub async fn run(config: &Config, terminal: &Terminal) -> Result<()> {
 }
 
 /// Runs the checks that need an installation, all at the same time.
-async fn examine(client: &Client, installation: &Installation, terminal: &Terminal) -> Vec<Finding> {
-    let (storage, alarms, expired, lost, twins, scrub, index) = futures::join!(
+async fn check_installation(
+    client: &Client,
+    installation: &Installation,
+    terminal: &Terminal,
+) -> Vec<Finding> {
+    let (storage, alarms, expired, lost, twins, last_scrub, why_index_queue_is_unread) = futures::join!(
         check_storage(client),
         check_alarms(client),
         client.expired_stacks(now().as_millis()),
@@ -111,21 +115,26 @@ async fn examine(client: &Client, installation: &Installation, terminal: &Termin
         "stacks that exist both in cdkd and in CloudFormation",
         terminal,
     ));
-    findings.extend(or_default_with_note(scrub, "failed scans for secrets", terminal));
-    findings.extend(or_default_with_note(index, "problems of the queue `cdkd-index-events`", terminal).map(
-        |why| {
+    findings.extend(or_default_with_note(last_scrub, "failed scans for secrets", terminal));
+    findings.extend(
+        or_default_with_note(
+            why_index_queue_is_unread,
+            "problems of the queue `cdkd-index-events`",
+            terminal,
+        )
+        .map(|why| {
             Finding::problem(format!(
                 "nothing reads cdkd's queue `cdkd-index-events`, so its index of exports and imports may be \
              out of date: {why}"
             ))
-        },
-    ));
+        }),
+    );
     findings
 }
 
 async fn check_storage(client: &Client) -> Result<Vec<Finding>> {
     let response = client.query("cdkd-bootstrap", &json!({ "action": "info" })).await?;
-    Ok(check_info(StorageInfo::read(&response)?))
+    Ok(check_storage_info(StorageInfo::read(&response)?))
 }
 
 async fn check_alarms(client: &Client) -> Result<Vec<Finding>> {
@@ -147,10 +156,13 @@ async fn check_twins(client: &Client) -> Result<Vec<Finding>> {
 /// Reports the last scrub (the scan for plaintext secrets) of all stacks if it failed. A scrub that fails before its search triggers no
 /// alarm.
 async fn check_last_scrub(client: &Client) -> Result<Option<Finding>> {
-    const RECENT: i32 = 20;
+    const RECENT_SCRUBS_TO_READ: i32 = 20;
 
-    for execution in
-        client.executions(Machine::Scrub, RECENT).await?.iter().filter(|found| !found.is_at_work())
+    for execution in client
+        .executions(Machine::Scrub, RECENT_SCRUBS_TO_READ)
+        .await?
+        .iter()
+        .filter(|found| !found.is_at_work())
     {
         let outcome = client.describe(&execution.arn).await?;
         // Skip a scrub that was stopped, or that covered only some stacks.
@@ -211,15 +223,15 @@ fn expiry_finding(stack: &ExpiredStack) -> Finding {
     }
 }
 
-fn check_stack(installation: Option<&Installation>) -> Finding {
-    let Some(found) = installation else {
+fn check_cloudformation_stack(installation: Option<&Installation>) -> Finding {
+    let Some(installed) = installation else {
         return Finding::problem(format!(
             "cdkd is not installed in this account and region: run {}, or set `AWS_REGION` to the region where it is installed",
             NextCommand::install()
         ));
     };
-    let status = format!("the CloudFormation stack `cdkd` is {}", found.status);
-    if found.is_complete() {
+    let status = format!("the CloudFormation stack `cdkd` is {}", installed.status);
+    if installed.is_complete() {
         Finding::healthy(status)
     } else {
         Finding::problem(format!("{status}: run {} again", NextCommand::install()))
@@ -241,11 +253,13 @@ fn check_version(version: &str, commit: Option<&str>) -> Finding {
 }
 
 /// Reads the response of `cdkd-bootstrap` about its version, the state bucket and asset storage.
-fn check_info(
+fn check_storage_info(
     StorageInfo { version, commit, state_bucket, stacks, unreadable, assets, .. }: StorageInfo,
 ) -> Vec<Finding> {
-    let records = format!("the bucket `{state_bucket}` has the state of {}", several(stacks, "stack"));
-    let mut findings = vec![check_version(&version, commit.as_deref()), Finding::healthy(records)];
+    let state_bucket_message =
+        format!("the bucket `{state_bucket}` has the state of {}", several(stacks, "stack"));
+    let mut findings =
+        vec![check_version(&version, commit.as_deref()), Finding::healthy(state_bucket_message)];
 
     if !unreadable.is_empty() {
         let names = unreadable.join(", ");
@@ -299,7 +313,7 @@ mod tests {
                 { "region": "us-west-2", "error": { "code": "InvalidState", "message": "the marker is no JSON", "details": {} } },
             ],
         });
-        let findings = check_info(StorageInfo::read(&info).unwrap());
+        let findings = check_storage_info(StorageInfo::read(&info).unwrap());
         let told: Vec<bool> = findings.iter().map(|finding| finding.is_healthy).collect();
         assert_eq!(told, [true, true, false, true, false, false]);
         assert!(
@@ -308,7 +322,7 @@ mod tests {
             findings[0].message
         );
         assert!(findings[4].message.contains("`cdkdctl bootstrap us-east-1`"), "{}", findings[4].message);
-        assert!(!check_stack(None).is_healthy);
+        assert!(!check_cloudformation_stack(None).is_healthy);
         assert!(StorageInfo::read(&json!({ "assets": 5 })).is_err());
     }
 }

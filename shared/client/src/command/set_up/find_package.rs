@@ -37,21 +37,22 @@ impl PackageLocation {
         if beside_program.is_dir() {
             return Self::Built(beside_program);
         }
-        let installed_by_cargo = program.ancestors().nth(2).and_then(|root| {
+        // `cargo install` puts a program into the folder `bin` of its root, so the root is two levels up.
+        let installed_by_cargo = program.ancestors().nth(2).and_then(|cargo_root| {
             Self::from_cargo_list(
-                root,
-                &serde_json::from_slice(&fs::read(root.join(".crates2.json")).ok()?).ok()?,
+                cargo_root,
+                &serde_json::from_slice(&fs::read(cargo_root.join(".crates2.json")).ok()?).ok()?,
             )
         });
         installed_by_cargo.unwrap_or_else(|| Self::Built("target/package".into()))
     }
 
     /// Reads cargo's list of installed packages, whose keys are like `cdkd-client 1.0.0 (git+URL?branch=main#REVISION)`.
-    fn from_cargo_list(root: &Path, list: &Value) -> Option<Self> {
-        let installed =
+    fn from_cargo_list(cargo_root: &Path, list: &Value) -> Option<Self> {
+        let install_key =
             list["installs"].as_object()?.keys().find(|package| package.starts_with("cdkd-client "))?;
-        let (url, revision) = installed.split_once(" (git+")?.1.strip_suffix(')')?.rsplit_once('#')?;
-        let folder = root.join("cdkd").join(revision);
+        let (url, revision) = install_key.split_once(" (git+")?.1.strip_suffix(')')?.rsplit_once('#')?;
+        let folder = cargo_root.join("cdkd").join(revision);
         Some(if folder.is_dir() {
             Self::Built(folder)
         } else {
@@ -93,8 +94,8 @@ pub fn not_built(why: &str) -> Error {
 
 /// Builds the package of a revision. `folder` is created last, so it never holds an incomplete package.
 fn build(url: &str, revision: &str, folder: &Path) -> io::Result<()> {
-    let source = folder.with_extension("source");
-    fs::create_dir_all(&source)?;
+    let source_folder = folder.with_extension("source");
+    fs::create_dir_all(&source_folder)?;
     let steps: [(&str, &[&str]); 4] = [
         ("git", &["init", "--quiet"]),
         ("git", &["fetch", "--quiet", "--depth=1", "--", url, revision]),
@@ -103,8 +104,12 @@ fn build(url: &str, revision: &str, folder: &Path) -> io::Result<()> {
     ];
     for (program, arguments) in steps {
         let mut command = Command::new(program);
-        let status =
-            command.args(arguments).current_dir(&source).stdin(Stdio::null()).stdout(io::stderr()).status();
+        let status = command
+            .args(arguments)
+            .current_dir(&source_folder)
+            .stdin(Stdio::null())
+            .stdout(io::stderr())
+            .status();
         // The URL may have a password, so the error names only the step.
         let step = format!("`{program} {}`", arguments.first().unwrap_or(&""));
         match status {
@@ -113,8 +118,8 @@ fn build(url: &str, revision: &str, folder: &Path) -> io::Result<()> {
             Err(error) => return Err(io::Error::other(format!("{step} did not start: {error}"))),
         }
     }
-    fs::rename(source.join("package"), folder)?;
-    fs::remove_dir_all(source)
+    fs::rename(source_folder.join("package"), folder)?;
+    fs::remove_dir_all(source_folder)
 }
 
 #[cfg(test)]

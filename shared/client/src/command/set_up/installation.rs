@@ -75,19 +75,21 @@ impl Install {
         let Some(package) = package_location.open(terminal, may_build)? else { return Ok(()) };
         package.check_parameters(parameters.keys())?;
         let client = connect(config, terminal).await?;
-        let found = client.installation().await;
+        let lookup = client.installation().await;
         // An interrupted `install` may have left a stack that was never complete (`is_fragment`). This is then still a first installation.
-        let is_first = found.as_ref().is_ok_and(|found| found.as_ref().is_none_or(Installation::is_fragment));
+        let is_first_installation = lookup
+            .as_ref()
+            .is_ok_and(|installation| installation.as_ref().is_none_or(Installation::is_fragment));
         // With `--print`, the caller may lack the permission to describe the stack.
-        let before = if config.print { found.unwrap_or_default() } else { found? };
-        if let Some(before) = &before {
-            keep_custom_asset_storage(&client, before, &mut parameters, terminal).await;
-            warn_of_stacks_left_behind(&client, before, &parameters, terminal).await;
+        let existing_installation = if config.print { lookup.unwrap_or_default() } else { lookup? };
+        if let Some(existing_installation) = &existing_installation {
+            keep_custom_asset_storage(&client, existing_installation, &mut parameters, terminal).await;
+            warn_of_stacks_left_behind(&client, existing_installation, &parameters, terminal).await;
         }
         let options =
             InstallOptions { parameters, role: self.role_arn, tags: self.tags.into_iter().collect() };
         if config.print {
-            for line in commands(&client, &package, options, is_first) {
+            for line in install_commands(&client, &package, options, is_first_installation) {
                 print::command(config, terminal, &line);
             }
             let bootstrap = if self.no_assets {
@@ -98,9 +100,9 @@ impl Install {
             print::invoke(config, terminal, "cdkd-bootstrap", &bootstrap);
             return Ok(());
         }
-        let verb = if before.is_some() { "Upgrade" } else { "Install" };
+        let verb = if existing_installation.is_some() { "Upgrade" } else { "Install" };
         if !self.yes {
-            if before.is_none() && !options.parameters.contains_key("ExecPolicies") {
+            if existing_installation.is_none() && !options.parameters.contains_key("ExecPolicies") {
                 terminal.note(
                     "cdkd creates resources with a role of its own, `cdkd-exec`, which gets \
                      AdministratorAccess. To give it narrower policies instead, install with \
@@ -118,11 +120,11 @@ impl Install {
                 return Ok(());
             }
         }
-        if before.is_some() && !self.now {
+        if existing_installation.is_some() && !self.now {
             refuse_during_runs(&client).await?;
         }
         // Only a first installation creates asset storage. An upgrade keeps the user's earlier choice.
-        if is_first && !self.no_assets {
+        if is_first_installation && !self.no_assets {
             client.ask_for_asset_storage().await?;
         }
         let installed = client.install_with(&package, options, &|line| show_step(terminal, line)).await?;
@@ -130,7 +132,7 @@ impl Install {
         let bootstrap = client.finish_installation(self.no_assets).await?;
         terminal.clear();
         if config.json {
-            let changed = before.as_ref() != Some(&installed);
+            let changed = existing_installation.as_ref() != Some(&installed);
             let response =
                 json!({ "outputs": installed.outputs, "bootstrap": bootstrap, "changed": changed });
             terminal.print(&format!("{response:#}"));
@@ -152,13 +154,13 @@ impl Install {
 /// published assets wherever an app wanted them.
 async fn keep_custom_asset_storage(
     client: &Client,
-    before: &Installation,
+    existing_installation: &Installation,
     parameters: &mut BTreeMap<String, String>,
     terminal: &Terminal,
 ) {
     const PARAMETER: &str = "AssetStorage";
-    let is_set = before.parameters.get(PARAMETER).is_some_and(|names| !names.is_empty());
-    if is_set || parameters.contains_key(PARAMETER) || !before.is_complete() {
+    let is_set = existing_installation.parameters.get(PARAMETER).is_some_and(|names| !names.is_empty());
+    if is_set || parameters.contains_key(PARAMETER) || !existing_installation.is_complete() {
         return;
     }
     match client.own_asset_storage(&|line| terminal.note(line)).await {
@@ -182,28 +184,30 @@ async fn keep_custom_asset_storage(
 /// Warns about the stacks that cdkd would lose track of, because the upgrade changes the state bucket or prefix.
 async fn warn_of_stacks_left_behind(
     client: &Client,
-    before: &Installation,
+    existing_installation: &Installation,
     parameters: &BTreeMap<String, String>,
     terminal: &Terminal,
 ) {
     const MAX_NAMED_STACKS: usize = 10;
 
-    let changes =
-        |name: &str| parameters.get(name).is_some_and(|new| Some(new) != before.parameters.get(name));
-    if !changes("StateBucket") && !changes("StatePrefix") {
+    let upgrade_changes = |name: &str| {
+        parameters.get(name).is_some_and(|new| Some(new) != existing_installation.parameters.get(name))
+    };
+    if !upgrade_changes("StateBucket") && !upgrade_changes("StatePrefix") {
         return;
     }
 
-    let value =
-        |name: &str| parameters.get(name).or(before.parameters.get(name)).cloned().unwrap_or_default();
-    let bucket = Some(value("StateBucket")).filter(|name| !name.is_empty());
+    let value_after_upgrade = |name: &str| {
+        parameters.get(name).or(existing_installation.parameters.get(name)).cloned().unwrap_or_default()
+    };
+    let bucket = Some(value_after_upgrade("StateBucket")).filter(|name| !name.is_empty());
     let bucket = bucket.unwrap_or_else(|| format!("cdkd-state-{}", client.account));
-    let prefix = value("StatePrefix");
+    let prefix = value_after_upgrade("StatePrefix");
 
     // A failure is ignored, because the current bucket may be gone, which is a reason to choose another.
-    let left = client.stacks_missing_at(&bucket, &prefix).await.unwrap_or_default();
-    if !left.is_empty() {
-        let names: Vec<String> = left.iter().map(ToString::to_string).collect();
+    let left_behind = client.stacks_missing_at(&bucket, &prefix).await.unwrap_or_default();
+    if !left_behind.is_empty() {
+        let names: Vec<String> = left_behind.iter().map(ToString::to_string).collect();
         terminal.announce(&format!(
             "warning: the new state location `s3://{bucket}/{prefix}/` has no state of {}. These stacks keep running, but \
              cdkd no longer manages them, and a deploy would create their resources a second time. Copy the state there \
@@ -219,21 +223,26 @@ fn show_step(terminal: &Terminal, line: &str) {
 }
 
 /// Returns the commands that install a package.
-fn commands(client: &Client, package: &Package, options: InstallOptions, is_first: bool) -> Vec<String> {
+fn install_commands(
+    client: &Client,
+    package: &Package,
+    options: InstallOptions,
+    is_first_installation: bool,
+) -> Vec<String> {
     let storage = client.artifact_storage(package);
     let bucket = &storage.bucket;
     let folder = print::quoted(&package.folder().to_string_lossy());
     let InstallOptions { mut parameters, role, tags } = options;
     parameters.extend(client.parameters_of(package));
-    if is_first {
+    if is_first_installation {
         parameters.extend(Client::parameters_of_new(package, &parameters));
     }
-    let pairs = |pairs: &BTreeMap<String, String>| {
+    let as_assignments = |pairs: &BTreeMap<String, String>| {
         let words = pairs.iter().map(|(name, value)| print::quoted(&format!("{name}={value}")));
         words.collect::<Vec<_>>().join(" ")
     };
     let role = role.map(|role| format!(" --role-arn {}", print::quoted(&role))).unwrap_or_default();
-    let tags = if tags.is_empty() { String::new() } else { format!(" --tags {}", pairs(&tags)) };
+    let tags = if tags.is_empty() { String::new() } else { format!(" --tags {}", as_assignments(&tags)) };
     let template = print::quoted(&package.folder().join("template.yaml").to_string_lossy());
     vec![
         format!("aws s3 mb s3://{bucket}"),
@@ -241,7 +250,7 @@ fn commands(client: &Client, package: &Package, options: InstallOptions, is_firs
         format!(
             "aws cloudformation deploy --stack-name cdkd --template-file {template} --s3-bucket {bucket} \
              --capabilities CAPABILITY_NAMED_IAM --parameter-overrides {}{role}{tags}",
-            pairs(&parameters)
+            as_assignments(&parameters)
         ),
     ]
 }
@@ -299,7 +308,7 @@ impl Uninstall {
         }
         // The state records are read only if they are needed, because a stack `cdkd` whose creation failed names no state bucket.
         let on_record = if self.everything || !self.yes { stacks_on_record(&client).await? } else { None };
-        let has_storage = on_record.is_some();
+        let has_state_bucket = on_record.is_some();
         let stacks = on_record.unwrap_or_default();
         if self.everything && !stacks.is_empty() {
             // The function refuses to delete the state of deployed stacks, and says why. This dry run gets that error before any region
@@ -308,7 +317,7 @@ impl Uninstall {
             client.invoke("cdkd-bootstrap", &dry_run).await?;
         }
         if self.everything {
-            let to_delete = storage_to_delete(&client, has_storage).await?;
+            let to_delete = storage_to_delete(&client, has_state_bucket).await?;
             terminal.announce(&format!("This permanently deletes:\n  - {}", to_delete.join("\n  - ")));
         }
         if !self.yes {
@@ -333,7 +342,7 @@ impl Uninstall {
                 "This command installs cdkd with the same rules and settings again:\n{command}"
             ));
         }
-        if self.everything && has_storage {
+        if self.everything && has_state_bucket {
             destroy_storage(&client, terminal).await?;
         } else if self.everything {
             terminal.note("the state bucket does not exist, so cdkd cannot find its asset buckets and repositories, and does \
@@ -382,6 +391,7 @@ async fn storage_to_delete(client: &Client, has_state_bucket: bool) -> Result<Ve
         for storage in &info.assets {
             let dry_run = json!({ "action": "destroy", "region": storage.region, "dryRun": true });
             let response = client.invoke("cdkd-bootstrap", &dry_run).await?;
+            // `would` lists what the function would delete.
             to_delete.extend(show::items(&response["would"]).map(show::plain));
         }
         // The marker of a region's asset storage is only an object in the state bucket, which is already listed.

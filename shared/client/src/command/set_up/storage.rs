@@ -85,12 +85,15 @@ pub async fn info(config: &Config, terminal: &Terminal) -> Result<()> {
         info.versions.iter().map(|(version, count)| vec![format!("of version {version}"), count.to_string()]),
     );
     rows.extend(info.unreadable.into_iter().map(|record| vec!["unreadable".to_owned(), record]));
-    let name = |name: Option<String>, exists| {
+    let name_with_missing_mark = |name: Option<String>, exists| {
         name.unwrap_or_default() + if exists == Some(false) { " (missing)" } else { "" }
     };
     for storage in info.assets {
-        let bucket = name(storage.asset_bucket, storage.asset_bucket_exists);
-        let names = format!("{bucket}, {}", name(storage.container_repo, storage.container_repo_exists));
+        let bucket = name_with_missing_mark(storage.asset_bucket, storage.asset_bucket_exists);
+        let names = format!(
+            "{bucket}, {}",
+            name_with_missing_mark(storage.container_repo, storage.container_repo_exists)
+        );
         rows.push(vec![
             format!("assets in {}", storage.region),
             storage.error.map_or(names, |error| error.message),

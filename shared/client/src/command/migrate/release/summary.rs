@@ -20,22 +20,22 @@ pub struct Summary<'p> {
     /// What the release changes in the imported resources.
     effects: Effects,
     /// The custom resources for which a second `Create` request is not known to be harmless.
-    risky: Vec<RecreatedResource>,
+    risky_custom_resources: Vec<RecreatedResource>,
 }
 
 impl<'p> Summary<'p> {
     pub async fn new(client: &Client, plan: &'p HandBack) -> Result<Self> {
-        let mut risky = plan.recreated_custom_resources();
-        if !risky.is_empty() {
+        let mut risky_custom_resources = plan.recreated_custom_resources();
+        if !risky_custom_resources.is_empty() {
             let record = client.record(&plan.key).await?;
-            risky.retain(|resource| {
+            risky_custom_resources.retain(|resource| {
                 let state = record.view(&resource.logical_id);
                 state.is_none_or(|state| {
                     second_create(state.type_name(), state.properties()) != SecondCreate::Harmless
                 })
             });
         }
-        Ok(Self { plan, effects: Effects::from_template(&plan.template), risky })
+        Ok(Self { plan, effects: Effects::from_template(&plan.template), risky_custom_resources })
     }
 
     pub fn text(&self) -> String {
@@ -46,13 +46,13 @@ impl<'p> Summary<'p> {
         let count = plan.imported.len() + deployed.moved.len();
 
         let mut lines = vec![format!("{}: CloudFormation imports {}", plan.key, several(count, "resource"))];
-        let mut add = |heading: &str, items: Vec<String>| {
+        let mut add_section = |heading: &str, items: Vec<String>| {
             if !items.is_empty() {
                 lines.push(format!("  {heading}:"));
                 lines.extend(items.iter().map(|item| format!("  {item}")));
             }
         };
-        add("and creates these again", self.created_again());
+        add_section("and creates these again", self.created_again());
 
         let mut changed = Vec::new();
         for server in plan.recreated_servers() {
@@ -70,7 +70,7 @@ impl<'p> Summary<'p> {
                 added.repository
             ));
         }
-        add("It changes these", changed);
+        add_section("It changes these", changed);
 
         let (kept, reset): (Vec<_>, Vec<_>) =
             effects.live_settings.iter().partition(|setting| setting.is_kept);
@@ -82,12 +82,12 @@ impl<'p> Summary<'p> {
                 kept,
             ),
         ] {
-            add(
+            add_section(
                 heading,
                 settings.iter().map(|setting| format!("~ {} is {}", setting.place, setting.value)).collect(),
             );
         }
-        add(
+        add_section(
             "cdkd cannot read the live settings of these resources, so the import may undo changes that were made by hand",
             effects.unread.iter().map(|logical_id| format!("? {logical_id}")).collect(),
         );
@@ -105,8 +105,9 @@ impl<'p> Summary<'p> {
     fn created_again(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for (id, type_name) in &self.plan.anew {
-            let risky = self.risky.iter().find(|resource| resource.logical_id == *id);
-            let effect = if risky.is_some() {
+            let risky_resource =
+                self.risky_custom_resources.iter().find(|resource| resource.logical_id == *id);
+            let effect = if risky_resource.is_some() {
                 "gets a second `Create` request, and may return different values  ! may lose data"
             } else if is_expanded(type_name) {
                 // These are types such as `AWS::IAM::Policy`, which cdkd deploys in parts. The new policy has the same name, and takes the
@@ -117,7 +118,7 @@ impl<'p> Summary<'p> {
             } else {
                 "the old one stays in AWS"
             };
-            let name = one_line(risky.map_or(id, |resource| &resource.name));
+            let name = one_line(risky_resource.map_or(id, |resource| &resource.name));
             lines.push(format!("+ {name}  {type_name}  {effect}"));
         }
         lines
@@ -126,15 +127,16 @@ impl<'p> Summary<'p> {
 
 /// Returns the confirmation question, which names everything that may be lost.
 pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
-    let mut risky = Vec::new();
-    let mut servers = Vec::new();
+    let mut risky_custom_resources = Vec::new();
+    let mut recreated_servers = Vec::new();
     let mut reset_now = Vec::new();
     let mut reset_later = Vec::new();
-    let mut unread = Vec::new();
+    let mut unread_resources = Vec::new();
     for summary in summaries {
-        risky.extend(summary.risky.iter().map(|resource| resource.name.clone()));
-        servers.extend(summary.plan.recreated_servers().into_iter().map(|resource| resource.name));
-        unread.extend(summary.effects.unread.iter().map(String::as_str));
+        risky_custom_resources
+            .extend(summary.risky_custom_resources.iter().map(|resource| resource.name.clone()));
+        recreated_servers.extend(summary.plan.recreated_servers().into_iter().map(|resource| resource.name));
+        unread_resources.extend(summary.effects.unread.iter().map(String::as_str));
         for setting in &summary.effects.live_settings {
             let list = if setting.is_kept { &mut reset_later } else { &mut reset_now };
             list.push(setting.place.clone());
@@ -142,11 +144,13 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     }
 
     let mut sentences = Vec::new();
-    if !risky.is_empty() {
-        sentences.push(format!("Creating {} a second time may lose data.", risky.join(", ")));
+    if !risky_custom_resources.is_empty() {
+        sentences
+            .push(format!("Creating {} a second time may lose data.", risky_custom_resources.join(", ")));
     }
-    if !servers.is_empty() {
-        sentences.push(format!("AWS may replace or restart the servers of {}.", servers.join(", ")));
+    if !recreated_servers.is_empty() {
+        sentences
+            .push(format!("AWS may replace or restart the servers of {}.", recreated_servers.join(", ")));
     }
     if !reset_now.is_empty() {
         sentences.push(format!("CloudFormation resets {}.", reset_now.join(", ")));
@@ -154,8 +158,8 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
     if !reset_later.is_empty() {
         sentences.push(format!("The next `cdk deploy` resets {}.", reset_later.join(", ")));
     }
-    if !unread.is_empty() {
-        sentences.push(format!("The import may undo manual changes to {}.", unread.join(", ")));
+    if !unread_resources.is_empty() {
+        sentences.push(format!("The import may undo manual changes to {}.", unread_resources.join(", ")));
     }
     sentences.push(format!("Give {stacks} back to CloudFormation?"));
     sentences.join(" ")
@@ -164,27 +168,27 @@ pub fn question(stacks: &str, summaries: &[Summary<'_>]) -> String {
 /// Fails if there are obstacles, and lists them all. The user can accept some with a flag such as `--alone`, which their detail
 /// `ACCEPTED_BY` names. The hint repeats the command with these flags.
 pub fn refuse(obstacles: Vec<Error>) -> Result<()> {
-    let mut flags: Vec<String> = Vec::new();
-    let mut has_others = false;
+    let mut accepting_flags: Vec<String> = Vec::new();
+    let mut has_obstacle_without_flag = false;
     for obstacle in &obstacles {
         match obstacle.details.get(ACCEPTED_BY).and_then(|flag| flag.as_str()) {
-            Some(flag) if flags.iter().any(|known| known == flag) => {}
-            Some(flag) => flags.push(flag.to_owned()),
-            None => has_others = true,
+            Some(flag) if accepting_flags.iter().any(|known| known == flag) => {}
+            Some(flag) => accepting_flags.push(flag.to_owned()),
+            None => has_obstacle_without_flag = true,
         }
     }
 
-    let is_only_one = obstacles.len() == 1;
+    let is_only_one_obstacle = obstacles.len() == 1;
     // This merges the obstacles into one error.
     let Err(error) = cdkd_client::refuse_release(obstacles) else { return Ok(()) };
-    if flags.is_empty() {
+    if accepting_flags.is_empty() {
         return Err(error);
     }
 
-    let command = command_with(&flags);
-    let hint = if is_only_one {
+    let command = command_with(&accepting_flags);
+    let hint = if is_only_one_obstacle {
         format!("{}; with that flag, the command is {command}", error.hint.as_deref().unwrap_or_default())
-    } else if has_others {
+    } else if has_obstacle_without_flag {
         format!("fix the problems that no flag can override, and accept the others with {command}")
     } else {
         format!("fix these problems, or accept all of them with {command}")

@@ -19,8 +19,8 @@ pub type Models = BTreeMap<(String, String), Value>;
 /// Reads the resources of a stack through Cloud Control, however they were created.
 pub async fn models(client: &Client, stack: &str) -> Result<Models> {
     let record = client.record(&RecordKey::parse(stack, client.region.as_str())?).await?;
-    let names: Vec<(String, String)> =
-        record.resource_states().flat_map(|(id, state)| names(id, state)).collect();
+    let replacements: Vec<(String, String)> =
+        record.resource_states().flat_map(|(id, state)| name_replacements(id, state)).collect();
     let mut models = Models::new();
     for (logical_id, state) in record.resource_states() {
         // Only types with direct service calls are compared. All others are created through Cloud Control in both deploys.
@@ -28,7 +28,7 @@ pub async fn models(client: &Client, stack: &str) -> Result<Models> {
             provider::identifiers(state).into_iter().filter(|(name, _)| direct_calls::knows(name));
         for (type_name, identifier) in identifiers {
             let Some(mut model) = read(client, &type_name, &identifier).await? else { continue };
-            normalize(&mut model, &names);
+            normalize(&mut model, &replacements);
             let schema = schema::lookup(&type_name).unwrap_or_default();
             if let Some(properties) = model.as_object_mut() {
                 properties.retain(|name, _| schema.read_only.iter().all(|path| path.top() != name));
@@ -69,7 +69,7 @@ pub async fn read(client: &Client, type_name: &str, identifier: &str) -> Result<
 }
 
 /// Returns the names in the physical id and the attributes of a resource, each with the text that replaces it.
-fn names(logical_id: &str, state: &ResourceState) -> Vec<(String, String)> {
+fn name_replacements(logical_id: &str, state: &ResourceState) -> Vec<(String, String)> {
     let attributes = state.attributes();
     let texts = attributes.values().filter_map(Value::as_str).chain([state.id().as_str()]);
     // The last segment of an ARN or id is the name. Short ones could also occur by chance.
@@ -78,24 +78,24 @@ fn names(logical_id: &str, state: &ResourceState) -> Vec<(String, String)> {
 }
 
 /// Normalizes a model for the comparison: replaces generated names, removes cdkd's own tags, and sorts lists.
-fn normalize(value: &mut Value, names: &[(String, String)]) {
+fn normalize(value: &mut Value, replacements: &[(String, String)]) {
     match value {
         Value::String(text) => {
-            for (name, replacement) in names {
+            for (name, replacement) in replacements {
                 *text = text.replace(name, replacement);
             }
         }
         Value::Array(items) => {
             items.retain(|item| !item["Key"].as_str().is_some_and(|key| key.starts_with("cdkd:")));
             for item in &mut *items {
-                normalize(item, names);
+                normalize(item, replacements);
             }
             items.sort_by_key(Value::to_string);
         }
         Value::Object(fields) => {
             fields.retain(|name, _| !name.starts_with("cdkd:"));
             for field in fields.values_mut() {
-                normalize(field, names);
+                normalize(field, replacements);
             }
         }
         _ => {}

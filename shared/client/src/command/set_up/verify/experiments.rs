@@ -74,14 +74,14 @@ impl Experiment {
     }
 
     /// Returns the field `template` or `later` of this experiment.
-    fn part(self, name: &str) -> Value {
+    fn json_field(self, name: &str) -> Value {
         TEMPLATES.parse::<Value>().unwrap_or_default()[self.name()][name].take()
     }
 
     /// Returns the template with the resources of `later` applied.
     fn changed_template(self) -> Value {
-        let mut template = self.part("template");
-        for (logical_id, resource) in self.part("later").as_object().into_iter().flatten() {
+        let mut template = self.json_field("template");
+        for (logical_id, resource) in self.json_field("later").as_object().into_iter().flatten() {
             template["Resources"][logical_id] = resource.clone();
         }
         template
@@ -89,7 +89,7 @@ impl Experiment {
 
     /// Deploys the first template, with CloudFormation if the experiment adopts it, and then runs the experiment's own steps.
     pub async fn play(self, bench: &mut Workbench<'_>) -> Result<()> {
-        let template = self.part("template");
+        let template = self.json_field("template");
         if matches!(self, Self::Literals | Self::Handover) {
             bench.create_in_cloudformation(bench.name(), &template).await?;
         } else {
@@ -97,10 +97,10 @@ impl Experiment {
         }
 
         match self {
-            Self::Literals => adopt_producer(bench, &self.part("later")).await,
+            Self::Literals => adopt_producer(bench, &self.json_field("later")).await,
             Self::Handover => Box::pin(adopt_and_release(bench, template)).await,
-            Self::Cancel => cancel(bench, &self.changed_template()).await,
-            Self::Restore => restore(bench, &template).await,
+            Self::Cancel => cancel_hanging_deploy(bench, &self.changed_template()).await,
+            Self::Restore => delete_and_restore_record(bench, &template).await,
             Self::Closed => undo_outbound_rule(bench, &self.changed_template()).await,
             Self::Deletes => delete_with_option(bench).await,
             Self::Release => Box::pin(release_repository(bench)).await,
@@ -109,11 +109,11 @@ impl Experiment {
 }
 
 /// Adopts a stack whose export another CloudFormation stack imports. The adoption leaves a *proxy stack* in CloudFormation, which keeps the
-/// export as a literal value. No AWS documentation promises that this is allowed. `placeholder` is the section `Resources` of the consumer,
-/// with one wait condition handle.
-async fn adopt_producer(bench: &mut Workbench<'_>, placeholder: &Value) -> Result<()> {
+/// export as a literal value. No AWS documentation promises that this is allowed. `consumer_resources` is the section `Resources` of the
+/// consumer, with one wait condition handle.
+async fn adopt_producer(bench: &mut Workbench<'_>, consumer_resources: &Value) -> Result<()> {
     // The consumer holds its import in an output, as a proxy stack does.
-    let consumer = json!({ "Resources": placeholder, "Outputs": { "Imported": { "Value": { "Fn::ImportValue": bench.name() } } } });
+    let consumer = json!({ "Resources": consumer_resources, "Outputs": { "Imported": { "Value": { "Fn::ImportValue": bench.name() } } } });
     bench.create_in_cloudformation(format!("{}-Consumer", bench.name()), &consumer).await?;
 
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
@@ -125,13 +125,13 @@ async fn adopt_producer(bench: &mut Workbench<'_>, placeholder: &Value) -> Resul
 async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result<()> {
     let Workbench { client, key, .. } = bench;
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
-    let adopted = bench.live_properties("Setting").await?["Value"].take();
+    let value_after_adoption = bench.live_properties("Setting").await?["Value"].take();
 
     template["Resources"]["Custom"]["Properties"]["Round"] = json!("2");
     bench.time("change", Box::pin(bench.deploy(&template))).await?;
-    let updated = bench.live_properties("Setting").await?["Value"].take();
+    let value_after_update = bench.live_properties("Setting").await?["Value"].take();
     expect(
-        updated != adopted,
+        value_after_update != value_after_adoption,
         "after an update, the new value of the custom resource did not reach the resource that uses it",
     )?;
 
@@ -143,7 +143,7 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
 
     bench.run(Machine::Deploy, json!({ "adopt": true })).await?;
     expect(
-        bench.live_properties("Setting").await?["Value"] == updated,
+        bench.live_properties("Setting").await?["Value"] == value_after_update,
         "returning the stack to CloudFormation invoked its custom resource again, which it must not",
     )
 }
@@ -151,15 +151,15 @@ async fn adopt_and_release(bench: &Workbench<'_>, mut template: Value) -> Result
 /// Cancels a deploy during an update that cannot be aborted: DynamoDB refuses other changes while it switches a table's billing mode.
 ///
 /// The template `hanging` changes the parameter and the table, and adds a wait condition that nobody signals.
-async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
+async fn cancel_hanging_deploy(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
     let client = bench.client;
-    let before = cancelled_settings(bench).await?;
+    let before = properties_that_deploy_changes(bench).await?;
 
     // Wait until the parameter has changed. The update of the table begins at the same time, and is still in progress then.
     let execution = bench.start_deploy(hanging).await?;
-    let mut seen = Instant::now();
+    let mut last_response = Instant::now();
     while bench.live_properties("Setting").await.is_ok_and(|model| model["Value"] == before["Value"])
-        && matches!(client.poll_with_retries(&execution, &mut seen).await, Ok(None))
+        && matches!(client.poll_with_retries(&execution, &mut last_response).await, Ok(None))
     {
         tokio::time::sleep(PAUSE).await;
     }
@@ -169,7 +169,7 @@ async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
     let outcome = client.follow(&execution).await?.output();
     cancelled.and(expect_error(outcome, Code::Cancelled))?;
 
-    let after = cancelled_settings(bench).await?;
+    let after = properties_that_deploy_changes(bench).await?;
     expect(
         after == before,
         &format!("the cancelled deploy was not fully rolled back: AWS has {after} instead of {before}"),
@@ -177,7 +177,7 @@ async fn cancel(bench: &Workbench<'_>, hanging: &Value) -> Result<()> {
 }
 
 /// Returns what AWS has for the properties that the cancelled deploy changes.
-async fn cancelled_settings(bench: &Workbench<'_>) -> Result<Value> {
+async fn properties_that_deploy_changes(bench: &Workbench<'_>) -> Result<Value> {
     let setting = bench.live_properties("Setting").await?;
     let table = bench.live_properties("Table").await?;
 
@@ -189,10 +189,10 @@ async fn cancelled_settings(bench: &Workbench<'_>) -> Result<Value> {
 }
 
 /// Deletes the state record of a stack, and checks that deploys are refused until it is restored.
-async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
+async fn delete_and_restore_record(bench: &Workbench<'_>, template: &Value) -> Result<()> {
     let (s3, bucket, key) = bench.client.locate_record(&bench.key).await?;
-    let versioning = s3.head_object().bucket(&bucket).key(&key).send().await;
-    let has_versions = versioning.is_ok_and(|found| found.version_id().is_some_and(|id| id != "null"));
+    let record_metadata = s3.head_object().bucket(&bucket).key(&key).send().await;
+    let has_versions = record_metadata.is_ok_and(|found| found.version_id().is_some_and(|id| id != "null"));
     expect(
         has_versions,
         "the state bucket shows no object versions, so the deleted state of a stack could not be restored; check its versioning",
@@ -201,11 +201,11 @@ async fn restore(bench: &Workbench<'_>, template: &Value) -> Result<()> {
     let deleted = s3.delete_object().bucket(bucket).key(key).send().await;
     deleted.map_err(|error| Error::with_code(Code::AccessDenied, Failure::from_sdk(&error).message))?;
 
-    let without_record = bench.deploy(template).await;
+    let deploy_without_record = bench.deploy(template).await;
     let request = json!({ "action": "restore", "stack": bench.name(), "region": bench.key.region });
     bench.client.invoke("cdkd-save-state", &request).await?;
     expect(
-        without_record.is_err(),
+        deploy_without_record.is_err(),
         "a stack whose state file was deleted was deployed as a new stack, which cdkd should have refused",
     )?;
     expect(

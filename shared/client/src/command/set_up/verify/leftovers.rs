@@ -36,13 +36,13 @@ impl Inventory {
     /// Fails with a list of everything that still exists.
     pub async fn search(self, client: &Client, prefix: &str) -> Result<()> {
         let resources = self.0.into_inner();
-        let mut left = stacks(client, prefix).await?;
+        let mut still_existing = remaining_stacks(client, prefix).await?;
 
         for (type_name, identifier) in &resources {
             match compare::get_resource(client, type_name, identifier).await {
-                Ok(_) => left.push(format!("{identifier} ({type_name})")),
+                Ok(_) => still_existing.push(format!("{identifier} ({type_name})")),
                 Err(failure) if is_inconclusive(&failure) => {
-                    left.push(format!(
+                    still_existing.push(format!(
                         "perhaps {identifier} ({type_name}), which could not be checked: {}",
                         failure.message
                     ));
@@ -50,14 +50,14 @@ impl Inventory {
                 Err(_) => {}
             }
             if type_name.ends_with("::DBInstance") {
-                left.extend(snapshots(client, identifier).await?);
+                still_existing.extend(remaining_snapshots(client, identifier).await?);
             }
         }
         expect(
-            left.is_empty(),
+            still_existing.is_empty(),
             &format!(
                 "the sample apps were destroyed, but these still exist, and may cost money; delete them by hand:\n  {}",
-                left.join("\n  ")
+                still_existing.join("\n  ")
             ),
         )
     }
@@ -74,17 +74,17 @@ fn not_read(failure: Failure) -> Error {
 }
 
 /// Returns the remaining CloudFormation stacks of the scenarios. cdkd's helper stacks have the name of their app's stack in their own.
-async fn stacks(client: &Client, prefix: &str) -> Result<Vec<String>> {
+async fn remaining_stacks(client: &Client, prefix: &str) -> Result<Vec<String>> {
     let pages = aws_sdk_cloudformation::Client::new(client.config()).list_stacks().into_paginator();
-    let mut all =
+    let mut listed_stacks =
         pages.items().send().try_collect().await.map_err(|error| not_read(Failure::from_sdk(&error)))?;
-    all.retain(|stack| {
+    listed_stacks.retain(|stack| {
         !matches!(stack.stack_status(), Some(StackStatus::DeleteComplete | StackStatus::DeleteInProgress))
     });
 
     let is_from_scenario =
         |name: &String| name.trim_start_matches("cdkd-resource-").starts_with(&format!("{prefix}-"));
-    Ok(all
+    Ok(listed_stacks
         .into_iter()
         .filter_map(|stack| stack.stack_name)
         .filter(is_from_scenario)
@@ -92,7 +92,7 @@ async fn stacks(client: &Client, prefix: &str) -> Result<Vec<String>> {
         .collect())
 }
 
-async fn snapshots(client: &Client, database: &str) -> Result<Vec<String>> {
+async fn remaining_snapshots(client: &Client, database: &str) -> Result<Vec<String>> {
     let form = format!(
         "Action=DescribeDBSnapshots&Version=2014-10-31&SnapshotType=manual&DBInstanceIdentifier={database}"
     );
@@ -102,11 +102,15 @@ async fn snapshots(client: &Client, database: &str) -> Result<Vec<String>> {
 
     let found =
         response.map_err(not_read)?.pointer("/DescribeDBSnapshotsResult/DBSnapshots/DBSnapshot").cloned();
-    let all = match found {
+    // The XML becomes an array only if the element occurs more than once.
+    let snapshots = match found {
         Some(Value::Array(several)) => several,
         one => Vec::from_iter(one),
     };
-    Ok(all.iter().map(|snapshot| format!("the snapshot {}", snapshot["DBSnapshotIdentifier"])).collect())
+    Ok(snapshots
+        .iter()
+        .map(|snapshot| format!("the snapshot {}", snapshot["DBSnapshotIdentifier"]))
+        .collect())
 }
 
 #[cfg(test)]

@@ -94,7 +94,7 @@ impl Verify {
             )));
         };
         let samples = samples::find(terminal)?;
-        self.check_names(&client, &scenarios).await?;
+        self.refuse_existing_stacks(&client, &scenarios).await?;
         terminal.announce_plan(&self.announcement(&client, &scenarios, &samples)?);
         if !self.yes && !terminal.confirm("Go on?")? {
             return Ok(ExitCode::FAILURE);
@@ -106,7 +106,7 @@ impl Verify {
 
         // The report is written as "interrupted" after each scenario, so it is useful and truthful even if the command is killed.
         report.was_interrupted = true;
-        let mut add = |row: Row| {
+        let mut add_row = |row: Row| {
             row.in_words().lines().for_each(|line| terminal.row(line));
             report.rows.push(row);
             // A failure to write is ignored here, because the final write reports it.
@@ -127,7 +127,7 @@ impl Verify {
             };
             // The clean-up runs even if the scenario has failed.
             let errors = [Box::pin(run.run_steps()).await.err(), run.clean_up().await.err()];
-            add(Row::new(scenario.name, run.timings, errors));
+            add_row(Row::new(scenario.name, run.timings, errors));
         }
 
         for experiment in self.experiments().take_while(|_| !interrupted.load(Ordering::Relaxed)) {
@@ -143,11 +143,11 @@ impl Verify {
             let began = Instant::now();
             let errors = [Box::pin(experiment.play(&mut bench)).await.err(), bench.clean_up().await.err()];
             bench.timings.note("total", began);
-            add(Row::new(experiment.name(), bench.timings, errors));
+            add_row(Row::new(experiment.name(), bench.timings, errors));
         }
 
-        let left = inventory.search(&client, &self.stack_prefix).await;
-        add(Row::new("leftovers", Timings::default(), [left.err(), None]));
+        let leftover_search = inventory.search(&client, &self.stack_prefix).await;
+        add_row(Row::new("leftovers", Timings::default(), [leftover_search.err(), None]));
 
         report.was_interrupted = interrupted.load(Ordering::Relaxed);
         write(&self.report, &report.markdown())?;
@@ -184,7 +184,7 @@ impl Verify {
     }
 
     /// Refuses to begin if a stack exists that a scenario would change and destroy.
-    async fn check_names(&self, client: &Client, scenarios: &[&Scenario]) -> Result<()> {
+    async fn refuse_existing_stacks(&self, client: &Client, scenarios: &[&Scenario]) -> Result<()> {
         let mut names: Vec<String> =
             scenarios.iter().flat_map(|scenario| scenario.stacks(&self.stack_prefix)).collect();
         names.extend(self.experiments().map(|experiment| experiment.stack(&self.stack_prefix)));
@@ -222,14 +222,14 @@ impl Verify {
             .iter()
             .map(|(name, count, about)| format!("  {name:12} {count:3} resources: {about}"))
             .collect();
-        let slow = if self.is_wanted(SLOW) { COST_OF_SLOW } else { OFFER_OF_SLOW };
+        let note_on_slow_scenario = if self.is_wanted(SLOW) { COST_OF_SLOW } else { OFFER_OF_SLOW };
         Ok(format!(
             "This deploys sample apps to account {account}, region {region}, and destroys them \
              again:\n\n{}\n\nThe names of the stacks begin with `{prefix}`. It takes an estimated \
              {minutes} minutes, and costs a few cents, unless it includes the scenario `slow`. Most \
              services are free at this volume; a VPC endpoint, if a sample app has one, costs 0.02 USD \
              per hour. Log groups that functions create stay, as they do with CloudFormation, and \
-             assets stay until {} deletes them.\n\n{slow}",
+             assets stay until {} deletes them.\n\n{note_on_slow_scenario}",
             lines.join("\n"),
             NextCommand::gc()
         ))

@@ -94,14 +94,17 @@ impl Report {
         // In Markdown, indented lines are a code block, so nothing in an error is interpreted as markup.
         let lines =
             lines.join("\n").replace('\n', "\n    ").replace(&format!("/{}", self.caller), "/<caller>");
-        without_accounts(&format!("# cdkdctl verify\n\n{}\n\n    {lines}\n\n{ABOUT_MODEL}\n", self.verdict()))
+        without_account_ids(&format!(
+            "# cdkdctl verify\n\n{}\n\n    {lines}\n\n{ABOUT_MODEL}\n",
+            self.verdict()
+        ))
     }
 }
 
 /// Replaces each number with exactly twelve digits, which may be an account id.
-fn without_accounts(text: &str) -> String {
-    let letters: Vec<char> = text.chars().collect();
-    let chunks = letters.chunk_by(|left, right| left.is_ascii_digit() == right.is_ascii_digit());
+fn without_account_ids(text: &str) -> String {
+    let characters: Vec<char> = text.chars().collect();
+    let chunks = characters.chunk_by(|left, right| left.is_ascii_digit() == right.is_ascii_digit());
     let is_account = |chunk: &[char]| chunk.len() == 12 && chunk.iter().all(char::is_ascii_digit);
     chunks
         .map(|chunk| if is_account(chunk) { "<account>".to_owned() } else { chunk.iter().collect() })

@@ -20,10 +20,10 @@ use crate::app::settings::unusable;
 use crate::screen::follow::now;
 
 /// How many milliseconds a deploy may create resources before it is stopped. If it finishes in that time, the next attempt waits less.
-const PAUSES_BEFORE_STOP: [u64; 3] = [300, 100, 0];
+const MILLISECONDS_BEFORE_STOP: [u64; 3] = [300, 100, 0];
 
 /// If stacks that are deployed one at a time need longer than this, they are assumed to be deadlocked.
-const LONGEST_IN_ORDER: Duration = Duration::from_mins(15);
+const IN_ORDER_TIME_LIMIT: Duration = Duration::from_mins(15);
 
 /// A scenario that is being carried out.
 pub struct ScenarioRun<'p> {
@@ -44,28 +44,29 @@ enum Version {
 }
 
 impl ScenarioRun<'_> {
-    /// Runs all steps except the destroy, which is [`Self::clean_up`]. `app` here and below is the S3 address of the uploaded assembly.
+    /// Runs all steps except the destroy, which is [`Self::clean_up`]. `assembly` here and below is the S3 address of the uploaded
+    /// assembly.
     pub async fn run_steps(&self) -> Result<()> {
         let began = now();
-        let app = self.upload(Version::Original).await?;
+        let assembly = self.upload(Version::Original).await?;
         match self.scenario.kind {
-            ScenarioKind::Compared => self.deploy_in_both_ways(&app).await?,
-            ScenarioKind::Stopped => self.deploy_after_stop(&app).await?,
+            ScenarioKind::Compared => self.deploy_in_both_ways(&assembly).await?,
+            ScenarioKind::Stopped => self.deploy_after_stop(&assembly).await?,
             ScenarioKind::Called => {
-                self.expect_deploy("deploy", "deployed", &app).await?;
+                self.expect_deploy("deploy", "deployed", &assembly).await?;
                 self.call_route("first").await?;
             }
             ScenarioKind::Plain | ScenarioKind::Searched | ScenarioKind::InOrder => {
-                self.expect_deploy("deploy", "deployed", &app).await?;
+                self.expect_deploy("deploy", "deployed", &assembly).await?;
             }
         }
         for stack in self.scenario.stacks(self.prefix) {
             self.inventory.note(self.client, &stack).await;
         }
 
-        self.expect_deploy("unchanged", "unchanged", &app).await?;
-        let changed = self.upload(Version::Changed).await?;
-        self.expect_deploy("change", "deployed", &changed).await?;
+        self.expect_deploy("unchanged", "unchanged", &assembly).await?;
+        let changed_assembly = self.upload(Version::Changed).await?;
+        self.expect_deploy("change", "deployed", &changed_assembly).await?;
         if self.scenario.kind == ScenarioKind::Called {
             self.call_route("second").await?;
         }
@@ -85,31 +86,32 @@ impl ScenarioRun<'_> {
     }
 
     /// Deploys through Cloud Control alone, destroys, deploys normally, and compares the resources of the two deploys.
-    async fn deploy_in_both_ways(&self, app: &str) -> Result<()> {
-        let mut input = self.input(app);
+    async fn deploy_in_both_ways(&self, assembly: &str) -> Result<()> {
+        let mut input = self.input(assembly);
         input["options"] = json!({ "serviceCalls": false });
         self.execute(Machine::Deploy, &input).await?.output()?;
         let via_cloud_control = self.models().await?;
         self.clean_up().await?;
-        self.expect_deploy("deploy", "deployed", app).await?;
-        let different = compare::differences(&via_cloud_control, &self.models().await?);
-        if different.is_empty() {
+        self.expect_deploy("deploy", "deployed", assembly).await?;
+        let differences = compare::differences(&via_cloud_control, &self.models().await?);
+        if differences.is_empty() {
             return Ok(());
         }
         Err(Error::with_code(
             Code::Unexpected,
             format!(
                 "resources that cdkd created with direct service calls differ from those created through Cloud Control:\n{}",
-                different.join("\n")
+                differences.join("\n")
             ),
         ))
     }
 
     /// Stops a deploy half way, and lets a second deploy finish it. Tries again if the stop left no work for the second deploy.
-    async fn deploy_after_stop(&self, app: &str) -> Result<()> {
-        for pause in PAUSES_BEFORE_STOP {
-            let was_stopped = self.stop_half_way(app, Duration::from_millis(pause)).await?;
-            if was_stopped && self.timed_deploy("deploy", app).await? == "deployed" {
+    async fn deploy_after_stop(&self, assembly: &str) -> Result<()> {
+        for pause in MILLISECONDS_BEFORE_STOP {
+            let was_stopped = self.stop_half_way(assembly, Duration::from_millis(pause)).await?;
+            // The outcome is `deployed` only if the second deploy still had work to do.
+            if was_stopped && self.timed_deploy("deploy", assembly).await? == "deployed" {
                 return Ok(());
             }
             self.clean_up().await?;
@@ -121,8 +123,8 @@ impl ScenarioRun<'_> {
     }
 
     /// Starts a deploy, and stops it while it creates resources. Returns false if it has ended by itself.
-    async fn stop_half_way(&self, app: &str, pause: Duration) -> Result<bool> {
-        let execution = self.client.start(Machine::Deploy, &self.input(app)).await?;
+    async fn stop_half_way(&self, assembly: &str, pause: Duration) -> Result<bool> {
+        let execution = self.client.start(Machine::Deploy, &self.input(assembly)).await?;
         let mut last_response = Instant::now();
         while !self.is_applying(&execution).await? {
             if let Some(outcome) = self.client.poll_with_retries(&execution, &mut last_response).await? {
@@ -170,31 +172,33 @@ impl ScenarioRun<'_> {
     /// Uploads the sample app, or its changed version, with the scenario's prefix added to the names of stacks and exports.
     async fn upload(&self, version: Version) -> Result<String> {
         let folder = self.samples.join(self.scenario.app);
-        let read =
+        let read_subfolder =
             |name: &str| Archive::from_folder(&folder.join(name)).map_err(|error| unusable(&folder, &error));
-        let mut archive = read("cdk.out")?;
+        let mut archive = read_subfolder("cdk.out")?;
         // The changed version has only the files that differ, which replace those of the original.
         if version == Version::Changed {
-            archive = read("cdk.out.changed")?
+            archive = read_subfolder("cdk.out.changed")?
                 .files()
-                .fold(archive, |all, (name, content)| all.file(name, content.to_vec()));
+                .fold(archive, |merged, (name, content)| merged.file(name, content.to_vec()));
         }
-        let text = |name: &str| {
+        let text_of_file = |name: &str| {
             let found = archive.files().find(|file| file.0 == name).map(|file| file.1);
             String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
         };
-        let mut manifest: Value = text("manifest.json").parse().map_err(|error| unusable(&folder, &error))?;
+        let mut manifest: Value =
+            text_of_file("manifest.json").parse().map_err(|error| unusable(&folder, &error))?;
         for (id, artifact) in manifest["artifacts"].as_object_mut().into_iter().flatten() {
             if artifact["type"] == "aws:cloudformation:stack" {
                 artifact["properties"]["stackName"] = json!(self.prefixed_name(id));
             }
         }
-        let names = self.scenario.stacks.iter().map(|stack| format!("{stack}.template.json"));
-        let mut files: Vec<_> = names.map(|name| (name.clone(), text(&name))).collect();
+        let template_names = self.scenario.stacks.iter().map(|stack| format!("{stack}.template.json"));
+        let mut files: Vec<_> = template_names.map(|name| (name.clone(), text_of_file(&name))).collect();
         rename_exports(&mut files, |export| self.prefixed_name(export))
             .map_err(|error| unusable(&folder, &error))?;
         files.push(("manifest.json".to_owned(), manifest.to_string()));
-        let archive = files.into_iter().fold(archive, |all, (name, text)| all.file(&name, text.into_bytes()));
+        let archive =
+            files.into_iter().fold(archive, |merged, (name, text)| merged.file(&name, text.into_bytes()));
         let compression_level = 6;
         self.client
             .upload_zip(archive.zip(compression_level).map_err(|error| unusable(&folder, &error))?)
@@ -240,7 +244,7 @@ impl ScenarioRun<'_> {
     async fn reason_to_give_up(&self) -> Error {
         let began = Instant::now();
         while !self.interrupted.load(Ordering::Relaxed) {
-            if self.scenario.kind == ScenarioKind::InOrder && began.elapsed() > LONGEST_IN_ORDER {
+            if self.scenario.kind == ScenarioKind::InOrder && began.elapsed() > IN_ORDER_TIME_LIMIT {
                 return Error::with_code(
                     Code::Unexpected,
                     "the deploy of the sample app did not finish in time; its stacks may be waiting for each other",
@@ -277,7 +281,7 @@ impl ScenarioRun<'_> {
 /// account and region, so without this an app could not be deployed beside another copy of it.
 fn rename_exports(
     templates: &mut [(String, String)],
-    name: impl Fn(&str) -> String,
+    new_name_of: impl Fn(&str) -> String,
 ) -> serde_json::Result<()> {
     let mut exports = BTreeSet::new();
     for (_, text) in templates.iter() {
@@ -288,7 +292,7 @@ fn rename_exports(
     }
     for (_, text) in templates {
         for export in &exports {
-            *text = text.replace(&format!("\"{export}\""), &format!("\"{}\"", name(export)));
+            *text = text.replace(&format!("\"{export}\""), &format!("\"{}\"", new_name_of(export)));
         }
     }
     Ok(())

@@ -31,9 +31,9 @@ pub struct Workbench<'w> {
     pub timings: Timings,
 }
 
-/// Fails with the message `otherwise` unless the condition holds.
-pub fn expect(holds: bool, otherwise: &str) -> Result<()> {
-    if holds { Ok(()) } else { Err(Error::with_code(Code::Unexpected, otherwise)) }
+/// Fails with the message `failure_message` unless the condition holds.
+pub fn expect(condition: bool, failure_message: &str) -> Result<()> {
+    if condition { Ok(()) } else { Err(Error::with_code(Code::Unexpected, failure_message)) }
 }
 
 pub fn expect_error(outcome: Result<Value>, code: Code) -> Result<()> {
@@ -50,7 +50,7 @@ pub fn expect_error(outcome: Result<Value>, code: Code) -> Result<()> {
     }
 }
 
-fn failed(failure: Failure) -> Error {
+fn cloudformation_error(failure: Failure) -> Error {
     Error::with_code(Code::CloudFormation, failure.message)
 }
 
@@ -61,11 +61,11 @@ impl Workbench<'_> {
 
     /// Uploads the template as a minimal cloud assembly, starts its deploy, and returns the ARN of the execution.
     pub async fn start_deploy(&self, template: &Value) -> Result<String> {
-        let stack = json!({
+        let stack_artifact = json!({
             "type": "aws:cloudformation:stack", "environment": "aws://unknown-account/unknown-region",
             "properties": { "templateFile": "template.json" },
         });
-        let manifest = json!({ "version": "36.0.0", "artifacts": { self.name(): stack } });
+        let manifest = json!({ "version": "36.0.0", "artifacts": { self.name(): stack_artifact } });
         let archive = Archive::default()
             .file("manifest.json", manifest.to_string().into_bytes())
             .file("template.json", template.to_string().into_bytes());
@@ -114,11 +114,14 @@ impl Workbench<'_> {
     }
 
     pub async fn create_in_cloudformation(&mut self, name: String, template: &Value) -> Result<()> {
-        let stack = self.driver(&name);
+        let stack_driver = self.driver(&name);
         let body = TemplateSource::Body(template.to_string());
-        stack.create(body, &StackSettings::default(), OnFailure::RollBack).await.map_err(failed)?;
+        stack_driver
+            .create(body, &StackSettings::default(), OnFailure::RollBack)
+            .await
+            .map_err(cloudformation_error)?;
         self.created.push(name.clone());
-        self.wait_for(&name, "CREATE_COMPLETE").await
+        self.wait_for_status(&name, "CREATE_COMPLETE").await
     }
 
     /// Removes all stacks of the experiment. The other CloudFormation stacks go first, because they import from the experiment's stack.
@@ -140,12 +143,12 @@ impl Workbench<'_> {
     }
 
     async fn delete_in_cloudformation(&self, name: &str) -> Result<()> {
-        self.driver(name).delete().await.map_err(failed)?;
-        self.wait_for(name, "DELETE_COMPLETE").await
+        self.driver(name).delete().await.map_err(cloudformation_error)?;
+        self.wait_for_status(name, "DELETE_COMPLETE").await
     }
 
-    async fn wait_for(&self, name: &str, wanted: &str) -> Result<()> {
-        match self.driver(name).wait().await.map_err(failed)? {
+    async fn wait_for_status(&self, name: &str, wanted: &str) -> Result<()> {
+        match self.driver(name).wait().await.map_err(cloudformation_error)? {
             status if status == wanted => Ok(()),
             status => Err(Error::with_code(
                 Code::CloudFormation,
