@@ -22,79 +22,92 @@ use crate::package::unusable;
 /// Maps each path in the assembly to its path on this machine, and to a mode if it is a symbolic link or an empty folder.
 pub(super) type Files = BTreeMap<String, (PathBuf, Option<u32>)>;
 
-/// Returns the documents of an assembly, and the assets that its asset manifests name. `wanted` restricts which manifests are used.
-pub(super) fn to_upload(folder: &Path, wanted: Option<&BTreeSet<String>>) -> Result<Files> {
+/// Returns the documents of an assembly, and the assets that its asset manifests name.
+/// `wanted_manifests` restricts which manifests are used.
+pub(super) fn to_upload(folder: &Path, wanted_manifests: Option<&BTreeSet<String>>) -> Result<Files> {
     // The first walk enters no asset, and only finds the asset manifests.
     let mut manifests = Vec::new();
-    for (name, (path, _)) in walk(folder, &|_| false, &[])? {
-        if wanted.map_or_else(|| name.ends_with(".assets.json"), |wanted| wanted.contains(&name)) {
-            let text = to_utf8(fs::read(&path).map_err(|error| unusable(&path, &error))?);
-            manifests.push((name, String::from_utf8_lossy(&text).into_owned()));
+    for (assembly_path, (local_path, _)) in walk(folder, &|_| false, &[])? {
+        if wanted_manifests.map_or_else(
+            || assembly_path.ends_with(".assets.json"),
+            |wanted_manifests| wanted_manifests.contains(&assembly_path),
+        ) {
+            let text = to_utf8(fs::read(&local_path).map_err(|error| unusable(&local_path, &error))?);
+            manifests.push((assembly_path, String::from_utf8_lossy(&text).into_owned()));
         }
     }
-    let contexts: Vec<String> =
-        manifests.iter().flat_map(|(name, text)| build_contexts(name, text)).collect();
-    walk(folder, &|asset| manifests.iter().any(|(_, text)| text.contains(asset)), &contexts)
+    let image_contexts: Vec<String> =
+        manifests.iter().flat_map(|(assembly_path, text)| build_contexts(assembly_path, text)).collect();
+    // An asset counts as used if its name occurs anywhere in the text of a manifest.
+    walk(folder, &|asset| manifests.iter().any(|(_, text)| text.contains(asset)), &image_contexts)
 }
 
 /// Whether CDK gives this name to an asset, or to what remains of bundling or publishing one.
-fn is_staged(name: &str) -> bool {
+fn is_asset_or_its_remains(name: &str) -> bool {
     name.starts_with("asset.") || name.starts_with("bundling-temp-") || name == ".cache"
 }
 
-/// Lists the files below a folder. It enters only the assets for which `is_used` is true. `contexts` are the folders of image builds.
-fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> Result<Files> {
+/// Lists the files below a folder. It enters only the assets for which `is_asset_used` is true.
+/// `image_contexts` are the folders of image builds.
+fn walk(root: &Path, is_asset_used: &dyn Fn(&str) -> bool, image_contexts: &[String]) -> Result<Files> {
     let mut files = Files::new();
     let mut asset_folders = Vec::new();
-    let mut counts = Counts::default();
+    let mut counts = FileCounts::default();
 
     // Each folder to visit has its path in the assembly, with a slash at its end, and its path on this machine.
-    let mut folders = vec![(String::new(), folder.to_path_buf())];
+    let mut folders_to_visit = vec![(String::new(), root.to_path_buf())];
 
-    while let Some((prefix, directory)) = folders.pop() {
-        let is_in_asset = asset_in(&prefix).is_some();
-        let is_in_context = contexts.iter().any(|context| prefix.starts_with(context));
-        let mut entries = fs::read_dir(&directory).map_err(|error| unusable(&directory, &error))?.peekable();
-        if is_in_context && entries.peek().is_none() {
-            files.insert(prefix.clone(), (directory.clone(), Some(FOLDER)));
+    while let Some((assembly_prefix, local_folder)) = folders_to_visit.pop() {
+        let is_in_asset = asset_in(&assembly_prefix).is_some();
+        let is_in_image_context = image_contexts.iter().any(|context| assembly_prefix.starts_with(context));
+        let mut entries =
+            fs::read_dir(&local_folder).map_err(|error| unusable(&local_folder, &error))?.peekable();
+        if is_in_image_context && entries.peek().is_none() {
+            files.insert(assembly_prefix.clone(), (local_folder.clone(), Some(FOLDER)));
         }
 
         for entry in entries {
-            let entry = entry.map_err(|error| unusable(&directory, &error))?;
+            let entry = entry.map_err(|error| unusable(&local_folder, &error))?;
             let file_name = entry.file_name().to_string_lossy().into_owned();
-            let path = entry.path();
-            let is_asset = !is_in_asset && !is_in_context && is_staged(&file_name);
-            if is_asset && !is_used(&file_name) {
+            let local_path = entry.path();
+            let is_asset_root = !is_in_asset && !is_in_image_context && is_asset_or_its_remains(&file_name);
+            if is_asset_root && !is_asset_used(&file_name) {
                 continue;
             }
-            let name = format!("{prefix}{file_name}");
-            if is_assembly_lock(&name) {
+            let assembly_path = format!("{assembly_prefix}{file_name}");
+            if is_assembly_lock(&assembly_path) {
                 continue;
             }
 
-            let mut kind = entry.file_type().map_err(|error| unusable(&path, &error))?;
-            if !kind.is_dir() {
-                counts.add(&name)?;
+            let mut file_type = entry.file_type().map_err(|error| unusable(&local_path, &error))?;
+            if !file_type.is_dir() {
+                counts.add(&assembly_path)?;
             }
-            if kind.is_symlink() && !is_in_context {
+            if file_type.is_symlink() && !is_in_image_context {
                 // The link is broken, or is part of a cycle that the system has stopped following.
-                let Ok(target) = fs::metadata(&path) else { continue };
-                kind = target.file_type();
+                let Ok(target) = fs::metadata(&local_path) else { continue };
+                file_type = target.file_type();
             }
 
-            if kind.is_dir() {
-                asset_folders.extend(is_asset.then(|| (format!("{name}/"), path.clone())));
-                folders.push((name + "/", path));
-            } else if kind.is_file() || kind.is_symlink() {
-                files.insert(name, (path, kind.is_symlink().then_some(LINK)));
+            if file_type.is_dir() {
+                asset_folders
+                    .extend(is_asset_root.then(|| (format!("{assembly_path}/"), local_path.clone())));
+                folders_to_visit.push((assembly_path + "/", local_path));
+            } else if file_type.is_file() || file_type.is_symlink() {
+                files.insert(assembly_path, (local_path, file_type.is_symlink().then_some(LINK)));
             }
         }
     }
 
     // An asset without files is published as an empty zip. An entry for its folder distinguishes it from a missing asset.
-    for (name, path) in asset_folders {
-        if files.range(name.clone()..).next().is_none_or(|(first, _)| !first.starts_with(&name)) {
-            files.insert(name, (path, Some(FOLDER)));
+    for (assembly_path, local_path) in asset_folders {
+        // The paths are sorted, so a file in the folder would be the first path from here on.
+        if files
+            .range(assembly_path.clone()..)
+            .next()
+            .is_none_or(|(next_path, _)| !next_path.starts_with(&assembly_path))
+        {
+            files.insert(assembly_path, (local_path, Some(FOLDER)));
         }
     }
     Ok(files)
@@ -102,39 +115,39 @@ fn walk(folder: &Path, is_used: &dyn Fn(&str) -> bool, contexts: &[String]) -> R
 
 /// Counts files and links during the walk, because cycles of links can multiply them without limit.
 #[derive(Default)]
-struct Counts {
+struct FileCounts {
     all: u64,
     by_asset: BTreeMap<String, u64>,
 }
 
-impl Counts {
+impl FileCounts {
     /// Counts a file. Fails if there are more than cdkd accepts, and names the asset with the most files.
-    fn add(&mut self, name: &str) -> Result<()> {
-        let asset = asset_in(name).or_else(|| name.split('/').next()).unwrap_or_default();
+    fn add(&mut self, assembly_path: &str) -> Result<()> {
+        let asset = asset_in(assembly_path).or_else(|| assembly_path.split('/').next()).unwrap_or_default();
         *self.by_asset.entry(asset.to_owned()).or_default() += 1;
         self.all += 1;
         if self.all <= MAX_ENTRIES {
             return Ok(());
         }
         let by_asset = self.by_asset.iter().map(|(asset, count)| (*count, asset.as_str()));
-        let (most, largest) = by_asset.max().unwrap_or_default();
+        let (file_count, largest_asset) = by_asset.max().unwrap_or_default();
         let message = format!(
             "the assembly has more than {MAX_ENTRIES} files, including the targets of symbolic links"
         );
         let hint = format!(
-            "the asset `{largest}` has at least {most} of them: bundle it, or exclude the files that it does not need"
+            "the asset `{largest_asset}` has at least {file_count} of them: bundle it, or exclude the files that it does not need"
         );
         Err(Error::with_code(Code::AssemblyTooLarge, message).hint(hint))
     }
 }
 
 /// Returns the folders from which an asset manifest builds images, each with a slash at its end.
-fn build_contexts(path: &str, manifest: &str) -> Vec<String> {
+fn build_contexts(manifest_path: &str, manifest: &str) -> Vec<String> {
     let manifest: Value = serde_json::from_str(manifest).unwrap_or_default();
     let images = manifest["dockerImages"].as_object().into_iter().flat_map(|images| images.values());
     let folders = images.filter_map(|image| image["source"]["directory"].as_str());
     // A folder is relative to its manifest, like the target of a link.
-    folders.filter_map(|folder| Some(link_target(path, folder.as_bytes()).ok()? + "/")).collect()
+    folders.filter_map(|folder| Some(link_target(manifest_path, folder.as_bytes()).ok()? + "/")).collect()
 }
 
 #[cfg(test)]
@@ -143,7 +156,7 @@ mod tests {
 
     #[test]
     fn too_many_files_are_refused_with_the_asset_that_has_them() {
-        let mut counts = Counts::default();
+        let mut counts = FileCounts::default();
         for number in 0..MAX_ENTRIES {
             counts.add(&format!("asset.ab/{number}")).unwrap();
         }

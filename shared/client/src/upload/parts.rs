@@ -19,12 +19,12 @@ use crate::Client;
 use crate::error::{Error, Result};
 
 /// The folder of the parts of all apps.
-const FOLDER: &str = "assets";
+const PARTS_FOLDER: &str = "assets";
 /// A part older than this is uploaded again, because the bucket deletes it after 14 days, and a saved plan may be deployed later.
-const FRESH: Duration = Duration::from_hours(7 * 24);
+const MAX_PART_AGE: Duration = Duration::from_hours(7 * 24);
 /// How many parts are looked up in S3 at once, and how many small ones are uploaded at once.
 const LOOKUPS_AT_ONCE: usize = 32;
-const SMALL_AT_ONCE: usize = 4;
+const SMALL_UPLOADS_AT_ONCE: usize = 4;
 
 impl Assembly {
     /// Splits the assembly into the rest, and its large assets with their paths.
@@ -32,17 +32,17 @@ impl Assembly {
         let mut assets: BTreeMap<&str, Self> = BTreeMap::new();
         let mut rest = Self { files: BTreeMap::new(), app: self.app.clone() };
         for (name, file) in &self.files {
-            let owner = match path_of_asset(name) {
+            let destination = match path_of_asset(name) {
                 Some(path) => assets
                     .entry(path)
-                    .or_insert_with(|| Self { files: BTreeMap::new(), app: FOLDER.to_owned() }),
+                    .or_insert_with(|| Self { files: BTreeMap::new(), app: PARTS_FOLDER.to_owned() }),
                 None => &mut rest,
             };
-            owner.files.insert(name.clone(), file.clone());
+            destination.files.insert(name.clone(), file.clone());
         }
-        let large = worth_a_part(assets.iter().map(|(path, asset)| (*path, asset.size())));
+        let large_asset_paths = worth_a_part(assets.iter().map(|(path, asset)| (*path, asset.size())));
         let mut parts = Vec::new();
-        for path in large {
+        for path in large_asset_paths {
             if let Some(asset) = assets.remove(path) {
                 parts.push((path.to_owned(), asset));
             }
@@ -55,9 +55,12 @@ impl Assembly {
 
 /// Returns the path of the asset to which a file belongs, such as `stage/asset.4f6e` for `stage/asset.4f6e/index.js`.
 fn path_of_asset(name: &str) -> Option<&str> {
-    let before: usize =
-        name.split('/').take_while(|part| asset_in(part).is_none()).map(|part| part.len() + 1).sum();
-    name.get(..before + asset_in(name)?.len())
+    let parent_length: usize = name
+        .split('/')
+        .take_while(|segment| asset_in(segment).is_none())
+        .map(|segment| segment.len() + 1)
+        .sum();
+    name.get(..parent_length + asset_in(name)?.len())
 }
 
 impl Client {
@@ -69,71 +72,74 @@ impl Client {
         assembly: &Assembly,
         report: OnProgress<'_>,
     ) -> Result<Option<Assembly>> {
-        let (mut rest, assets) = assembly.split();
-        if assets.is_empty() {
+        let (mut rest, large_assets) = assembly.split();
+        if large_assets.is_empty() {
             return Ok(None);
         }
 
         let bucket = &self.bucket("uploads");
         // Each lookup gives the existing part, or else the key under which the part has to be uploaded.
-        let lookups = assets.iter().map(|(path, asset)| async move {
+        let lookups = large_assets.iter().map(|(path, asset)| async move {
             let key = format!("{prefix}{}", asset.key());
             (path, asset, self.fresh_part(bucket, &key).await.ok_or(key))
         });
-        let (found, reads_parts) = futures::join!(
+        let (lookup_results, installation_reads_parts) = futures::join!(
             stream::iter(lookups).buffered(LOOKUPS_AT_ONCE).collect::<Vec<_>>(),
             self.reads_parts()
         );
-        if !reads_parts {
+        if !installation_reads_parts {
             return Ok(None);
         }
 
-        let upload =
-            async |(path, asset, found): (&String, &Assembly, std::result::Result<ZipObject, String>)| {
-                let key = match found {
-                    Ok(part) => return Ok((path.clone(), part)),
-                    Err(key) => key,
-                };
-                self.put(bucket, &key, asset.archive(report)?, report).await?;
-                let Some(part) = self.fresh_part(bucket, &key).await else {
-                    let message = format!(
-                        "an asset was uploaded to the bucket `{bucket}` as `{key}`, but cannot be read back \
-                        with your credentials"
-                    );
-                    return Err(Error::with_code(Code::AccessDenied, message).hint(
-                        "allow `s3:GetObject` on that bucket for your IAM role or \
-                        user, and run the command again",
-                    ));
-                };
-                Ok::<_, Error>((path.clone(), part))
+        let upload_if_missing = async |(path, asset, part_or_key): (
+            &String,
+            &Assembly,
+            std::result::Result<ZipObject, String>,
+        )| {
+            let key = match part_or_key {
+                Ok(part) => return Ok((path.clone(), part)),
+                Err(key) => key,
             };
+            self.put(bucket, &key, asset.archive(report)?, report).await?;
+            let Some(part) = self.fresh_part(bucket, &key).await else {
+                let message = format!(
+                    "an asset was uploaded to the bucket `{bucket}` as `{key}`, but cannot be read back \
+                        with your credentials"
+                );
+                return Err(Error::with_code(Code::AccessDenied, message).hint(
+                    "allow `s3:GetObject` on that bucket for your IAM role or \
+                        user, and run the command again",
+                ));
+            };
+            Ok::<_, Error>((path.clone(), part))
+        };
 
         // Large archives are uploaded one after the other. Each is already sent in several concurrent pieces, which take memory.
         let (small, large): (Vec<_>, Vec<_>) =
-            found.into_iter().partition(|(_, asset, _)| asset.size() <= MULTIPART_SIZE);
-        let small = stream::iter(small).map(&upload).buffer_unordered(SMALL_AT_ONCE);
-        let parts = small.chain(stream::iter(large).then(&upload)).try_collect().await?;
+            lookup_results.into_iter().partition(|(_, asset, _)| asset.size() <= MULTIPART_SIZE);
+        let small = stream::iter(small).map(&upload_if_missing).buffer_unordered(SMALL_UPLOADS_AT_ONCE);
+        let parts = small.chain(stream::iter(large).then(&upload_if_missing)).try_collect().await?;
 
         // The list of the parts becomes a file of the main archive.
-        let list = format::write(&Parts { parts });
+        let parts_list = format::write(&Parts { parts });
         let mut crc = Crc::new();
-        crc.update(&list);
-        let file = File {
+        crc.update(&parts_list);
+        let list_file = File {
             path: PathBuf::new(),
             mode: 0o644,
-            size: list.len() as u64,
+            size: parts_list.len() as u64,
             crc: crc.sum(),
-            generated: Some(list),
+            generated: Some(parts_list),
         };
-        rest.files.insert(LIST.to_owned(), file);
+        rest.files.insert(LIST.to_owned(), list_file);
         Ok(Some(rest))
     }
 
-    /// Returns a part if the bucket has it, and it is younger than [`FRESH`].
+    /// Returns a part if the bucket has it, and it is younger than [`MAX_PART_AGE`].
     async fn fresh_part(&self, bucket: &str, key: &str) -> Option<ZipObject> {
         let head = self.s3.head_object().bucket(bucket).key(key).expected_bucket_owner(&self.account);
         let head = head.send().await.ok()?;
-        let is_fresh = head.last_modified? > DateTime::from(SystemTime::now().checked_sub(FRESH)?);
+        let is_fresh = head.last_modified? > DateTime::from(SystemTime::now().checked_sub(MAX_PART_AGE)?);
         let size = u64::try_from(head.content_length?).ok()?;
         is_fresh.then_some(ZipObject { key: key.to_owned(), etag: head.e_tag?, size })
     }

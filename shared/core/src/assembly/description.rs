@@ -89,11 +89,11 @@ impl StackDescription {
         adopted
     }
 
-    /// Puts the letters outside ASCII, which CloudFormation returns as question marks, back into the templates. `known` are the texts of
-    /// the app that have such letters.
-    pub fn restore_texts(&mut self, known: &[String]) {
-        texts::restore(&mut self.template, known);
-        self.nested.values_mut().for_each(|nested| nested.restore_texts(known));
+    /// Puts the letters outside ASCII, which CloudFormation returns as question marks, back into the templates. `app_texts` are the
+    /// texts of the app that have such letters.
+    pub fn restore_texts(&mut self, app_texts: &[String]) {
+        texts::restore(&mut self.template, app_texts);
+        self.nested.values_mut().for_each(|nested| nested.restore_texts(app_texts));
     }
 
     /// Whether the policy of the stack or of a nested stack forbids to change resources in place.
@@ -123,12 +123,12 @@ impl StackDescription {
     /// cdkd drops both policies from a marked template, so the record lacks them, and the next deploy adds them as a change.
     pub fn note_cloudformation(&mut self) {
         let resources = self.template["Resources"].as_object();
-        let has_features = |resource: &Value| {
-            let mut metadata = resource["Metadata"].as_object().into_iter().flat_map(Map::keys);
+        let has_policy_or_cfn_init = |resource: &Value| {
+            let mut metadata_keys = resource["Metadata"].as_object().into_iter().flat_map(Map::keys);
             ["CreationPolicy", "UpdatePolicy"].iter().any(|name| resource.get(name).is_some())
-                || metadata.any(|name| name.starts_with("AWS::CloudFormation::"))
+                || metadata_keys.any(|name| name.starts_with("AWS::CloudFormation::"))
         };
-        if resources.into_iter().flat_map(Map::values).any(has_features) {
+        if resources.into_iter().flat_map(Map::values).any(has_policy_or_cfn_init) {
             self.template["Metadata"][BY_CLOUDFORMATION] = json!(true);
         }
         self.nested.values_mut().for_each(Self::note_cloudformation);
@@ -155,11 +155,11 @@ impl StackDescription {
     }
 
     /// Adds the stack and its nested stacks under their full names.
-    fn index_by_name<'s>(&'s self, name: String, all: &mut BTreeMap<String, &'s Self>) {
+    fn index_by_name<'s>(&'s self, name: String, stacks_by_name: &mut BTreeMap<String, &'s Self>) {
         for (logical_id, nested) in &self.nested {
-            nested.index_by_name(nested_name(&name, logical_id), all);
+            nested.index_by_name(nested_name(&name, logical_id), stacks_by_name);
         }
-        all.insert(name, self);
+        stacks_by_name.insert(name, self);
     }
 
     /// Adds the templates of the stack and its nested stacks to `files`. Returns the name of the file for the stack itself.
@@ -190,25 +190,26 @@ fn uses_stack_id(template: &Value) -> bool {
 /// Returns the logical ids of the handles at which wait conditions have waited.
 fn handles_in_use(template: &Value) -> impl Iterator<Item = &str> {
     let resources = template["Resources"].as_object().into_iter().flat_map(Map::values);
-    let conditions = resources.filter(|resource| resource["Type"] == WAIT_CONDITION);
-    conditions.filter_map(|condition| condition["Properties"]["Handle"]["Ref"].as_str())
+    let wait_conditions = resources.filter(|resource| resource["Type"] == WAIT_CONDITION);
+    wait_conditions.filter_map(|condition| condition["Properties"]["Handle"]["Ref"].as_str())
 }
 
 /// Finds the custom resources whose values are used as names, as credentials, or by another handler, and lists them in
 /// [`AdoptedStack::name_sources`]. A release would create them a second time, and a handler may then return another value, such as a
 /// new random suffix for the name of a bucket.
 pub fn note_name_sources(
-    stacks: &BTreeMap<RecordKey, StackDescription>,
+    descriptions: &BTreeMap<RecordKey, StackDescription>,
     adopted: &mut BTreeMap<RecordKey, AdoptedStack>,
 ) {
-    let mut all = BTreeMap::new();
-    for (key, stack) in stacks {
-        stack.index_by_name(key.stack.to_string(), &mut all);
+    let mut stacks_by_name = BTreeMap::new();
+    for (key, stack) in descriptions {
+        stack.index_by_name(key.stack.to_string(), &mut stacks_by_name);
     }
-    let originals: Vec<Value> = all.values().map(|stack| original(&stack.template)).collect();
-    let templates = all.keys().cloned().zip(&originals).collect();
-    let exists = |name: &str, logical_id: &str| {
-        all.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
+    let original_templates: Vec<Value> =
+        stacks_by_name.values().map(|stack| original(&stack.template)).collect();
+    let templates = stacks_by_name.keys().cloned().zip(&original_templates).collect();
+    let is_deployed = |name: &str, logical_id: &str| {
+        stacks_by_name.get(name).is_some_and(|stack| stack.resources.contains_key(logical_id))
     };
 
     // The templates that use a kept output are not at hand, so each such output counts as if it were used as a name.
@@ -219,14 +220,14 @@ pub fn note_name_sources(
         }
     }
 
-    let mut sources = Vec::new();
-    for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &exists) {
-        sources.push(source);
+    let mut name_sources = Vec::new();
+    for DrawnName { source, .. } in drawn_names::find(&templates, &foreign_reads, &is_deployed) {
+        name_sources.push(source);
     }
     // A custom resource that stays in CloudFormation can get a hidden value only from another one that stays there.
-    sources.extend(drawn_names::inputs_of_handlers(&templates));
+    name_sources.extend(drawn_names::inputs_of_handlers(&templates));
 
-    for source in sources {
+    for source in name_sources {
         let (root, path) = StackPath::split_stack_name(&source.stack);
         if let Some((_, stack)) = adopted.iter_mut().find(|(key, _)| key.stack.as_str() == root) {
             stack.name_sources.insert(path.join(&source.logical_id));
@@ -249,22 +250,22 @@ pub(crate) fn assembly(
     let mut artifacts = Map::new();
     for (RecordKey { stack, region }, description) in stacks {
         // A name may be deployed in several regions.
-        let id = if artifacts.contains_key(stack.as_str()) {
+        let artifact_id = if artifacts.contains_key(stack.as_str()) {
             format!("{stack}_{region}")
         } else {
             stack.to_string()
         };
-        let template = description.write_templates(&id, &mut files);
+        let template_file = description.write_templates(&artifact_id, &mut files);
         let artifact = json!({
             "type": "aws:cloudformation:stack",
             "environment": format!("aws://{account}/{region}"),
             "properties": {
-                "stackName": stack, "templateFile": template, "parameters": description.parameters, "tags": description.tags,
+                "stackName": stack, "templateFile": template_file, "parameters": description.parameters, "tags": description.tags,
                 "terminationProtection": description.termination_protection, "notificationArns": description.notification_arns,
                 "cloudFormationExecutionRoleArn": description.role,
             },
         });
-        artifacts.insert(id, artifact);
+        artifacts.insert(artifact_id, artifact);
     }
     let manifest = json!({ "version": format!("{MAX_SCHEMA}.0.0"), "artifacts": artifacts });
     files.insert("manifest.json".to_owned(), manifest.to_string().into_bytes());
@@ -312,6 +313,7 @@ pub struct AdoptedStack {
 impl AdoptedStack {
     /// Returns the ARN of the stack at a path.
     pub fn stack_id_at(&self, path: &StackPath) -> &str {
+        // The physical id of a nested stack is its ARN. The root is not among the resources.
         self.resources.get(&path.address()).map_or(&self.stack_id, |stack_id| stack_id)
     }
 

@@ -59,19 +59,19 @@ impl<'a> Fields<'a> {
 
     /// Reads a list of strings. It is empty if the field is absent.
     pub fn texts(&self, key: &str) -> Result<Vec<String>> {
-        let list = |value: &'a Value| {
+        let as_texts = |value: &'a Value| {
             value.as_array()?.iter().map(|item| item.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
         };
-        Ok(self.field(key, "a list of strings", list)?.unwrap_or_default())
+        Ok(self.field(key, "a list of strings", as_texts)?.unwrap_or_default())
     }
 
     /// Reads a map of strings in the order of the document. It is empty if the field is absent. Numbers and
     /// booleans become text, as AWS takes them too.
     pub(crate) fn text_map(&self, key: &str) -> Result<IndexMap<String, String>> {
-        let map = |value: &'a Value| {
+        let as_text_map = |value: &'a Value| {
             value.as_object()?.iter().map(|(key, item)| Some((key.clone(), json::scalar(item)?))).collect()
         };
-        Ok(self.field(key, "a map of strings", map)?.unwrap_or_default())
+        Ok(self.field(key, "a map of strings", as_text_map)?.unwrap_or_default())
     }
 
     pub fn object(&self, key: &str) -> Result<Option<Fields<'a>>> {
@@ -113,16 +113,16 @@ impl<'a> Fields<'a> {
         self.map.get(key).filter(|value| !value.is_null())
     }
 
-    /// Converts a field with `read`. The result is `None` if the field is absent, and an error if `read` returns `None`.
+    /// Converts a field with `convert`. The result is `None` if the field is absent, and an error if `convert` returns `None`.
     fn field<T>(
         &self,
         key: &str,
         expected: &str,
-        read: impl FnOnce(&'a Value) -> Option<T>,
+        convert: impl FnOnce(&'a Value) -> Option<T>,
     ) -> Result<Option<T>> {
         match self.get(key) {
             None => Ok(None),
-            Some(value) => read(value).map(Some).ok_or_else(|| self.wrong_field(key, expected)),
+            Some(value) => convert(value).map(Some).ok_or_else(|| self.wrong_field(key, expected)),
         }
     }
 

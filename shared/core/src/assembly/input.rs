@@ -73,13 +73,14 @@ pub struct Claims {
 
 impl Claims {
     /// How many characters of each text are kept.
-    const LONGEST: usize = 200;
+    const MAX_CHARACTERS: usize = 200;
 
     /// Reads the claims from the raw input, because `startedBy` may have any JSON type there.
     pub fn from_input(input: &Value) -> Self {
-        let text =
-            |field: &str| input[field].as_str().unwrap_or_default().chars().take(Self::LONGEST).collect();
-        Self { started_by: text("startedBy"), commit: text("commit") }
+        let shortened_claim = |field: &str| {
+            input[field].as_str().unwrap_or_default().chars().take(Self::MAX_CHARACTERS).collect()
+        };
+        Self { started_by: shortened_claim("startedBy"), commit: shortened_claim("commit") }
     }
 
     /// Returns the words that follow the name of a run, such as `, by dana, commit 4f1c0a9`. They are empty if nothing is known.
@@ -185,7 +186,7 @@ pub struct DriftInput {
 pub const ALL_STACKS: &str = "*";
 
 /// How messages call the input of a deploy.
-const DEPLOY: &str = forms::DEPLOY.name;
+const DEPLOY_INPUT_NAME: &str = forms::DEPLOY.name;
 
 /// Leaves out the fields that may have secrets.
 impl fmt::Debug for DeployInput {
@@ -249,7 +250,7 @@ impl DeployInput {
     /// Refuses fields that make no sense for the source of the templates.
     fn check_fields_fit_source(&self) -> Result<()> {
         if !self.forget.is_empty() && self.source != AssemblySource::Records {
-            let message = format!("{DEPLOY} has `forget` without `redeploy`");
+            let message = format!("{DEPLOY_INPUT_NAME} has `forget` without `redeploy`");
             return Err(Error::new(Code::InvalidInput, message)
                 .hint("add `\"redeploy\": true`, and leave out `assembly`"));
         }
@@ -263,13 +264,13 @@ impl DeployInput {
             return Err(forms::DEPLOY.wrong_field("stacks", "a list of at least one stack name"));
         }
         if self.import_existing_resources {
-            let message = format!("{DEPLOY} has `importExistingResources`, but no `assembly`");
+            let message = format!("{DEPLOY_INPUT_NAME} has `importExistingResources`, but no `assembly`");
             return Err(
                 Error::new(Code::InvalidInput, message).hint("add `assembly`, or leave the field out")
             );
         }
         if self.options.publish_only {
-            let message = format!("{DEPLOY} has `options.publishOnly`, but no `assembly`");
+            let message = format!("{DEPLOY_INPUT_NAME} has `options.publishOnly`, but no `assembly`");
             return Err(Error::new(Code::InvalidInput, message));
         }
         Ok(())
@@ -291,8 +292,9 @@ fn read_source(given: &StartDeploy) -> Result<AssemblySource> {
             }
         },
         _ => {
-            let message =
-                format!("{DEPLOY} has more than one of `adopt`, `assembly`, `redeploy` and `rollbackTo`");
+            let message = format!(
+                "{DEPLOY_INPUT_NAME} has more than one of `adopt`, `assembly`, `redeploy` and `rollbackTo`"
+            );
             Err(Error::new(Code::InvalidInput, message).hint("use only one of them in an execution"))
         }
     }
@@ -300,11 +302,11 @@ fn read_source(given: &StartDeploy) -> Result<AssemblySource> {
 
 /// Checks the fields about the app as a whole.
 fn check_app(given: &StartDeploy) -> Result<()> {
-    let is_name = |name: &String| {
+    let is_valid_app_name = |name: &String| {
         (1..=128).contains(&name.len())
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_./@".contains(c))
     };
-    if !given.app_name.iter().all(is_name) {
+    if !given.app_name.iter().all(is_valid_app_name) {
         return Err(forms::DEPLOY.wrong_field("appName", "at most 128 letters, digits and `-_./@`"));
     }
     if given.prune && (given.app_name.is_none() || given.assembly.is_none()) {
@@ -373,23 +375,25 @@ impl fmt::Display for Location {
 impl StackValues {
     /// Reads a field whose form is `{"Stack": {"Name": "value"}}`, or `{"Stack:Name": "value"}` as in the CDK CLI.
     pub fn read(field: &str, given: &Map<String, Value>) -> Result<Self> {
-        let mut all: IndexMap<String, IndexMap<String, String>> = IndexMap::new();
+        let mut values_by_stack: IndexMap<String, IndexMap<String, String>> = IndexMap::new();
         for (key, value) in given.iter().filter(|(_, value)| !value.is_null()) {
-            let wrong = |expected| forms::DEPLOY.wrong_field(&format!("{field}.{key}"), expected);
+            let wrong_form_error = |expected| forms::DEPLOY.wrong_field(&format!("{field}.{key}"), expected);
             if let Value::Object(values) = value {
-                let stack_values = all.entry(key.clone()).or_default();
+                let stack_values = values_by_stack.entry(key.clone()).or_default();
                 for (name, value) in values {
-                    stack_values
-                        .insert(name.clone(), scalar(value).ok_or_else(|| wrong("a map of strings"))?);
+                    stack_values.insert(
+                        name.clone(),
+                        scalar(value).ok_or_else(|| wrong_form_error("a map of strings"))?,
+                    );
                 }
                 continue;
             }
             let (Some((stack, name)), Some(value)) = (key.split_once(':'), scalar(value)) else {
-                return Err(wrong("an object of strings: `{\"Stack\": {\"Name\": \"value\"}}`"));
+                return Err(wrong_form_error("an object of strings: `{\"Stack\": {\"Name\": \"value\"}}`"));
             };
-            all.entry(stack.to_owned()).or_default().insert(name.to_owned(), value);
+            values_by_stack.entry(stack.to_owned()).or_default().insert(name.to_owned(), value);
         }
-        Ok(Self(all))
+        Ok(Self(values_by_stack))
     }
 
     /// Does the same as `for_stack` for `DeployInput::existing`, whose values are the physical ids of the resources to import.
@@ -404,8 +408,8 @@ impl StackValues {
             self.0.iter().filter(|(key, _)| names.contains(&key.as_str())).map(|(_, values)| values);
 
         // The values for this stack come last, so they replace those for all stacks.
-        let given = self.0.get(ALL_STACKS).into_iter().chain(for_this_stack).flatten();
-        given.map(|(name, value)| (name.clone(), value.clone())).collect()
+        let values_in_order = self.0.get(ALL_STACKS).into_iter().chain(for_this_stack).flatten();
+        values_in_order.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 
     /// Refuses values for a stack that the run does not deploy. `label` is what the message calls the values, and `code` is the code of the
@@ -414,12 +418,12 @@ impl StackValues {
     /// # Errors
     /// Returns an error for the first such stack.
     pub fn check(&self, selection: &Selection, code: Code, label: &str) -> Result<()> {
-        let unknown = self
+        let unselected_stack = self
             .0
             .keys()
             .filter(|key| *key != ALL_STACKS)
             .find(|key| !selection.stacks.iter().any(|stack| stack.names().contains(&key.as_str())));
-        let Some(key) = unknown else { return Ok(()) };
+        let Some(key) = unselected_stack else { return Ok(()) };
         let message =
             format!("the input has {label} for stack `{key}`, which is not among the stacks to deploy");
         Err(Error::new(code, message)
@@ -455,7 +459,7 @@ impl DestroyInput {
                 format!("{} has `handOver` without `retainAll`", form.name),
             ));
         }
-        check_wait(form, "lockWaitSeconds", given.lock_wait_seconds)?;
+        check_lock_wait(form, "lockWaitSeconds", given.lock_wait_seconds)?;
         Ok(Self {
             stacks,
             region: parse_region(form, given.region.as_deref())?,
@@ -480,7 +484,7 @@ impl ScrubInput {
     pub fn parse(input: &Value) -> Result<Self> {
         let (StartScrub { stacks, region, dry_run, fail, .. }, warnings) = read(input, &forms::SCRUB)?;
         Ok(Self {
-            selection: read_selection(&forms::SCRUB, stacks, region.as_deref())?,
+            selection: parse_deployed_stacks(&forms::SCRUB, stacks, region.as_deref())?,
             dry_run,
             fail,
             warnings,
@@ -493,7 +497,7 @@ impl DriftInput {
     pub fn parse(input: &Value) -> Result<Self> {
         let (StartDrift { stacks, region, accept, fail, .. }, warnings) = read(input, &forms::DRIFT)?;
         Ok(Self {
-            selection: read_selection(&forms::DRIFT, stacks, region.as_deref())?,
+            selection: parse_deployed_stacks(&forms::DRIFT, stacks, region.as_deref())?,
             accept,
             fail,
             warnings,
@@ -501,7 +505,7 @@ impl DriftInput {
     }
 }
 
-fn read_selection(
+fn parse_deployed_stacks(
     form: &Form,
     stacks: Vec<String>,
     region_name: Option<&str>,
@@ -529,11 +533,11 @@ fn logical_ids(form: &Form, field: &str, ids: &[String]) -> Result<Vec<LogicalId
 }
 
 fn parse_region(form: &Form, region: Option<&str>) -> Result<Option<Region>> {
-    let wrong = |_| form.wrong_field("region", "a region such as `eu-west-1`");
-    region.map(|text| text.parse().map_err(wrong)).transpose()
+    let wrong_form_error = |_| form.wrong_field("region", "a region such as `eu-west-1`");
+    region.map(|text| text.parse().map_err(wrong_form_error)).transpose()
 }
 
-fn check_wait(form: &Form, field: &str, seconds: u32) -> Result<()> {
+fn check_lock_wait(form: &Form, field: &str, seconds: u32) -> Result<()> {
     if seconds > LONGEST_WAIT {
         return Err(form.wrong_field(field, "a number of seconds, at most 86400, which is a day"));
     }
@@ -542,7 +546,7 @@ fn check_wait(form: &Form, field: &str, seconds: u32) -> Result<()> {
 
 fn check_options(options: &Options) -> Result<()> {
     let refuse = |problem: &str, hint| {
-        Err(Error::new(Code::InvalidInput, format!("{DEPLOY} has {problem}")).hint(hint))
+        Err(Error::new(Code::InvalidInput, format!("{DEPLOY_INPUT_NAME} has {problem}")).hint(hint))
     };
     if options.dry_run && options.publish_only {
         return refuse(
@@ -556,7 +560,7 @@ fn check_options(options: &Options) -> Result<()> {
             "add `\"dryRun\": true`, or leave `fail` out",
         );
     }
-    check_wait(&forms::DEPLOY, "options.lockWaitSeconds", options.lock_timeout.lock_wait_seconds)
+    check_lock_wait(&forms::DEPLOY, "options.lockWaitSeconds", options.lock_timeout.lock_wait_seconds)
 }
 
 #[cfg(test)]

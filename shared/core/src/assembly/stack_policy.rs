@@ -32,11 +32,11 @@ pub(crate) const LONGEST_POLICY: usize = 16_384;
 
 const MODIFY: &str = "Update:Modify";
 
-/// Returns the policy for the update that rolls back an adoption. `adopting` is the template that the adoption has deployed. The update may
+/// Returns the policy for the update that rolls back an adoption. `adoption_template` is what the adoption has deployed. The update may
 /// delete the temporary secret through which the adoption has read attributes ([`probes`]). The policy names the type of that secret,
 /// because a policy may name no logical id that its template lacks.
-pub fn for_rollback(adopting: &Value) -> String {
-    let Some(type_name) = adopting["Resources"][probes::SECRET].get("Type") else {
+pub fn for_rollback(adoption_template: &Value) -> String {
+    let Some(type_name) = adoption_template["Resources"][probes::SECRET].get("Type") else {
         return ONLY_MODIFY.to_owned();
     };
 
@@ -49,14 +49,14 @@ pub fn for_rollback(adopting: &Value) -> String {
     json!({ "Statement": statements }).to_string()
 }
 
-/// Returns the policy that the user has given a stack. `present` is its current policy. If an adoption has set that, the user's policy
+/// Returns the policy that the user has given a stack. If an adoption has set the `current_policy`, the user's policy
 /// is saved in the `template`.
-pub fn set_by_owner(present: &str, template: &Value) -> String {
+pub fn set_by_owner(current_policy: &str, template: &Value) -> String {
     let parse = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
-    if is_being_adopted(template) && parse(present) == parse(DENY_ALL) {
+    if is_being_adopted(template) && parse(current_policy) == parse(DENY_ALL) {
         return StackProtection::from_template(template).policy;
     }
-    present.to_owned()
+    current_policy.to_owned()
 }
 
 /// Returns the logical ids of the resources of a template that a policy keeps from being replaced or deleted.
@@ -67,21 +67,21 @@ pub fn protected(policy: &str, template: &Value) -> Vec<String> {
 /// Returns a policy that keeps the `protected` logical ids from being replaced or deleted, and allows all else.
 ///
 /// If the ids make the policy too long, they are shortened to patterns such as `Orders*`, as little as possible. No pattern matches one
-/// of the `others`. Returns `None` if even the shortest such patterns do not fit.
-pub(crate) fn protecting(protected: &[&str], others: &[&str]) -> Option<String> {
-    let shared_length =
+/// of the `unprotected`. Returns `None` if even the shortest such patterns do not fit.
+pub(crate) fn protecting(protected: &[&str], unprotected: &[&str]) -> Option<String> {
+    let common_prefix_length =
         |id: &str, other: &str| id.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
-    // The shortest prefix of an id that none of the `others` has.
-    let needed_length =
-        |id: &&str| others.iter().map(|other| shared_length(id, other) + 1).max().unwrap_or(0);
-    let needed_lengths: Vec<usize> = protected.iter().map(needed_length).collect();
-    let longest = protected.iter().map(|id| id.len()).max().unwrap_or(0);
+    // The length of the shortest prefix of an id that none of the `unprotected` has.
+    let distinguishing_length =
+        |id: &&str| unprotected.iter().map(|other| common_prefix_length(id, other) + 1).max().unwrap_or(0);
+    let minimum_lengths: Vec<usize> = protected.iter().map(distinguishing_length).collect();
+    let longest_id_length = protected.iter().map(|id| id.len()).max().unwrap_or(0);
 
-    // The prefixes get shorter until the policy fits, but none gets shorter than its needed length.
-    for length in (0..=longest).rev() {
+    // The prefixes get shorter until the policy fits, but none gets shorter than its minimum length.
+    for prefix_length in (0..=longest_id_length).rev() {
         let mut patterns = IndexSet::new();
-        for (id, needed) in protected.iter().zip(&needed_lengths) {
-            patterns.insert(match id.get(..length.max(*needed)) {
+        for (id, minimum_length) in protected.iter().zip(&minimum_lengths) {
+            patterns.insert(match id.get(..prefix_length.max(*minimum_length)) {
                 Some(prefix) if prefix != *id => format!("LogicalResourceId/{prefix}*"),
                 _ => format!("LogicalResourceId/{id}"),
             });
@@ -114,14 +114,14 @@ fn denied(policy: &str, template: &Value, actions: &[&str]) -> Vec<String> {
         return Vec::new();
     }
     let policy: Value = serde_json::from_str(policy).unwrap_or_default();
-    let mut denied = Vec::new();
+    let mut denied_ids = Vec::new();
     for (logical_id, resource) in template["Resources"].as_object().into_iter().flatten() {
         let type_name = resource["Type"].as_str().unwrap_or_default();
         if !actions.iter().all(|action| allows(&policy, action, logical_id, &type_name.into())) {
-            denied.push(logical_id.clone());
+            denied_ids.push(logical_id.clone());
         }
     }
-    denied
+    denied_ids
 }
 
 /// Whether at least one statement applies to the action and the resource, and all statements that apply allow it.
@@ -139,7 +139,7 @@ fn allows(policy: &Value, action: &str, logical_id: &str, type_name: &ResourceTy
 /// Whether a statement covers a name in its `field`, such as `Action`, or by not listing it in the opposite field, such as `NotAction`.
 fn covers(statement: &Value, field: &str, name: &str) -> bool {
     match statement.get(format!("Not{field}")) {
-        Some(others) => !matches_any(others, name),
+        Some(excluded) => !matches_any(excluded, name),
         None => matches_any(&statement[field], name),
     }
 }

@@ -112,10 +112,12 @@ impl Writer {
             )
             .hint("give the file a shorter path")
         })?;
+        // The fixed part of the header has 30 bytes, and a zip64 field has 20.
         let mut record = Vec::with_capacity(50 + name.len());
         let FileFields { flags, method, crc32, compressed, size } = header_fields(name.as_bytes(), content);
         // A file that is compressed on the fly has its sizes in the data descriptor, and zeros here.
         let size = if matches!(content, Content::Raw { .. }) { size } else { 0 };
+        // The 0 before the date is the time of day.
         put_u16s(
             &mut record,
             &[PK, LOCAL_HEADER, needed_version(content.needs_zip64()), flags, method, 0, EARLIEST_DATE],
@@ -172,10 +174,13 @@ impl Writer {
         let numbers = [size, compressed, entry.offset];
         let zip64_numbers: Vec<u64> = numbers.into_iter().filter(|number| *number >= IN_ZIP64_32).collect();
         let directory = &mut self.directory;
-        let needed = needed_version(entry.content.needs_zip64() || !zip64_numbers.is_empty());
+        let version_needed = needed_version(entry.content.needs_zip64() || !zip64_numbers.is_empty());
         // The number 3 stands for Unix. Without it, readers ignore the mode.
-        let made_by = 3 << 8 | needed;
-        put_u16s(directory, &[PK, DIRECTORY_RECORD, made_by, needed, flags, method, 0, EARLIEST_DATE]);
+        let version_made_by = 3 << 8 | version_needed;
+        put_u16s(
+            directory,
+            &[PK, DIRECTORY_RECORD, version_made_by, version_needed, flags, method, 0, EARLIEST_DATE],
+        );
         put_u32(directory, crc32);
         put_u32(directory, as_u32_field(compressed));
         put_u32(directory, as_u32_field(size));
@@ -199,36 +204,36 @@ impl Writer {
 
     /// Returns the central directory and the end records (sections 4.3.14 to 4.3.16).
     pub fn finish(mut self) -> Vec<u8> {
-        let mut end = std::mem::take(&mut self.directory);
-        let offset = self.offset;
-        let len = end.len() as u64;
-        let entries = self.entries;
-        if offset >= IN_ZIP64_32 || len >= IN_ZIP64_32 || entries >= IN_ZIP64_16 {
+        let mut archive_end = std::mem::take(&mut self.directory);
+        let directory_offset = self.offset;
+        let directory_length = archive_end.len() as u64;
+        let entry_count = self.entries;
+        if directory_offset >= IN_ZIP64_32 || directory_length >= IN_ZIP64_32 || entry_count >= IN_ZIP64_16 {
             // The zip64 end record: its remaining length (44), two versions, two disk numbers, the entries on this disk and in all, and the
             // length and the offset of the directory.
-            put_u16s(&mut end, &[PK, ZIP64_END_RECORD]);
-            end.extend_from_slice(&44_u64.to_le_bytes());
-            put_u16s(&mut end, &[3 << 8 | needed_version(true), needed_version(true)]);
-            put_u32(&mut end, 0);
-            put_u32(&mut end, 0);
-            for number in [entries as u64, entries as u64, len, offset] {
-                end.extend_from_slice(&number.to_le_bytes());
+            put_u16s(&mut archive_end, &[PK, ZIP64_END_RECORD]);
+            archive_end.extend_from_slice(&44_u64.to_le_bytes());
+            put_u16s(&mut archive_end, &[3 << 8 | needed_version(true), needed_version(true)]);
+            put_u32(&mut archive_end, 0);
+            put_u32(&mut archive_end, 0);
+            for number in [entry_count as u64, entry_count as u64, directory_length, directory_offset] {
+                archive_end.extend_from_slice(&number.to_le_bytes());
             }
 
             // Its locator: the number of the disk, the offset of that record, and the number of disks.
-            put_u16s(&mut end, &[PK, ZIP64_END_LOCATOR]);
-            put_u32(&mut end, 0);
-            end.extend_from_slice(&(offset + len).to_le_bytes());
-            put_u32(&mut end, 1);
+            put_u16s(&mut archive_end, &[PK, ZIP64_END_LOCATOR]);
+            put_u32(&mut archive_end, 0);
+            archive_end.extend_from_slice(&(directory_offset + directory_length).to_le_bytes());
+            put_u32(&mut archive_end, 1);
         }
 
         // The ordinary end record: two disk numbers, both counts of entries, the directory, and the length of an empty comment.
-        let count = as_u16_field(entries.min(IN_ZIP64_16));
-        put_u16s(&mut end, &[PK, END_RECORD, 0, 0, count, count]);
-        put_u32(&mut end, as_u32_field(len));
-        put_u32(&mut end, as_u32_field(offset));
-        put_u16s(&mut end, &[0]);
-        end
+        let short_entry_count = as_u16_field(entry_count.min(IN_ZIP64_16));
+        put_u16s(&mut archive_end, &[PK, END_RECORD, 0, 0, short_entry_count, short_entry_count]);
+        put_u32(&mut archive_end, as_u32_field(directory_length));
+        put_u32(&mut archive_end, as_u32_field(directory_offset));
+        put_u16s(&mut archive_end, &[0]);
+        archive_end
     }
 }
 
@@ -282,15 +287,15 @@ struct FileFields {
 /// Returns the fields as they are known before the bytes of the file are written.
 fn header_fields(name: &[u8], content: Content) -> FileFields {
     // Bit 11 says that the name is UTF-8.
-    let utf8 = if name.is_ascii() { 0 } else { 1 << 11 };
+    let utf8_flag = if name.is_ascii() { 0 } else { 1 << 11 };
     match content {
         Content::Raw { deflated, crc32, compressed, size } => {
-            FileFields { flags: utf8, method: if deflated { 8 } else { 0 }, crc32, compressed, size }
+            FileFields { flags: utf8_flag, method: if deflated { 8 } else { 0 }, crc32, compressed, size }
         }
         // Bit 3 says that the CRC-32 and the sizes follow the bytes. The central directory repeats the flag
         // and has all numbers.
         Content::Deflate { size } => {
-            FileFields { flags: utf8 | 1 << 3, method: 8, crc32: 0, compressed: 0, size }
+            FileFields { flags: utf8_flag | 1 << 3, method: 8, crc32: 0, compressed: 0, size }
         }
     }
 }
@@ -312,6 +317,7 @@ fn put_u32(record: &mut Vec<u8>, number: u32) {
 
 /// Writes the zip64 extra field (section 4.5.3).
 fn put_zip64_field(record: &mut Vec<u8>, numbers: &[u64]) {
+    // The header has the id of this kind of field, which is 1, and the length of its data.
     put_u16s(record, &[1, as_u16_field(8 * numbers.len())]);
     for number in numbers {
         record.extend_from_slice(&number.to_le_bytes());

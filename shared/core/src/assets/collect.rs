@@ -39,16 +39,17 @@ pub type Address = (String, String);
 
 /// Lists the files that a stack needs published.
 ///
-/// `templates` are the canonical paths of the stack's template and of those of its nested stacks. They are
-/// read from the assembly and not published. `address` gets the bucket, the key and the region of a destination
+/// `template_paths` are the canonical paths of the stack's template and of those of its nested stacks. They are
+/// read from the assembly and not published. `resolve_address` gets the bucket, the key and the region of a destination
 /// in the manifest, and returns the bucket and the key that this run uses.
 ///
-/// Fails with `UnsupportedAsset` for files that a command would create, and with `InvalidAssembly` if two different files have the same destination.
+/// Fails with `UnsupportedAsset` for files that a command would create, and with `InvalidAssembly` if two different files
+/// have the same destination.
 pub fn collect(
     stack: &str,
     manifests: &[AssetManifest],
-    templates: &BTreeSet<String>,
-    address: impl Fn(&str, &str, Option<&str>) -> Address,
+    template_paths: &BTreeSet<String>,
+    resolve_address: impl Fn(&str, &str, Option<&str>) -> Address,
 ) -> Result<Vec<File>> {
     let mut files = Vec::new();
     let mut errors = Vec::new();
@@ -56,7 +57,7 @@ pub fn collect(
     for manifest in manifests {
         for (id, file) in &manifest.files {
             let (path, packaging) = match &file.source {
-                FileSource::Path { path, .. } if templates.contains(path) => continue,
+                FileSource::Path { path, .. } if template_paths.contains(path) => continue,
                 FileSource::Path { path, packaging } => (path, *packaging),
                 FileSource::Executable(_) => {
                     errors.push(created_by_command(file.display_name.as_deref().unwrap_or(id)));
@@ -65,8 +66,11 @@ pub fn collect(
             };
 
             for destination in file.destinations.values() {
-                let (bucket, key) =
-                    address(&destination.bucket, &destination.key, destination.access.region.as_deref());
+                let (bucket, key) = resolve_address(
+                    &destination.bucket,
+                    &destination.key,
+                    destination.access.region.as_deref(),
+                );
                 let role_account = destination.access.role.as_deref().and_then(account_of_role);
                 files.push(File {
                     id: id.clone(),
@@ -158,15 +162,15 @@ impl File {
 }
 
 /// Creates the error for a destination that does not exist. `account` is the account of cdkd.
-pub fn missing_storage(to: Destination<'_>, account: &str) -> Error {
-    let Destination { asset, kind, storage, .. } = to;
+pub fn missing_storage(destination: Destination<'_>, account: &str) -> Error {
+    let Destination { asset, kind, storage, .. } = destination;
 
     // The names that CDK and cdkd choose end with the account and the region.
     let hint = match storage.rsplit_once(&format!("-{account}-")) {
-        Some((start, region)) if start.starts_with("cdkd-") => {
+        Some((name_prefix, region)) if name_prefix.starts_with("cdkd-") => {
             format!("create it again with {}", NextCommand::bootstrap(Some(region)))
         }
-        Some((start, region)) if start.starts_with("cdk-") => format!(
+        Some((name_prefix, region)) if name_prefix.starts_with("cdk-") => format!(
             "create cdkd's asset storage with {}; or, to use the storage of CDK, run `cdk bootstrap aws://{account}/{region}`",
             NextCommand::bootstrap(Some(region))
         ),
@@ -183,27 +187,27 @@ pub fn missing_storage(to: Destination<'_>, account: &str) -> Error {
 /// `permission` is the permission that the call needs, such as `s3:PutObject`. `aws_message` is the message of AWS,
 /// which may name another one, for example for the key that encrypts the bucket. `account` is the account of
 /// cdkd.
-pub fn denied(to: Destination<'_>, permission: &str, aws_message: &str, account: &str) -> Error {
+pub fn denied(destination: Destination<'_>, permission: &str, aws_message: &str, account: &str) -> Error {
     let permission = aws_message
         .split_once("not authorized to perform: ")
         .and_then(|(_, rest)| rest.split_whitespace().next())
         .map_or(permission, |named_permission| named_permission.trim_end_matches('.'));
 
-    let Destination { asset, key, kind, storage, .. } = to;
+    let Destination { asset, key, kind, storage, .. } = destination;
 
     // The name of the storage or the role in the manifest may show that the destination is in another account.
     let other_account = accounts_in(storage)
-        .find(|other| *other != account)
-        .or_else(|| to.role_account.filter(|other| *other != account));
+        .find(|named_account| *named_account != account)
+        .or_else(|| destination.role_account.filter(|named_account| *named_account != account));
 
-    let (why, hint) = match other_account {
-        Some(other) => (
+    let (explanation, hint) = match other_account {
+        Some(named_account) => (
             format!(
-                "; the destination belongs to account {other}, and cdkd publishes only with its own role in \
+                "; the destination belongs to account {named_account}, and cdkd publishes only with its own role in \
                  account {account}"
             ),
             format!(
-                "deploy the stack with a cdkd installed in account {other}, or let the app's synthesizer \
+                "deploy the stack with a cdkd installed in account {named_account}, or let the app's synthesizer \
                  publish to a {kind} of account {account}"
             ),
         ),
@@ -220,7 +224,7 @@ pub fn denied(to: Destination<'_>, permission: &str, aws_message: &str, account:
         Code::AccessDenied,
         format!(
             "asset `{asset}` could not be published as `{key}` to {kind} `{storage}`: `{permission}` is \
-             denied{why}"
+             denied{explanation}"
         ),
     )
     .hint(hint)

@@ -24,7 +24,7 @@ use crate::digest::Digest;
 use crate::error::{Code, Error, Result};
 
 /// The size of a header in a tar, and the unit to which the size of a file is rounded up.
-const BLOCK: u64 = 512;
+const TAR_BLOCK_SIZE: u64 = 512;
 /// The size of the largest manifest that a registry accepts, in bytes.
 const MAX_DOCUMENT_BYTES: u64 = 4 << 20;
 /// The most memory for all JSON documents of an archive, in bytes.
@@ -34,7 +34,7 @@ const MAX_FILES: usize = 10_000;
 /// How many bytes of a file are needed to recognize its format.
 const MAGIC_LENGTH: u64 = 4;
 /// How deep image indexes may be nested.
-const MAX_DEPTH: usize = 4;
+const MAX_INDEX_DEPTH: usize = 4;
 
 const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
@@ -50,13 +50,13 @@ pub struct Scan {
     files: BTreeMap<String, Entry>,
     /// The size of all JSON documents, in bytes.
     document_bytes: usize,
-    next: Next,
-    /// Name, target of a link, and size, if an extension header gives them to the next file.
-    extended: Extended,
+    next: NextRead,
+    /// The name, link target and size that extension headers have given to the next entry. They replace those in its own header.
+    overrides: HeaderOverrides,
 }
 
 #[derive(Debug, Default)]
-struct Extended {
+struct HeaderOverrides {
     name: Option<String>,
     link: Option<String>,
     size: Option<u64>,
@@ -64,7 +64,7 @@ struct Extended {
 
 /// The bytes that a scan wants next. The numbers are offsets in the archive.
 #[derive(Debug)]
-enum Next {
+enum NextRead {
     Header(u64),
     /// The content of an extension header of this type.
     Extension(EntryType, Range<u64>),
@@ -113,8 +113,8 @@ impl Default for Scan {
         Self {
             files: BTreeMap::new(),
             document_bytes: 0,
-            next: Next::Header(0),
-            extended: Extended::default(),
+            next: NextRead::Header(0),
+            overrides: HeaderOverrides::default(),
         }
     }
 }
@@ -123,11 +123,11 @@ impl Scan {
     /// Returns the range of the archive to supply next, or `None` if the scan is complete.
     pub fn wanted(&self) -> Option<Range<u64>> {
         match &self.next {
-            Next::Header(at) => Some(*at..at + BLOCK),
-            Next::Extension(_, range) => Some(range.clone()),
-            Next::Beginning(_, range) => Some(range.start..range.end.min(range.start + MAGIC_LENGTH)),
-            Next::Document(_, range, beginning) => Some(range.start + beginning.len() as u64..range.end),
-            Next::Nothing => None,
+            NextRead::Header(at) => Some(*at..at + TAR_BLOCK_SIZE),
+            NextRead::Extension(_, range) => Some(range.clone()),
+            NextRead::Beginning(_, range) => Some(range.start..range.end.min(range.start + MAGIC_LENGTH)),
+            NextRead::Document(_, range, beginning) => Some(range.start + beginning.len() as u64..range.end),
+            NextRead::Nothing => None,
         }
     }
 
@@ -136,35 +136,35 @@ impl Scan {
     /// Fails with `InvalidAssembly` if the archive is damaged or ends early, and with `AssetTooLarge` if it has too many
     /// files or documents.
     pub fn supply(&mut self, bytes: &[u8]) -> Result<()> {
-        let wanted = self.wanted().map_or(0, |range| range.end - range.start);
+        let wanted_length = self.wanted().map_or(0, |range| range.end - range.start);
         // An archive may end without the two empty blocks that mark its end.
-        if bytes.is_empty() && matches!(self.next, Next::Header(_)) {
-            self.next = Next::Nothing;
+        if bytes.is_empty() && matches!(self.next, NextRead::Header(_)) {
+            self.next = NextRead::Nothing;
             return Ok(());
         }
-        if bytes.len() as u64 != wanted {
+        if bytes.len() as u64 != wanted_length {
             return Err(damaged("ends in the middle of a file"));
         }
-        self.next = match std::mem::replace(&mut self.next, Next::Nothing) {
-            Next::Header(at) => self.read_header(at, bytes)?,
-            Next::Extension(kind, range) => {
+        self.next = match std::mem::replace(&mut self.next, NextRead::Nothing) {
+            NextRead::Header(at) => self.read_header(at, bytes)?,
+            NextRead::Extension(kind, range) => {
                 self.read_extension(kind, bytes)?;
-                Next::Header(next_header_offset(&range))
+                NextRead::Header(next_header_offset(&range))
             }
-            Next::Beginning(name, content) => {
+            NextRead::Beginning(name, content) => {
                 let size = content.end - content.start;
 
                 // A small file that begins like JSON is kept in memory. Of any other file, only the range and the compression are noted.
                 if matches!(bytes.first(), Some(b'{' | b'[')) && size <= MAX_DOCUMENT_BYTES {
-                    Next::Document(name, content, bytes.to_vec())
+                    NextRead::Document(name, content, bytes.to_vec())
                 } else {
-                    let next = Next::Header(next_header_offset(&content));
+                    let next = NextRead::Header(next_header_offset(&content));
                     let compression = Compression::detect(bytes);
                     self.insert(name, Entry::File(ArchivedFile { content, compression, document: None }))?;
                     next
                 }
             }
-            Next::Document(name, content, mut document) => {
+            NextRead::Document(name, content, mut document) => {
                 document.extend_from_slice(bytes);
                 self.document_bytes += document.len();
                 if self.document_bytes > MAX_TOTAL_DOCUMENT_BYTES {
@@ -172,12 +172,12 @@ impl Scan {
                         "more than {MAX_TOTAL_DOCUMENT_BYTES} bytes of manifests and other metadata"
                     )));
                 }
-                let next = Next::Header(next_header_offset(&content));
+                let next = NextRead::Header(next_header_offset(&content));
                 let file = ArchivedFile { content, compression: Compression::None, document: Some(document) };
                 self.insert(name, Entry::File(file))?;
                 next
             }
-            Next::Nothing => Next::Nothing,
+            NextRead::Nothing => NextRead::Nothing,
         };
         Ok(())
     }
@@ -190,14 +190,14 @@ impl Scan {
         Ok(())
     }
 
-    /// Reads the tar header at the offset `at`, and returns what has to be read after it.
-    fn read_header(&mut self, at: u64, block: &[u8]) -> Result<Next> {
+    /// Reads the tar header at the offset `header_offset`, and returns what has to be read after it.
+    fn read_header(&mut self, header_offset: u64, block: &[u8]) -> Result<NextRead> {
         if block.iter().all(|byte| *byte == 0) {
-            return Ok(Next::Nothing);
+            return Ok(NextRead::Nothing);
         }
-        let unreadable = |_| damaged("is not a tar file");
+        let not_a_tar_error = |_| damaged("is not a tar file");
         let header = Header::from_byte_slice(block);
-        if header.cksum().map_err(unreadable)? != header_checksum(block) {
+        if header.cksum().map_err(not_a_tar_error)? != header_checksum(block) {
             return Err(damaged("is not a tar file"));
         }
 
@@ -206,55 +206,56 @@ impl Scan {
             || kind.is_gnu_longlink()
             || kind.is_pax_local_extensions()
             || kind.is_pax_global_extensions();
-        let stated = header.entry_size().map_err(unreadable)?;
-        let size = if is_extension { stated } else { self.extended.size.unwrap_or(stated) };
-        let start = at + BLOCK;
-        let content = start..start.checked_add(size).ok_or_else(|| damaged("is not a tar file"))?;
+        let size_in_header = header.entry_size().map_err(not_a_tar_error)?;
+        let size = if is_extension { size_in_header } else { self.overrides.size.unwrap_or(size_in_header) };
+        let content_start = header_offset + TAR_BLOCK_SIZE;
+        let content =
+            content_start..content_start.checked_add(size).ok_or_else(|| damaged("is not a tar file"))?;
 
         if is_extension {
             if size > MAX_DOCUMENT_BYTES {
                 return Err(damaged("has a file name that is too long"));
             }
-            return Ok(Next::Extension(kind, content));
+            return Ok(NextRead::Extension(kind, content));
         }
 
-        let extended = std::mem::take(&mut self.extended);
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let name = extended.name.unwrap_or_else(|| text(&header.path_bytes()));
+        let overrides = std::mem::take(&mut self.overrides);
+        let lossy_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let name = overrides.name.unwrap_or_else(|| lossy_text(&header.path_bytes()));
         let name = normalized("", &name);
         if kind.is_symlink() || kind.is_hard_link() {
-            let target = extended.link.or_else(|| header.link_name_bytes().map(|name| text(&name)));
+            let target = overrides.link.or_else(|| header.link_name_bytes().map(|name| lossy_text(&name)));
             let target = target.unwrap_or_default();
             // Symbolic links are relative to their folder, and hard links to the archive.
             let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
             let target = normalized(if kind.is_symlink() { folder } else { "" }, &target);
             self.insert(name, Entry::Link(target))?;
-            return Ok(Next::Header(next_header_offset(&content)));
+            return Ok(NextRead::Header(next_header_offset(&content)));
         }
 
         if kind.is_file() || kind.is_contiguous() {
-            return Ok(Next::Beginning(name, content));
+            return Ok(NextRead::Beginning(name, content));
         }
-        Ok(Next::Header(next_header_offset(&content)))
+        Ok(NextRead::Header(next_header_offset(&content)))
     }
 
     /// Reads the content of an extension header, which gives the next entry a long name, a long link target or a size.
     fn read_extension(&mut self, kind: EntryType, content: &[u8]) -> Result<()> {
-        let text =
+        let text_without_nul =
             |bytes: &[u8]| String::from_utf8_lossy(bytes.strip_suffix(b"\0").unwrap_or(bytes)).into_owned();
         if kind.is_gnu_longname() {
-            self.extended.name = Some(text(content));
+            self.overrides.name = Some(text_without_nul(content));
         } else if kind.is_gnu_longlink() {
-            self.extended.link = Some(text(content));
+            self.overrides.link = Some(text_without_nul(content));
         } else if kind.is_pax_local_extensions() {
             for field in PaxExtensions::new(content) {
                 let field = field.map_err(|_| damaged("is not a tar file"))?;
                 match field.key_bytes() {
-                    b"path" => self.extended.name = Some(text(field.value_bytes())),
-                    b"linkpath" => self.extended.link = Some(text(field.value_bytes())),
+                    b"path" => self.overrides.name = Some(text_without_nul(field.value_bytes())),
+                    b"linkpath" => self.overrides.link = Some(text_without_nul(field.value_bytes())),
                     b"size" => {
-                        let size = text(field.value_bytes()).parse();
-                        self.extended.size = Some(size.map_err(|_| damaged("is not a tar file"))?);
+                        let size = text_without_nul(field.value_bytes()).parse();
+                        self.overrides.size = Some(size.map_err(|_| damaged("is not a tar file"))?);
                     }
                     _ => {}
                 }
@@ -308,7 +309,7 @@ impl Scan {
     /// Returns the manifest of an OCI layout to which a descriptor refers, or `None` if it is not in the archive.
     fn oci_manifest(&self, descriptor: &Value, depth: usize) -> Result<Option<Manifest>> {
         let Some((bytes, document)) = self.document(&blob_path(descriptor))? else { return Ok(None) };
-        if depth > MAX_DEPTH {
+        if depth > MAX_INDEX_DEPTH {
             return Err(damaged("has indexes within indexes"));
         }
         let media_type = [&document["mediaType"], &descriptor["mediaType"]];
@@ -318,21 +319,24 @@ impl Scan {
 
         // The document is an index of manifests, usually one for each platform.
         if let Some(children) = document["manifests"].as_array() {
-            let mut found = Vec::new();
+            let mut present_children = Vec::new();
             for (position, child) in children.iter().enumerate() {
                 if let Some(manifest) = self.oci_manifest(child, depth + 1)? {
-                    found.push((position, manifest));
+                    present_children.push((position, manifest));
                 }
             }
-            let images =
-                found.iter().filter(|(position, _)| children.get(*position).is_some_and(is_image)).count();
-            if found.len() < children.len() && images <= 1 {
+            let image_count = present_children
+                .iter()
+                .filter(|(position, _)| children.get(*position).is_some_and(is_image))
+                .count();
+            if present_children.len() < children.len() && image_count <= 1 {
                 // `docker save` exports only the platforms that it has. If there is one, the list is of no use.
-                let image =
-                    found.into_iter().find(|(position, _)| children.get(*position).is_some_and(is_image));
+                let image = present_children
+                    .into_iter()
+                    .find(|(position, _)| children.get(*position).is_some_and(is_image));
                 return Ok(image.map(|(_, manifest)| manifest));
             }
-            let parts = Parts::Children(found);
+            let parts = Parts::Children(present_children);
             return Ok(Some(Manifest { media_type, document, original, parts }));
         }
 
@@ -349,7 +353,7 @@ impl Scan {
     fn blob(&self, descriptor: &Value) -> Result<Option<Blob>> {
         let Some(file) = self.file(&blob_path(descriptor)) else { return Ok(None) };
         let media_type = descriptor["mediaType"].as_str().unwrap_or_default();
-        let is_plain_layer =
+        let is_uncompressed_layer =
             media_type.rsplit('.').next() == Some("tar") && file.compression == Compression::None;
         if descriptor["size"].as_u64() != Some(file.content.end - file.content.start) {
             return Err(damaged(&format!(
@@ -360,36 +364,36 @@ impl Scan {
         let digest = descriptor["digest"].as_str().map(str::to_owned);
         Ok(Some(Blob {
             content: file.content.clone(),
-            digest: if is_plain_layer { None } else { digest },
-            compressed_type: is_plain_layer
+            digest: if is_uncompressed_layer { None } else { digest },
+            compressed_type: is_uncompressed_layer
                 .then(|| if media_type.contains("docker") { DOCKER_LAYER } else { OCI_LAYER }),
         }))
     }
 
     /// Returns the manifest for an image in `manifest.json`.
     fn docker_manifest(&self, image: &Value) -> Result<Manifest> {
-        let file = |name: &Value| {
+        let required_file = |name: &Value| {
             let name = name.as_str().unwrap_or_default();
             self.file(name)
                 .ok_or_else(|| damaged(&format!("lacks the file `{name}`, which its manifest lists")))
         };
-        let config = file(&image["Config"])?;
-        let configuration = config.document.as_deref().unwrap_or_default();
+        let config_file = required_file(&image["Config"])?;
+        let config_bytes = config_file.document.as_deref().unwrap_or_default();
         let mut document = json!({
             "schemaVersion": 2,
             "mediaType": DOCKER_MANIFEST,
             "config": {
-                "mediaType": DOCKER_CONFIG, "size": configuration.len(), "digest": digest(configuration),
+                "mediaType": DOCKER_CONFIG, "size": config_bytes.len(), "digest": digest(config_bytes),
             },
         });
         let mut blobs = vec![Blob {
-            content: config.content.clone(),
-            digest: Some(digest(configuration)),
+            content: config_file.content.clone(),
+            digest: Some(digest(config_bytes)),
             compressed_type: None,
         }];
         let layers = image["Layers"].as_array().map(Vec::as_slice).unwrap_or_default();
         for layer in layers {
-            let layer = file(layer)?;
+            let layer = required_file(layer)?;
             if layer.compression == Compression::Zstandard {
                 return Err(damaged(
                     "has layers compressed with Zstandard, which only the OCI image layout allows",
@@ -453,7 +457,7 @@ impl Manifest {
         let mut is_changed = self.original.is_none();
 
         // Makes a descriptor refer to the part as it was published.
-        let mut update = |descriptor: &mut Value, part: &Published, media_type: Option<&str>| {
+        let mut update_descriptor = |descriptor: &mut Value, part: &Published, media_type: Option<&str>| {
             if descriptor["digest"] != part.digest.as_str() {
                 is_changed = true;
                 descriptor["digest"] = part.digest.as_str().into();
@@ -465,27 +469,27 @@ impl Manifest {
         };
         match &self.parts {
             Parts::Blobs(blobs) => {
-                for (n, (blob, part)) in blobs.iter().zip(published).enumerate() {
+                for (blob_index, (blob, part)) in blobs.iter().zip(published).enumerate() {
                     // The first blob is the configuration, and the others are the layers.
-                    let descriptor = match n.checked_sub(1) {
+                    let descriptor = match blob_index.checked_sub(1) {
                         None => Some(&mut document["config"]),
-                        Some(layer) => document["layers"].get_mut(layer),
+                        Some(layer_index) => document["layers"].get_mut(layer_index),
                     };
                     if let Some(descriptor) = descriptor {
-                        update(descriptor, part, blob.compressed_type);
+                        update_descriptor(descriptor, part, blob.compressed_type);
                     }
                 }
             }
             Parts::Children(children) => {
-                let listed = document["manifests"].as_array().cloned().unwrap_or_default();
-                let mut kept = Vec::new();
+                let listed_descriptors = document["manifests"].as_array().cloned().unwrap_or_default();
+                let mut kept_descriptors = Vec::new();
                 for ((position, _), part) in children.iter().zip(published) {
-                    let Some(mut descriptor) = listed.get(*position).cloned() else { continue };
-                    update(&mut descriptor, part, None);
-                    kept.push(descriptor);
+                    let Some(mut descriptor) = listed_descriptors.get(*position).cloned() else { continue };
+                    update_descriptor(&mut descriptor, part, None);
+                    kept_descriptors.push(descriptor);
                 }
-                is_changed |= kept.len() != listed.len();
-                document["manifests"] = kept.into();
+                is_changed |= kept_descriptors.len() != listed_descriptors.len();
+                document["manifests"] = kept_descriptors.into();
             }
         }
         match &self.original {
@@ -523,7 +527,7 @@ fn blob_path(descriptor: &Value) -> String {
 
 /// Returns the offset of the header that follows this content.
 fn next_header_offset(content: &Range<u64>) -> u64 {
-    content.start + (content.end - content.start).div_ceil(BLOCK) * BLOCK
+    content.start + (content.end - content.start).div_ceil(TAR_BLOCK_SIZE) * TAR_BLOCK_SIZE
 }
 
 /// Returns a path without `.` and `..`. It is relative to a folder, unless it begins with `/`.

@@ -19,7 +19,7 @@ use crate::secrets::reference::Reference;
 pub(crate) const SECRET_PREFIX: &str = "cdkd-build/";
 
 /// The kind of caches that the image builder can use. Its role may not write to buckets of an app.
-const REMOTE_CACHE: &str = "registry";
+const USABLE_CACHE_KIND: &str = "registry";
 
 /// The input of a build.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,11 +35,16 @@ pub struct BuildInput {
 
 /// Returns what the image builder needs to build and push an image.
 ///
-/// `reference` is the full name of the image with its registry. `cache` is that of a repository for layers, which is used
+/// `image_uri` is the full name of the image with its registry. `cache_repository` is that of a repository for layers, which is used
 /// unless the app says otherwise.
 ///
 /// Fails with `UnsupportedAsset` if the build needs something that only the developer's machine has.
-pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &str) -> Result<BuildInput> {
+pub fn build_input(
+    image: &Image,
+    build: &ImageBuild,
+    image_uri: &str,
+    cache_repository: &str,
+) -> Result<BuildInput> {
     let mut errors = Vec::new();
     let mut refuse = |reason: String, hint: &str| {
         errors.push(
@@ -59,7 +64,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
     }
 
     let mut arguments: Vec<String> =
-        ["--push", "--provenance=false", "--progress=plain", "--tag", reference].map(str::to_owned).into();
+        ["--push", "--provenance=false", "--progress=plain", "--tag", image_uri].map(str::to_owned).into();
     let mut add_option = |name: &str, value: &str| arguments.extend([name.to_owned(), value.to_owned()]);
     for (name, value) in [
         ("--file", &build.file),
@@ -74,9 +79,9 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
     for (name, value) in &build.args {
         add_option("--build-arg", &format!("{name}={value}"));
     }
-    for (name, place) in &build.contexts {
-        if place.contains("://") {
-            add_option("--build-context", &format!("{name}={place}"));
+    for (name, context_location) in &build.contexts {
+        if context_location.contains("://") {
+            add_option("--build-context", &format!("{name}={context_location}"));
         } else {
             refuse(
                 format!(
@@ -98,11 +103,11 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
 
     let mut secrets = Vec::new();
     for (id, value) in &build.secrets {
-        match secret(value) {
-            Some(reference) => {
+        match secret_for_codebuild(value) {
+            Some(codebuild_secret) => {
                 let variable = format!("CDKD_SECRET_{}", secrets.len());
                 add_option("--secret", &format!("id={id},env={variable}"));
-                secrets.push((variable, reference));
+                secrets.push((variable, codebuild_secret));
             }
             None => refuse(
                 format!("cdkd builds images in CodeBuild, which cannot read its build secret `{id}`"),
@@ -112,7 +117,7 @@ pub fn build_input(image: &Image, build: &ImageBuild, reference: &str, cache: &s
         }
     }
 
-    arguments.extend(cache_arguments(image, build, cache));
+    arguments.extend(cache_arguments(image, build, cache_repository));
     arguments.push(".".to_owned());
 
     Error::all(errors)?;
@@ -128,22 +133,22 @@ fn cache_arguments(image: &Image, build: &ImageBuild, repository: &str) -> Vec<S
         return vec!["--no-cache".to_owned()];
     }
 
-    let identity: Value = json!([image.title, build.target, build.platform]);
-    let reference = format!("{repository}:{}", Digest::compute(identity.to_string().as_bytes()));
-    let default_from = [registry_cache(&reference, &[])];
+    let asset_identity: Value = json!([image.title, build.target, build.platform]);
+    let cache_uri = format!("{repository}:{}", Digest::compute(asset_identity.to_string().as_bytes()));
+    let default_cache_from = [registry_cache(&cache_uri, &[])];
     // ECR stores a cache only in the form of an image.
-    let default_to = registry_cache(
-        &reference,
+    let default_cache_to = registry_cache(
+        &cache_uri,
         &[("mode", "max"), ("image-manifest", "true"), ("oci-mediatypes", "true"), ("ignore-error", "true")],
     );
 
     let sources =
-        if build.cache_from.is_empty() { default_from.as_slice() } else { build.cache_from.as_slice() };
+        if build.cache_from.is_empty() { default_cache_from.as_slice() } else { build.cache_from.as_slice() };
     let mut arguments = Vec::new();
     for source in sources {
         add_cache_option(&mut arguments, "--cache-from", source);
     }
-    add_cache_option(&mut arguments, "--cache-to", build.cache_to.as_ref().unwrap_or(&default_to));
+    add_cache_option(&mut arguments, "--cache-to", build.cache_to.as_ref().unwrap_or(&default_cache_to));
     arguments
 }
 
@@ -157,7 +162,7 @@ fn registry_cache(reference: &str, parameters: &[(&str, &str)]) -> ImageCache {
 
 /// Adds an option such as `--cache-from type=registry,ref=…`, unless the image builder cannot use that kind of cache.
 fn add_cache_option(arguments: &mut Vec<String>, option: &str, cache: &ImageCache) {
-    if cache.kind != REMOTE_CACHE {
+    if cache.kind != USABLE_CACHE_KIND {
         return;
     }
 
@@ -171,9 +176,9 @@ fn add_cache_option(arguments: &mut Vec<String>, option: &str, cache: &ImageCach
 
 /// Returns a build secret in the form of CodeBuild, or `None` if it is no reference to a secret that the image builder may
 /// read.
-fn secret(value: &str) -> Option<String> {
-    let found = find_all(value);
-    let [reference] = found.as_slice() else { return None };
+fn secret_for_codebuild(value: &str) -> Option<String> {
+    let dynamic_references = find_all(value);
+    let [reference] = dynamic_references.as_slice() else { return None };
     if reference.text != value || reference.service != Service::SecretsManager {
         return None;
     }
@@ -182,9 +187,9 @@ fn secret(value: &str) -> Option<String> {
     else {
         return None;
     };
-    let name = id.split_once(":secret:").map_or(id, |(_, name)| name);
+    let secret_name = id.split_once(":secret:").map_or(id, |(_, secret_name)| secret_name);
     let fields = [key, stage, version].map(Option::unwrap_or_default).join(":");
-    name.starts_with(SECRET_PREFIX).then(|| format!("{id}:{fields}").trim_end_matches(':').to_owned())
+    secret_name.starts_with(SECRET_PREFIX).then(|| format!("{id}:{fields}").trim_end_matches(':').to_owned())
 }
 
 #[cfg(test)]

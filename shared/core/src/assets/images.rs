@@ -52,11 +52,11 @@ impl Image {
 
     /// Returns the canonical path of the archive or folder in the assembly from which the image is made.
     pub fn path(&self) -> Option<&str> {
-        path(&self.source)
+        source_path(&self.source)
     }
 }
 
-fn path(source: &ImageSource) -> Option<&str> {
+fn source_path(source: &ImageSource) -> Option<&str> {
     match source {
         ImageSource::Archive(path) => Some(path),
         ImageSource::Build(build) => Some(&build.folder),
@@ -83,8 +83,11 @@ pub fn collect_images(
 /// Removes images that have the same destination as an earlier one. The tag of an image asset is a hash of its source, so
 /// both are the same image.
 pub(crate) fn merge_images(images: impl IntoIterator<Item = Image>) -> Vec<Image> {
-    let mut published = BTreeSet::new();
-    images.into_iter().filter(|image| published.insert((image.region.clone(), image.name.clone()))).collect()
+    let mut seen_destinations = BTreeSet::new();
+    images
+        .into_iter()
+        .filter(|image| seen_destinations.insert((image.region.clone(), image.name.clone())))
+        .collect()
 }
 
 /// Returns one [`Image`] for each destination of an asset.
@@ -94,7 +97,7 @@ fn images_for_asset(
     asset: &ImageAsset,
     redirections: &AssetRedirections,
 ) -> Result<Vec<Image>> {
-    let title = asset.display_name.as_deref().or(path(&asset.source)).unwrap_or(id);
+    let title = asset.display_name.as_deref().or(source_path(&asset.source)).unwrap_or(id);
     if let ImageSource::Executable(_) = asset.source {
         return Err(Error::new(
             Code::UnsupportedAsset,
@@ -110,23 +113,26 @@ fn images_for_asset(
     }
 
     // All names under which the image may be in a registry: those in the manifest, and those after the redirection.
-    let mut names: Vec<(Region, ImageName)> = Vec::new();
+    let mut possible_names: Vec<(Region, ImageName)> = Vec::new();
     let mut images = Vec::new();
-    for to in asset.destinations.values() {
-        let region = match &to.access.region {
+    for destination in asset.destinations.values() {
+        let region = match &destination.access.region {
             None => stack.region.clone(),
             Some(region) => redirections.fill(region).parse().map_err(|error: Error| {
                 Error::new(Code::InvalidAssembly, format!("the image `{title}`: {}", error.message()))
             })?,
         };
-        let declared =
-            ImageName { repository: redirections.fill(&to.repository), tag: redirections.fill(&to.tag) };
+        let declared_name = ImageName {
+            repository: redirections.fill(&destination.repository),
+            tag: redirections.fill(&destination.tag),
+        };
         let name = ImageName {
-            repository: redirections.repository(&to.repository, to.access.region.as_deref()),
-            tag: declared.tag.clone(),
+            repository: redirections
+                .repository(&destination.repository, destination.access.region.as_deref()),
+            tag: declared_name.tag.clone(),
         };
 
-        names.extend([(region.clone(), declared), (region.clone(), name.clone())]);
+        possible_names.extend([(region.clone(), declared_name), (region.clone(), name.clone())]);
         images.push(Image {
             id: id.to_owned(),
             title: title.to_owned(),
@@ -134,12 +140,13 @@ fn images_for_asset(
             region,
             name,
             other_names: BTreeSet::new(),
-            role_account: to.access.role.as_deref().and_then(account_of_role).map(str::to_owned),
+            role_account: destination.access.role.as_deref().and_then(account_of_role).map(str::to_owned),
         });
     }
 
     for image in &mut images {
-        let others = names.iter().filter(|(region, name)| *region == image.region && *name != image.name);
+        let others =
+            possible_names.iter().filter(|(region, name)| *region == image.region && *name != image.name);
         image.other_names = others.map(|(_, name)| name.clone()).collect();
     }
     Ok(images)

@@ -82,11 +82,12 @@ impl Marker {
             }
             _ => return Err(invalid_marker("has no `assetSupportVersion`")),
         }
-        let text = |name: &str| {
+        let required_text = |name: &str| {
             let found = fields.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
             found.map(str::to_owned).ok_or_else(|| invalid_marker(&format!("has no `{name}`")))
         };
-        let storage = Storage { bucket: text("assetBucket")?, repository: text("containerRepo")? };
+        let storage =
+            Storage { bucket: required_text("assetBucket")?, repository: required_text("containerRepo")? };
         check_names(&storage)
             .map_err(|error| invalid_marker(&format!("has a wrong name: {}", error.message())))?;
         let created_at = fields.get("createdAt").and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -144,13 +145,13 @@ pub fn check_not_reserved(storage: &Storage, reserved: &[String]) -> Result<()> 
 /// the assets of deployed stacks are stored under the names in the marker.
 pub fn choose_storage(
     marker: Option<&Marker>,
-    bucket: Option<&str>,
-    repository: Option<&str>,
+    requested_bucket: Option<&str>,
+    requested_repository: Option<&str>,
     account: &Account,
     region: &Region,
 ) -> Result<Storage> {
-    let in_marker = marker.map(|marker| &marker.storage);
-    let choose = |field: &str, requested: Option<&str>, in_marker: Option<&str>, default: String| match (
+    let marker_storage = marker.map(|marker| &marker.storage);
+    let choose_name = |field: &str, requested: Option<&str>, in_marker: Option<&str>, default: String| match (
         requested, in_marker,
     ) {
         (Some(requested), Some(in_marker)) if requested != in_marker => Err(Error::new(
@@ -171,16 +172,16 @@ pub fn choose_storage(
     };
     let default = default_storage(account, region);
     let storage = Storage {
-        bucket: choose(
+        bucket: choose_name(
             "assetBucket",
-            bucket,
-            in_marker.map(|storage| storage.bucket.as_str()),
+            requested_bucket,
+            marker_storage.map(|storage| storage.bucket.as_str()),
             default.bucket,
         )?,
-        repository: choose(
+        repository: choose_name(
             "containerRepo",
-            repository,
-            in_marker.map(|storage| storage.repository.as_str()),
+            requested_repository,
+            marker_storage.map(|storage| storage.repository.as_str()),
             default.repository,
         )?,
     };

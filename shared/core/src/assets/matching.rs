@@ -55,7 +55,7 @@ pub(super) enum Action<'t> {
     Keep(String),
 }
 
-/// Decides what happens to the name `redirection.from` at the range `at` of a text between two neighbours.
+/// Decides what happens to the name `redirection.from` at the range `name_range` of a text between two neighbours.
 /// Returns `None` if it is only a part of another name.
 pub(super) fn decide<'t>(
     known_assets: &KnownAssets<'_>,
@@ -63,10 +63,10 @@ pub(super) fn decide<'t>(
     before: &Neighbour<'_>,
     text: &str,
     after: &Neighbour<'_>,
-    at: Range<usize>,
+    name_range: Range<usize>,
 ) -> Option<Action<'t>> {
-    let text_before = text.get(..at.start)?;
-    let text_after = text.get(at.end..)?;
+    let text_before = text.get(..name_range.start)?;
+    let text_after = text.get(name_range.end..)?;
 
     // The known text of the neighbours is added on both sides. Nearly always there is none, and nothing is copied.
     let text_before: Cow<'_, str> = if before.text.is_empty() {
@@ -94,8 +94,9 @@ fn is_not_an_asset(known_assets: &KnownAssets<'_>, redirection: &Redirection, ke
     match known_assets.keys {
         Some(keys) => {
             // A folder that contains assets counts as an asset.
-            let is_folder = key.ends_with('/') && keys.iter().any(|other| other.starts_with(key));
-            !keys.contains(key) && !is_folder
+            let is_folder_with_assets =
+                key.ends_with('/') && keys.iter().any(|asset_key| asset_key.starts_with(key));
+            !keys.contains(key) && !is_folder_with_assets
         }
 
         // Without the keys, only the references that an earlier rewrite has kept are known to be no assets.
@@ -142,24 +143,25 @@ fn name_may_end_before(text: &str, continues_unknown: bool) -> bool {
 
 /// Returns the object key or image tag that follows a name. It is `None` if there is none, if it is a
 /// pattern, or if a part of it is not known yet.
-fn key_or_tag(kind: StorageKind, text: &str, continues_unknown: bool) -> Option<&str> {
+fn key_or_tag(kind: StorageKind, text_after_name: &str, continues_unknown: bool) -> Option<&str> {
     let (key, rest) = match kind {
         StorageKind::Bucket => {
             // In a virtual-hosted-style URL, the key follows the host.
-            let path = if text.starts_with('.') {
-                let host = text.bytes().position(|c| !(is_name_character(c) || c == b'.'))?;
-                text.get(host..)?
+            let path = if text_after_name.starts_with('.') {
+                let host_end = text_after_name.bytes().position(|c| !(is_name_character(c) || c == b'.'))?;
+                text_after_name.get(host_end..)?
             } else {
-                text
+                text_after_name
             };
             let key = path.strip_prefix('/')?;
+            // The key ends at white space, or at a character that quotes, separates or expands text.
             let end = key.find(|c: char| {
                 !c.is_ascii_alphanumeric() && (c.is_whitespace() || "\"'`\\,;()<>[]{}$*?#&|=".contains(c))
             });
             split_at_or_end(key, end)
         }
         StorageKind::Repository => {
-            let tag = text.strip_prefix(':').or_else(|| text.strip_prefix('@'))?;
+            let tag = text_after_name.strip_prefix(':').or_else(|| text_after_name.strip_prefix('@'))?;
             let end = tag.find(|c: char| !(c.is_ascii_alphanumeric() || "_.-:".contains(c)));
             split_at_or_end(tag, end)
         }
@@ -180,7 +182,8 @@ fn split_at_or_end(text: &str, at: Option<usize>) -> (&str, &str) {
 
 /// Whether a text begins with `?name=value`, which follows the key in a URL. Any other `?` is a wildcard.
 fn is_query(text: &str) -> bool {
-    let name = text.get(1..).unwrap_or_default();
-    let end = name.bytes().position(|c| !is_name_character(c)).unwrap_or(name.len());
-    end > 0 && name.as_bytes().get(end) == Some(&b'=')
+    let after_question_mark = text.get(1..).unwrap_or_default();
+    let name_length =
+        after_question_mark.bytes().position(|c| !is_name_character(c)).unwrap_or(after_question_mark.len());
+    name_length > 0 && after_question_mark.as_bytes().get(name_length) == Some(&b'=')
 }

@@ -15,13 +15,13 @@ const CDKD_PREFIXES: [&str; 2] = ["cdkd-assets-", "cdkd-container-assets-"];
 
 /// Returns the names of such storage in the JSON of a record of any version.
 pub fn in_record(record: &Value, account: &str) -> BTreeSet<String> {
-    let mut found = Vec::new();
-    for state in record["resources"].as_object().into_iter().flat_map(|states| states.values()) {
-        collect(&state["properties"], account, &mut found);
+    let mut found_storage = Vec::new();
+    for resource_state in record["resources"].as_object().into_iter().flat_map(|states| states.values()) {
+        collect_storage(&resource_state["properties"], account, &mut found_storage);
     }
 
     let mut names = BTreeSet::new();
-    for (kind, name) in found {
+    for (kind, name) in found_storage {
         let is_default = bootstrap_environment(kind, name).is_some()
             || CDKD_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         if is_single_name(name) && !is_default {
@@ -40,24 +40,25 @@ fn is_single_name(name: &str) -> bool {
 }
 
 /// Adds the storage that a value names together with the hash of an asset, in a URL or in a pair of properties.
-fn collect<'v>(value: &'v Value, account: &str, found: &mut Vec<(StorageKind, &'v str)>) {
+fn collect_storage<'v>(value: &'v Value, account: &str, found: &mut Vec<(StorageKind, &'v str)>) {
     match value {
         Value::String(text) => {
             let words = text.split(|letter: char| letter.is_whitespace() || "\"'=,".contains(letter));
             found.extend(words.filter_map(|word| storage_in_address(word, account)));
         }
-        Value::Array(items) => items.iter().for_each(|item| collect(item, account, found)),
+        Value::Array(items) => items.iter().for_each(|item| collect_storage(item, account, found)),
         Value::Object(fields) => {
             for (name, field) in fields {
-                let is_beside_asset_key =
-                    fields.iter().any(|(other, key)| is_key_of(other, name) && texts(key).any(has_hash));
+                let is_beside_asset_key = fields.iter().any(|(sibling_name, sibling_value)| {
+                    is_key_of(sibling_name, name) && string_or_strings(sibling_value).any(has_asset_hash)
+                });
                 if is_beside_asset_key {
-                    for bucket in texts(field) {
+                    for bucket in string_or_strings(field) {
                         // The bucket may be given as an ARN.
                         found.push((StorageKind::Bucket, bucket.rsplit(':').next().unwrap_or(bucket)));
                     }
                 }
-                collect(field, account, found);
+                collect_storage(field, account, found);
             }
         }
         _ => {}
@@ -65,27 +66,28 @@ fn collect<'v>(value: &'v Value, account: &str, found: &mut Vec<(StorageKind, &'
 }
 
 /// Whether two properties belong together, as `S3Key` and `S3Bucket` do, or `SourceObjectKeys` and `SourceBucketNames`.
-fn is_key_of(key: &str, bucket: &str) -> bool {
-    let key = key.to_lowercase();
-    let bucket = bucket.to_lowercase();
-    bucket
-        .split_once("bucket")
-        .is_some_and(|(stem, rest)| !rest.contains("key") && key.starts_with(stem) && key.contains("key"))
+fn is_key_of(key_property: &str, bucket_property: &str) -> bool {
+    let key_property = key_property.to_lowercase();
+    let bucket_property = bucket_property.to_lowercase();
+    bucket_property.split_once("bucket").is_some_and(|(stem, rest)| {
+        !rest.contains("key") && key_property.starts_with(stem) && key_property.contains("key")
+    })
 }
 
 /// Returns a string, or those of a list.
-fn texts(value: &Value) -> impl Iterator<Item = &str> {
+fn string_or_strings(value: &Value) -> impl Iterator<Item = &str> {
     value.as_array().into_iter().flatten().chain([value]).filter_map(Value::as_str)
 }
 
-fn has_hash(text: &str) -> bool {
+/// Whether a text has 64 hexadecimal digits in a row, as a SHA-256 hash does.
+fn has_asset_hash(text: &str) -> bool {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).any(|digits| digits.len() >= 64)
 }
 
 /// Returns the storage in the address of a file asset or an image asset.
 fn storage_in_address<'t>(address: &'t str, account: &str) -> Option<(StorageKind, &'t str)> {
     let (scheme, rest) = address.split_once("://").unwrap_or(("", address));
-    let (host, path) = rest.split_once('/').filter(|(_, path)| has_hash(path))?;
+    let (host, path) = rest.split_once('/').filter(|(_, path)| has_asset_hash(path))?;
 
     // The forms are `s3://BUCKET/KEY`, `https://s3.…/BUCKET/KEY`, `https://BUCKET.s3.…/KEY` and `ACCOUNT.dkr.ecr.…/REPOSITORY:TAG`.
     match scheme {

@@ -39,7 +39,7 @@ pub struct PublishedAssets {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredDocument {
     version: u32,
     /// The pairs of hashes in [`PublishedAssets`], concatenated and in Base64.
     assets: String,
@@ -55,17 +55,22 @@ impl PublishedAssets {
 
     /// Reads the document. An invalid one counts as empty, which only causes more uploads.
     pub fn parse(body: &[u8]) -> Self {
-        let stored = serde_json::from_slice::<Stored>(body).ok().filter(|stored| stored.version == VERSION);
+        let stored =
+            serde_json::from_slice::<StoredDocument>(body).ok().filter(|stored| stored.version == VERSION);
         let bytes = stored.and_then(|stored| STANDARD_NO_PAD.decode(stored.assets).ok()).unwrap_or_default();
         let (hashes, _) = bytes.as_chunks::<HASH_BYTES>();
         let (pairs, _) = hashes.as_chunks::<2>();
-        Self { assets: pairs.iter().map(|[name, content_hash]| (*name, *content_hash)).collect() }
+        Self { assets: pairs.iter().map(|[name_hash, content_hash]| (*name_hash, *content_hash)).collect() }
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        let bytes: Vec<u8> =
-            self.assets.iter().flat_map(|(name, content_hash)| [*name, *content_hash]).flatten().collect();
-        let stored = Stored { version: VERSION, assets: STANDARD_NO_PAD.encode(bytes) };
+        let bytes: Vec<u8> = self
+            .assets
+            .iter()
+            .flat_map(|(name_hash, content_hash)| [*name_hash, *content_hash])
+            .flatten()
+            .collect();
+        let stored = StoredDocument { version: VERSION, assets: STANDARD_NO_PAD.encode(bytes) };
         serde_json::to_vec(&stored).unwrap_or_default()
     }
 
@@ -103,22 +108,22 @@ impl PublishedAssets {
 }
 
 fn content_hash(etag_or_digest: &str, asset: &AssetToPublish) -> Hash {
-    let number = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
-    let size = number(asset.size);
-    let crc32 = number(asset.crc32.map(u64::from));
+    let as_text = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
+    let size = as_text(asset.size);
+    let crc32 = as_text(asset.crc32.map(u64::from));
     hash(&[etag_or_digest.trim_matches('"'), &size, &crc32, asset.source.as_deref().unwrap_or_default()])
 }
 
 /// Hashes a list of texts. Each is preceded by its length, so that different lists have different hashes.
 fn hash(texts: &[&str]) -> Hash {
-    let mut hash = Sha256::new();
+    let mut hasher = Sha256::new();
     for text in texts {
-        hash.update((text.len() as u64).to_le_bytes());
-        hash.update(text);
+        hasher.update((text.len() as u64).to_le_bytes());
+        hasher.update(text);
     }
-    let mut short = Hash::default();
-    short.copy_from_slice(hash.finalize().get(..HASH_BYTES).unwrap_or(&[0; HASH_BYTES]));
-    short
+    let mut shortened_hash = Hash::default();
+    shortened_hash.copy_from_slice(hasher.finalize().get(..HASH_BYTES).unwrap_or(&[0; HASH_BYTES]));
+    shortened_hash
 }
 
 /// Whether a key is a hash of the content. Its last segment up to the first dot has to be a SHA-256 in the

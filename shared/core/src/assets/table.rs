@@ -87,15 +87,15 @@ pub struct AssetRedirections {
 pub type Keys = Rc<BTreeSet<String>>;
 
 /// Returns the object keys and image tags of all assets in these manifests.
-pub fn keys<'m>(manifests: impl IntoIterator<Item = &'m AssetManifest>, here: DeployTarget<'_>) -> Keys {
-    let placeholders = Placeholders::for_target(here);
+pub fn keys<'m>(manifests: impl IntoIterator<Item = &'m AssetManifest>, target: DeployTarget<'_>) -> Keys {
+    let placeholders = Placeholders::for_target(target);
     let mut keys = BTreeSet::new();
     for manifest in manifests {
         for file in manifest.files.values() {
-            keys.extend(file.destinations.values().map(|to| placeholders.fill(&to.key)));
+            keys.extend(file.destinations.values().map(|destination| placeholders.fill(&destination.key)));
         }
         for image in manifest.images.values() {
-            keys.extend(image.destinations.values().map(|to| placeholders.fill(&to.tag)));
+            keys.extend(image.destinations.values().map(|destination| placeholders.fill(&destination.tag)));
         }
     }
     Rc::new(keys)
@@ -109,8 +109,8 @@ struct Placeholders {
 }
 
 impl Placeholders {
-    fn for_target(here: DeployTarget<'_>) -> Self {
-        Self { account: here.account.to_string(), region: here.region.clone() }
+    fn for_target(target: DeployTarget<'_>) -> Self {
+        Self { account: target.account.to_string(), region: target.region.clone() }
     }
 
     fn fill(&self, text: &str) -> String {
@@ -163,10 +163,10 @@ impl AssetRedirections {
     pub fn new(
         manifests: &[AssetManifest],
         keys: &Keys,
-        here: DeployTarget<'_>,
+        target: DeployTarget<'_>,
         storage: Option<&Storage>,
     ) -> Self {
-        let placeholders = Placeholders::for_target(here);
+        let placeholders = Placeholders::for_target(target);
         let mut redirections: Vec<Redirection> = Vec::new();
         if let Some(storage) = storage {
             for (kind, from) in bootstrap_destinations(manifests, &placeholders) {
@@ -174,7 +174,10 @@ impl AssetRedirections {
                     StorageKind::Bucket => &storage.bucket,
                     StorageKind::Repository => &storage.repository,
                 };
-                if redirections.iter().all(|entry| (entry.kind, &entry.from) != (kind, &from)) {
+                if redirections
+                    .iter()
+                    .all(|redirection| (redirection.kind, &redirection.from) != (kind, &from))
+                {
                     redirections.push(Redirection { kind, from, to: to.clone() });
                 }
             }
@@ -188,8 +191,8 @@ impl AssetRedirections {
     }
 
     /// Whether the stack publishes an asset to storage that `cdk bootstrap` creates by default.
-    pub fn is_needed(manifests: &[AssetManifest], here: DeployTarget<'_>) -> bool {
-        !bootstrap_destinations(manifests, &Placeholders::for_target(here)).is_empty()
+    pub fn is_needed(manifests: &[AssetManifest], target: DeployTarget<'_>) -> bool {
+        !bootstrap_destinations(manifests, &Placeholders::for_target(target)).is_empty()
     }
 
     /// Whether the table redirects nothing.
@@ -220,11 +223,13 @@ impl AssetRedirections {
     /// Returns the name that this run uses for a bucket or repository of a manifest. One in another region is not redirected.
     fn redirect_name(&self, kind: StorageKind, name: &str, region: Option<&str>) -> String {
         let name = self.fill(name);
-        let is_here =
+        let is_in_stack_region =
             self.placeholders.as_ref().is_none_or(|placeholders| is_in_own_region(placeholders, region));
-        let redirection =
-            self.redirections.iter().find(|entry| is_here && entry.kind == kind && entry.from == name);
-        redirection.map_or(name, |entry| entry.to.clone())
+        let redirection = self
+            .redirections
+            .iter()
+            .find(|redirection| is_in_stack_region && redirection.kind == kind && redirection.from == name);
+        redirection.map_or(name, |redirection| redirection.to.clone())
     }
 
     pub(super) fn known_assets(&self) -> KnownAssets<'_> {
@@ -254,8 +259,8 @@ impl AssetRedirections {
         self.common_ending
             .get_or_init(|| {
                 let first = self.redirections.first()?;
-                let at = first.from.rfind("assets-")?;
-                Some(Box::new(Finder::new(first.from.get(at..)?.as_bytes()).into_owned()))
+                let ending_start = first.from.rfind("assets-")?;
+                Some(Box::new(Finder::new(first.from.get(ending_start..)?.as_bytes()).into_owned()))
             })
             .as_deref()
     }
@@ -281,14 +286,21 @@ impl AssetRedirections {
         let Some(common_ending) = self.common_ending() else { return };
 
         // The text is searched for the ending that all names share. At each hit, the names that end there are tried.
-        let mut end = 0;
-        while let Some(at) = text.as_bytes().get(end..).and_then(|rest| common_ending.find(rest)) {
-            end += at + common_ending.needle().len();
-            let head = text.as_bytes().get(..end).unwrap_or_default();
+        let mut hit_end = 0;
+        while let Some(distance_to_hit) =
+            text.as_bytes().get(hit_end..).and_then(|rest| common_ending.find(rest))
+        {
+            hit_end += distance_to_hit + common_ending.needle().len();
+            let text_up_to_hit_end = text.as_bytes().get(..hit_end).unwrap_or_default();
             // One name may end with another one. Then the characters before it decide which of them is meant.
-            for entry in self.redirections.iter().filter(|entry| head.ends_with(entry.from.as_bytes())) {
-                let range = end - entry.from.len()..end;
-                if let Some(action) = decide(&self.known_assets(), entry, before, text, after, range.clone())
+            for redirection in self
+                .redirections
+                .iter()
+                .filter(|redirection| text_up_to_hit_end.ends_with(redirection.from.as_bytes()))
+            {
+                let range = hit_end - redirection.from.len()..hit_end;
+                if let Some(action) =
+                    decide(&self.known_assets(), redirection, before, text, after, range.clone())
                 {
                     visit(range, action);
                 }
@@ -301,33 +313,33 @@ impl AssetRedirections {
         if self.is_empty() {
             return None;
         }
-        let mut moved = value.clone();
+        let mut repointed = value.clone();
         let mut is_changed = false;
-        edit_strings(&mut moved, &mut |text| {
+        edit_strings(&mut repointed, &mut |text| {
             is_changed |= !self.redirect(text, &Neighbour::NOTHING, &Neighbour::NOTHING, |_| ()).is_empty();
         });
-        is_changed.then_some(moved)
+        is_changed.then_some(repointed)
     }
 
     /// Replaces the names of the old storage in a text. Returns the ranges at which they were, and the
-    /// lengths of the new names. `keep` is called with every reference that stays unchanged.
+    /// lengths of the new names. `on_kept` is called with every reference that stays unchanged.
     pub(super) fn redirect(
         &self,
         text: &mut String,
         before: &Neighbour<'_>,
         after: &Neighbour<'_>,
-        mut keep: impl FnMut(String),
+        mut on_kept: impl FnMut(String),
     ) -> Vec<(Range<usize>, usize)> {
-        let mut found = Vec::new();
+        let mut replacements = Vec::new();
         self.occurrences(before, text, after, |range, action| match action {
-            Action::Redirect(entry) => found.push((range, entry)),
-            Action::Keep(reference) => keep(reference),
+            Action::Redirect(redirection) => replacements.push((range, redirection)),
+            Action::Keep(reference) => on_kept(reference),
         });
         // Replacing from the end keeps the ranges of earlier names valid.
-        for (range, entry) in found.iter().rev() {
-            text.replace_range(range.clone(), &entry.to);
+        for (range, redirection) in replacements.iter().rev() {
+            text.replace_range(range.clone(), &redirection.to);
         }
-        found.into_iter().map(|(range, entry)| (range, entry.to.len())).collect()
+        replacements.into_iter().map(|(range, redirection)| (range, redirection.to.len())).collect()
     }
 }
 
@@ -348,8 +360,8 @@ impl<'v> Audit<'v> {
         match value {
             Value::String(text) => self.check_text(text),
             Value::Array(items) => {
-                for (n, item) in items.iter().enumerate() {
-                    self.path.push(Segment::Index(n));
+                for (index, item) in items.iter().enumerate() {
+                    self.path.push(Segment::Index(index));
                     self.check_value(item);
                     self.path.pop();
                 }
@@ -368,12 +380,16 @@ impl<'v> Audit<'v> {
     /// Adds a finding for each name of the old storage that a text should no longer have.
     fn check_text(&mut self, text: &str) {
         self.table.occurrences(&Neighbour::NOTHING, text, &Neighbour::NOTHING, |_, action| {
-            let Action::Redirect(entry) = action else { return };
+            let Action::Redirect(redirection) = action else { return };
             let path = self.path.iter().map(|segment| match segment {
                 Segment::Key(key) => (*key).to_owned(),
                 Segment::Index(index) => index.to_string(),
             });
-            self.found.push(Finding { path: path.collect(), from: entry.from.clone(), to: entry.to.clone() });
+            self.found.push(Finding {
+                path: path.collect(),
+                from: redirection.from.clone(),
+                to: redirection.to.clone(),
+            });
         });
     }
 }
@@ -384,7 +400,7 @@ fn bootstrap_destinations(
     placeholders: &Placeholders,
 ) -> Vec<(StorageKind, String)> {
     let mut destinations = Vec::new();
-    let mut add = |kind: StorageKind, name: &str, region: Option<&str>| {
+    let mut add_if_redirected = |kind: StorageKind, name: &str, region: Option<&str>| {
         let name = placeholders.fill(name);
         if is_in_own_region(placeholders, region) && is_bootstrap_default(kind, &name, placeholders) {
             destinations.push((kind, name));
@@ -392,11 +408,15 @@ fn bootstrap_destinations(
     };
 
     for manifest in manifests {
-        for to in manifest.files.values().flat_map(|file| file.destinations.values()) {
-            add(StorageKind::Bucket, &to.bucket, to.access.region.as_deref());
+        for destination in manifest.files.values().flat_map(|file| file.destinations.values()) {
+            add_if_redirected(StorageKind::Bucket, &destination.bucket, destination.access.region.as_deref());
         }
-        for to in manifest.images.values().flat_map(|image| image.destinations.values()) {
-            add(StorageKind::Repository, &to.repository, to.access.region.as_deref());
+        for destination in manifest.images.values().flat_map(|image| image.destinations.values()) {
+            add_if_redirected(
+                StorageKind::Repository,
+                &destination.repository,
+                destination.access.region.as_deref(),
+            );
         }
     }
     destinations
@@ -409,19 +429,20 @@ fn is_in_own_region(placeholders: &Placeholders, region: Option<&str>) -> bool {
 
 /// Whether `cdk bootstrap` would give storage of this account and region this name by default.
 fn is_bootstrap_default(kind: StorageKind, name: &str, placeholders: &Placeholders) -> bool {
-    bootstrap_environment(kind, name)
-        .is_some_and(|here| here == (placeholders.account.as_str(), placeholders.region.as_str()))
+    bootstrap_environment(kind, name).is_some_and(|environment| {
+        environment == (placeholders.account.as_str(), placeholders.region.as_str())
+    })
 }
 
 /// Returns the account and the region in a name that `cdk bootstrap` gives storage by default:
 /// `cdk-<qualifier>-assets-<account>-<region>` or `cdk-<qualifier>-container-assets-<account>-<region>`. A
 /// qualifier has 1 to 10 of the characters `[a-z0-9_-]` (requirement A11).
 pub(crate) fn bootstrap_environment(kind: StorageKind, name: &str) -> Option<(&str, &str)> {
-    let tail = match kind {
+    let infix = match kind {
         StorageKind::Bucket => "-assets-",
         StorageKind::Repository => "-container-assets-",
     };
-    let (qualifier, environment) = name.strip_prefix("cdk-")?.rsplit_once(tail)?;
+    let (qualifier, environment) = name.strip_prefix("cdk-")?.rsplit_once(infix)?;
     let (account, region) = environment.split_once('-')?;
     let is_account = account.len() == 12 && account.bytes().all(|c| c.is_ascii_digit());
     (is_qualifier(qualifier) && is_account && region.parse::<Region>().is_ok()).then_some((account, region))

@@ -33,7 +33,7 @@ enum Node<T> {
 pub struct FileTree<T> {
     nodes: BTreeMap<String, Node<T>>,
     /// The archive's entries for the links and folders themselves, which only an image build needs. The path of a folder ends with a slash.
-    entries: BTreeMap<String, T>,
+    link_and_folder_entries: BTreeMap<String, T>,
 }
 
 /// The object to which a path leads after links have been followed.
@@ -47,7 +47,7 @@ pub enum FileTreeEntry<'a, T> {
 
 impl<T> Default for FileTree<T> {
     fn default() -> Self {
-        Self { nodes: BTreeMap::new(), entries: BTreeMap::new() }
+        Self { nodes: BTreeMap::new(), link_and_folder_entries: BTreeMap::new() }
     }
 }
 
@@ -64,7 +64,7 @@ impl<T> FileTree<T> {
 
     /// Adds the entry of a link, whose content is the target, or the empty one of a folder, whose path ends with a slash.
     pub fn entry(&mut self, path: String, entry: T) {
-        self.entries.insert(path, entry);
+        self.link_and_folder_entries.insert(path, entry);
     }
 
     /// The number of files and links.
@@ -91,15 +91,16 @@ impl<T> FileTree<T> {
         loop {
             let (segment, rest) = remaining.split_once('/').unwrap_or((remaining.as_str(), ""));
             if segment.is_empty() {
-                let is_listed = self.entries.contains_key(&format!("{resolved}/"));
-                return Ok(if resolved.is_empty() || is_listed || self.is_folder(&resolved) {
+                let has_folder_entry = self.link_and_folder_entries.contains_key(&format!("{resolved}/"));
+                return Ok(if resolved.is_empty() || has_folder_entry || self.is_folder(&resolved) {
                     FileTreeEntry::Folder(resolved)
                 } else {
                     FileTreeEntry::Nothing
                 });
             }
-            let here = if resolved.is_empty() { segment.to_owned() } else { format!("{resolved}/{segment}") };
-            match self.nodes.get(&here) {
+            let current_path =
+                if resolved.is_empty() { segment.to_owned() } else { format!("{resolved}/{segment}") };
+            match self.nodes.get(&current_path) {
                 Some(Node::File(file)) if rest.is_empty() => return Ok(FileTreeEntry::File(file)),
                 Some(Node::File(_)) => return Ok(FileTreeEntry::Nothing),
                 Some(Node::Link(content)) => {
@@ -109,7 +110,7 @@ impl<T> FileTree<T> {
                     }
 
                     // The target is relative to the root, so the walk starts again there, with the rest of the path behind the target.
-                    let target = link_target(&here, content)?;
+                    let target = link_target(&current_path, content)?;
                     remaining = [target.as_str(), rest]
                         .into_iter()
                         .filter(|part| !part.is_empty())
@@ -117,7 +118,7 @@ impl<T> FileTree<T> {
                         .join("/");
                     resolved = String::new();
                 }
-                None => (resolved, remaining) = (here, rest.to_owned()),
+                None => (resolved, remaining) = (current_path, rest.to_owned()),
             }
         }
     }
@@ -128,35 +129,35 @@ impl<T> FileTree<T> {
     /// Fails with `UnsafeAssemblyPath` if a link leads out of the assembly, and with `AssemblyTooLarge` if there are
     /// more files and links than an assembly may have. Each counts once for every path that leads to it.
     pub fn files_below(&self, folder: &str) -> Result<Vec<(String, &T)>> {
-        let mut found = BTreeMap::new();
-        let mut visited = 0;
+        let mut files_by_name = BTreeMap::new();
+        let mut visited_count = 0;
         // Each folder has its name in the archive, and the number of links that lead to it.
-        let mut folders = vec![(folder.to_owned(), String::new(), 0)];
-        while let Some((folder, name, links_followed)) = folders.pop() {
-            let below = if folder.is_empty() { folder } else { format!("{folder}/") };
-            for (path, node) in self.nodes.range(below.clone()..) {
-                let Some(inside) = path.strip_prefix(&below) else { break };
-                visited += 1;
-                if visited > MAX_ENTRIES {
+        let mut folders_to_visit = vec![(folder.to_owned(), String::new(), 0)];
+        while let Some((folder, folder_name, links_followed)) = folders_to_visit.pop() {
+            let folder_prefix = if folder.is_empty() { folder } else { format!("{folder}/") };
+            for (path, node) in self.nodes.range(folder_prefix.clone()..) {
+                let Some(relative_path) = path.strip_prefix(&folder_prefix) else { break };
+                visited_count += 1;
+                if visited_count > MAX_ENTRIES {
                     return Err(too_many_files());
                 }
-                if inside.contains(LINE_ENDS) {
+                if relative_path.contains(LINE_ENDS) {
                     continue;
                 }
-                let name = format!("{name}/{inside}");
+                let name = format!("{folder_name}/{relative_path}");
                 let mut links_followed = links_followed;
                 let entry = match node {
                     Node::File(file) => FileTreeEntry::File(file),
                     Node::Link(_) => self.follow(path, &mut links_followed)?,
                 };
                 match entry {
-                    FileTreeEntry::File(file) => found.extend([(name_in_archive(&name), file)]),
-                    FileTreeEntry::Folder(target) => folders.push((target, name, links_followed)),
+                    FileTreeEntry::File(file) => files_by_name.extend([(name_in_archive(&name), file)]),
+                    FileTreeEntry::Folder(target) => folders_to_visit.push((target, name, links_followed)),
                     FileTreeEntry::Nothing => {}
                 }
             }
         }
-        Ok(found.into_iter().collect())
+        Ok(files_by_name.into_iter().collect())
     }
 
     /// Returns the files of the context of an image build. No link is followed.
@@ -164,19 +165,19 @@ impl<T> FileTree<T> {
     /// CodeBuild does not promise to unpack links and empty folders. So they are files below `.cdkd-restore`, from which the
     /// commands of the build in `infra/template.yaml` make them again.
     pub fn context_below(&self, folder: &str) -> Vec<(String, &T)> {
-        let below = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+        let folder_prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
 
         let mut context = Vec::new();
         for (path, node) in &self.nodes {
             if let Node::File(file) = node
-                && let Some(name) = path.strip_prefix(&below)
+                && let Some(name) = path.strip_prefix(&folder_prefix)
             {
                 context.push((name.to_owned(), file));
             }
         }
 
-        for (path, entry) in &self.entries {
-            let Some(name) = path.strip_prefix(&below) else { continue };
+        for (path, entry) in &self.link_and_folder_entries {
+            let Some(name) = path.strip_prefix(&folder_prefix) else { continue };
             match path.strip_suffix('/') {
                 None => context.push((format!(".cdkd-restore/links/{name}"), entry)),
                 Some(folder) => {
@@ -194,14 +195,17 @@ impl<T> FileTree<T> {
     /// Whether a folder that has an entry contains no file, link or other folder.
     fn is_empty_folder(&self, folder: &str) -> bool {
         // The first entry of the range is that of the folder itself.
-        let mut inside = self.entries.range(format!("{folder}/")..).skip(1);
-        !self.is_folder(folder) && inside.next().is_none_or(|(path, _)| !is_within(path, folder))
+        let mut later_entries = self.link_and_folder_entries.range(format!("{folder}/")..).skip(1);
+        !self.is_folder(folder) && later_entries.next().is_none_or(|(path, _)| !is_within(path, folder))
     }
 
     /// Whether any file or link lies below a path.
     fn is_folder(&self, path: &str) -> bool {
-        let below = format!("{path}/");
-        self.nodes.range(below.clone()..).next().is_some_and(|(path, _)| path.starts_with(&below))
+        let folder_prefix = format!("{path}/");
+        self.nodes
+            .range(folder_prefix.clone()..)
+            .next()
+            .is_some_and(|(path, _)| path.starts_with(&folder_prefix))
     }
 }
 

@@ -48,14 +48,14 @@ pub(super) fn create_in_place(
     find_own: impl FnOnce(&mut Calls<'_>) -> OrStop<Option<Value>>,
 ) -> OrStop<Value> {
     let refusal = match calls.call_or_refusal(action, input)? {
-        Ok(made) => return Ok(made),
+        Ok(created) => return Ok(created),
         Err(refusal) => refusal,
     };
 
     if calls.may_hide_earlier_try(&refusal)
-        && let Some(own) = find_own(calls)?
+        && let Some(from_earlier_try) = find_own(calls)?
     {
-        return Ok(own);
+        return Ok(from_earlier_try);
     }
     Err(if is_taken(&refusal) { made_by_others() } else { Stop::Refused(refusal) })
 }
@@ -88,22 +88,24 @@ impl MarkedType {
         if description.len() > LONGEST_DESCRIPTION {
             return Err(Stop::ByCloudControl);
         }
-        let marked = format!("{description} {MARK}={}", calls.task.mark).trim_start().to_owned();
-        input[self.description] = json!(marked);
+        let marked_description = format!("{description} {MARK}={}", calls.task.mark).trim_start().to_owned();
+        input[self.description] = json!(marked_description);
 
         // A repeated create first looks for the mark of its earlier try.
-        let create = |calls: &mut Calls<'_>| {
+        let find_or_create = |calls: &mut Calls<'_>| {
             if calls.task.again {
-                let all = list(calls, self.list, (self.api)(properties))?;
-                if let Some(own) = all.iter().find(|item| item[self.description] == marked) {
-                    return Ok(text(own, self.id).to_owned());
+                let existing = list(calls, self.list, (self.api)(properties))?;
+                if let Some(from_earlier_try) =
+                    existing.iter().find(|item| item[self.description] == marked_description)
+                {
+                    return Ok(text(from_earlier_try, self.id).to_owned());
                 }
             }
             Ok(text(&calls.call(self.create, input)?, self.id).to_owned())
         };
 
-        // `create` runs once. The second closure runs at each poll, and returns true once it has removed the mark.
-        calls.begin_and_wait(BUSY, create, |calls, id| {
+        // `find_or_create` runs once. The second closure runs at each poll, and returns true once it has removed the mark.
+        calls.begin_and_wait(BUSY, find_or_create, |calls, id| {
             calls.created_id = Some((self.identifier)(properties, id));
             // Until the checkpoint is stored, only the mark keeps the next invocation from making a second resource.
             if calls.task.checkpoint.is_none() {
@@ -132,13 +134,13 @@ pub(super) fn list(calls: &mut Calls<'_>, action: Action, mut input: Value) -> O
         ("Items", "NextToken")
     };
 
-    let mut all = Vec::new();
+    let mut all_items = Vec::new();
     loop {
         let page = calls.call(action, input.clone())?;
-        all.extend(items(&page, list_field));
+        all_items.extend(items(&page, list_field));
         match text(&page, token_field) {
-            "" => return Ok(all),
-            next => input[token_field] = json!(next),
+            "" => return Ok(all_items),
+            next_token => input[token_field] = json!(next_token),
         }
     }
 }

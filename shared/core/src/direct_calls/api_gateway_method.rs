@@ -47,10 +47,10 @@ pub(super) const VACANCY_CHECK: ExistenceCheck = ExistenceCheck {
 };
 
 /// The properties that name a method, in the order of its identifier.
-const PLACE: [&str; 3] = ["RestApiId", "ResourceId", "HttpMethod"];
+const IDENTIFYING_PROPERTIES: [&str; 3] = ["RestApiId", "ResourceId", "HttpMethod"];
 
 /// The properties of an integration that this file can send. The next two lists are the same for the responses.
-const INTEGRATION: &[&str] = &[
+const INTEGRATION_PROPERTIES: &[&str] = &[
     "CacheKeyParameters",
     "CacheNamespace",
     "ConnectionId",
@@ -66,9 +66,9 @@ const INTEGRATION: &[&str] = &[
     "Type",
     "Uri",
 ];
-const INTEGRATION_RESPONSE: &[&str] =
+const INTEGRATION_RESPONSE_PROPERTIES: &[&str] =
     &["ContentHandling", "ResponseParameters", "ResponseTemplates", "SelectionPattern", "StatusCode"];
-const METHOD_RESPONSE: &[&str] = &["ResponseModels", "ResponseParameters", "StatusCode"];
+const METHOD_RESPONSE_PROPERTIES: &[&str] = &["ResponseModels", "ResponseParameters", "StatusCode"];
 
 fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     // The API requires this property, and only CloudFormation's handler knows its default.
@@ -79,11 +79,12 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     input.shift_remove("integration");
     input.shift_remove("methodResponses");
     convert_flags(&mut input, "requestParameters")?;
-    let further = further_requests(method)?;
+    let requests_after_method = further_requests(method)?;
 
     // The string is a note that `begin_and_wait` would pass to the polls. They need none.
     let put_method = |calls: &mut Calls<'_>| {
-        let find_own = |calls: &mut Calls<'_>| Ok(read(calls, method)?.filter(|found| agrees(found, method)));
+        let find_own =
+            |calls: &mut Calls<'_>| Ok(read(calls, method)?.filter(|found| matches_template(found, method)));
         create_in_place(calls, ApiGateway.action("PutMethod"), input.into(), find_own)?;
         Ok(String::new())
     };
@@ -91,10 +92,11 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
     // If API Gateway is busy half way, the method stays, and a poll sends these requests again.
     calls.begin_and_wait(BUSY, put_method, |calls, _| {
         calls.created_id = Some(identifier(method));
-        for (action, input) in further {
+        for (action, input) in requests_after_method {
             match calls.call_or_refusal(action, input)? {
                 Err(refusal) if is_busy(&refusal) => return Ok(false),
                 Err(refusal) if !is_taken(&refusal) => return Err(Stop::Refused(refusal)),
+                // The request has succeeded, or what it creates exists already.
                 _ => {}
             }
         }
@@ -108,37 +110,37 @@ fn create(calls: &mut Calls<'_>, method: &Value) -> OrStop<Value> {
 fn further_requests(method: &Value) -> OrStop<Vec<(Action, Value)>> {
     let mut requests = Vec::new();
     for response in items(method, "MethodResponses") {
-        let mut input = request_for_response(method, &response, METHOD_RESPONSE)?;
+        let mut input = request_for_response(method, &response, METHOD_RESPONSE_PROPERTIES)?;
         convert_flags(&mut input, "responseParameters")?;
         requests.push((ApiGateway.idempotent("PutMethodResponse"), input.into()));
     }
 
     let Some(integration) = method.get("Integration") else { return Ok(requests) };
-    let mut input = request(method, integration, INTEGRATION)?;
+    let mut input = request(method, integration, INTEGRATION_PROPERTIES)?;
     input.shift_remove("integrationResponses");
     requests.push((ApiGateway.idempotent("PutIntegration"), input.into()));
 
     for response in items(integration, "IntegrationResponses") {
-        let input = request_for_response(method, &response, INTEGRATION_RESPONSE)?;
+        let input = request_for_response(method, &response, INTEGRATION_RESPONSE_PROPERTIES)?;
         requests.push((ApiGateway.idempotent("PutIntegrationResponse"), input.into()));
     }
     Ok(requests)
 }
 
-/// Returns the parameters for a part of a method, if all of its properties are `known`.
-fn request(method: &Value, part: &Value, known: &[&str]) -> OrStop<Map<String, Value>> {
+/// Returns the parameters for a part of a method, if all of its properties are `supported`.
+fn request(method: &Value, part: &Value, supported: &[&str]) -> OrStop<Map<String, Value>> {
     let properties = part.as_object().ok_or(Stop::ByCloudControl)?;
-    if properties.keys().any(|name| !known.contains(&name.as_str())) {
+    if properties.keys().any(|name| !supported.contains(&name.as_str())) {
         return Err(Stop::ByCloudControl);
     }
 
-    let mut all = pick(method, &PLACE);
-    all.extend(properties.clone());
-    Ok(parameters(all))
+    let mut with_identifying_properties = pick(method, &IDENTIFYING_PROPERTIES);
+    with_identifying_properties.extend(properties.clone());
+    Ok(parameters(with_identifying_properties))
 }
 
-fn request_for_response(method: &Value, response: &Value, known: &[&str]) -> OrStop<Map<String, Value>> {
-    let mut input = request(method, response, known)?;
+fn request_for_response(method: &Value, response: &Value, supported: &[&str]) -> OrStop<Map<String, Value>> {
+    let mut input = request(method, response, supported)?;
     let status = scalar(&response["StatusCode"]).ok_or(Stop::ByCloudControl)?;
     input.insert("statusCode".to_owned(), json!(status));
     Ok(input)
@@ -155,15 +157,19 @@ fn convert_flags(input: &mut Map<String, Value>, name: &str) -> OrStop<()> {
 }
 
 fn identifier(method: &Value) -> String {
-    PLACE.map(|name| text(method, name)).join("|")
+    IDENTIFYING_PROPERTIES.map(|name| text(method, name)).join("|")
 }
 
 fn read(calls: &mut Calls<'_>, method: &Value) -> OrStop<Option<Value>> {
-    calls.try_call(ApiGateway.idempotent("GetMethod"), parameters(pick(method, &PLACE)).into(), GONE)
+    calls.try_call(
+        ApiGateway.idempotent("GetMethod"),
+        parameters(pick(method, &IDENTIFYING_PROPERTIES)).into(),
+        GONE,
+    )
 }
 
 /// Whether a method in AWS has the access control of the template, and either its integration or none yet.
-fn agrees(live: &Value, method: &Value) -> bool {
+fn matches_template(live: &Value, method: &Value) -> bool {
     let integration = &live["methodIntegration"];
     let has_same_integration = text(integration, "type") == text(&method["Integration"], "Type")
         && text(integration, "uri") == text(&method["Integration"], "Uri");

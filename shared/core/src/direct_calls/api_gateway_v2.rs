@@ -65,7 +65,7 @@ pub(super) const INTEGRATION: ServiceType = ServiceType {
         "TimeoutInMillis",
     ],
     create: Some(|calls, integration| {
-        let id = MARKED.create(calls, integration, parameters(integration))?;
+        let id = MARKED_INTEGRATION.create(calls, integration, integration_parameters(integration))?;
         Ok(json!({ "IntegrationId": id }))
     }),
     update: None,
@@ -76,7 +76,7 @@ pub(super) const INTEGRATION: ServiceType = ServiceType {
     }),
 };
 
-const MARKED: MarkedType = MarkedType {
+const MARKED_INTEGRATION: MarkedType = MarkedType {
     list: ApiGatewayV2.idempotent("GetIntegrations"),
     create: ApiGatewayV2.action("CreateIntegration"),
     update: ApiGatewayV2.idempotent("UpdateIntegration"),
@@ -86,7 +86,7 @@ const MARKED: MarkedType = MarkedType {
     describe: |integration, id| {
         // An integration with a subtype is refused unless each update repeats the subtype and what it needs.
         let mut input = if integration.get("IntegrationSubtype").is_some() {
-            parameters(integration)
+            integration_parameters(integration)
         } else {
             pick(integration, &["ApiId", "IntegrationType"]).into()
         };
@@ -98,7 +98,7 @@ const MARKED: MarkedType = MarkedType {
 };
 
 /// Returns the parameters for an integration. CDK gives a mock an empty URI, and the API takes none that is empty.
-fn parameters(integration: &Value) -> Value {
+fn integration_parameters(integration: &Value) -> Value {
     let mut input = pick(integration, INTEGRATION.properties);
     if integration["IntegrationUri"] == "" {
         input.shift_remove("IntegrationUri");
@@ -116,19 +116,19 @@ fn identifier(properties: &Value, id: &str) -> String {
 
 fn create_route(calls: &mut Calls<'_>, route: &Value) -> OrStop<Value> {
     let input = pick(route, ROUTE.properties).into();
-    let made = create_in_place(calls, ApiGatewayV2.action("CreateRoute"), input, |calls| {
-        Ok(find_route(calls, route)?.filter(|found| agrees(found, route)))
+    let created = create_in_place(calls, ApiGatewayV2.action("CreateRoute"), input, |calls| {
+        Ok(find_route(calls, route)?.filter(|found| matches_template(found, route)))
     })?;
-    Ok(json!({ "RouteId": made["RouteId"] }))
+    Ok(json!({ "RouteId": created["RouteId"] }))
 }
 
 fn find_route(calls: &mut Calls<'_>, route: &Value) -> OrStop<Option<Value>> {
-    let all = list(calls, ApiGatewayV2.idempotent("GetRoutes"), api(route))?;
-    Ok(all.into_iter().find(|other| other["RouteKey"] == route["RouteKey"]))
+    let routes = list(calls, ApiGatewayV2.idempotent("GetRoutes"), api(route))?;
+    Ok(routes.into_iter().find(|live_route| live_route["RouteKey"] == route["RouteKey"]))
 }
 
 /// Whether a route in AWS has the target and the access control of the template.
-fn agrees(live: &Value, route: &Value) -> bool {
+fn matches_template(live: &Value, route: &Value) -> bool {
     let authorization = route["AuthorizationType"].as_str().unwrap_or("NONE");
     live["AuthorizationType"] == authorization
         && ["AuthorizerId", "Target"].iter().all(|name| text(live, name) == text(route, name))

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::{Calls, OrStop, Stop};
 
 /// The prefix of a checkpoint as a request token: `wait|{since}|{number}|{note}`.
-const TOKEN: &str = "wait|";
+const TOKEN_PREFIX: &str = "wait|";
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
@@ -29,7 +29,7 @@ pub struct Checkpoint {
 impl Checkpoint {
     /// Returns `None` unless a request token is that of a task that waits.
     pub fn parse(request_token: &str) -> Option<Self> {
-        let mut parts = request_token.strip_prefix(TOKEN)?.splitn(3, '|');
+        let mut parts = request_token.strip_prefix(TOKEN_PREFIX)?.splitn(3, '|');
         let since = Timestamp::from_millis(parts.next()?.parse().ok()?);
         let number = parts.next()?.parse().ok()?;
         Some(Self { since, number, note: parts.next()?.to_owned() })
@@ -43,7 +43,7 @@ impl Checkpoint {
 
 impl fmt::Display for Checkpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{TOKEN}{}|{}|{}", self.since.as_millis(), self.number, self.note)
+        write!(f, "{TOKEN_PREFIX}{}|{}|{}", self.since.as_millis(), self.number, self.note)
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const ONLY: ServiceOnly = ServiceOnly {
     name: TYPE.name,
     objects: &[
-        ("Artifacts", ARTIFACTS),
+        ("Artifacts", ARTIFACTS_MEMBERS),
         ("Auth", "Resource Type"),
         ("BuildBatchConfig", "BatchReportMode CombineArtifacts Restrictions ServiceRole TimeoutInMins"),
         ("BuildStatusConfig", "Context TargetUrl"),
@@ -71,10 +71,10 @@ pub(super) const ONLY: ServiceOnly = ServiceOnly {
         ("Restrictions", "ComputeTypesAllowed MaximumBuildsAllowed"),
         ("S3Logs", "EncryptionDisabled Location Status"),
         ("ScopeConfiguration", "Domain Name Scope"),
-        ("SecondaryArtifacts", ARTIFACTS),
+        ("SecondaryArtifacts", ARTIFACTS_MEMBERS),
         ("SecondarySourceVersions", "SourceIdentifier SourceVersion"),
-        ("SecondarySources", SOURCE),
-        ("Source", SOURCE),
+        ("SecondarySources", SOURCE_MEMBERS),
+        ("Source", SOURCE_MEMBERS),
         ("Tags", "Key Value"),
         ("Triggers", "BuildType FilterGroups PullRequestBuildPolicy ScopeConfiguration Webhook"),
         ("VpcConfig", "SecurityGroupIds Subnets VpcId"),
@@ -84,21 +84,21 @@ pub(super) const ONLY: ServiceOnly = ServiceOnly {
     attributes: |calls, name| json!({ "Arn": arn(calls, name), "Id": name }),
 };
 
-const ARTIFACTS: &str = "ArtifactIdentifier EncryptionDisabled Location Name NamespaceType OverrideArtifactName \
+const ARTIFACTS_MEMBERS: &str = "ArtifactIdentifier EncryptionDisabled Location Name NamespaceType OverrideArtifactName \
                          Packaging Path Type";
-const SOURCE: &str = "Auth BuildSpec BuildStatusConfig GitCloneDepth GitSubmodulesConfig InsecureSsl Location \
+const SOURCE_MEMBERS: &str = "Auth BuildSpec BuildStatusConfig GitCloneDepth GitSubmodulesConfig InsecureSsl Location \
                       ReportBuildStatus SourceIdentifier Type";
 
 /// The properties that only `UpdateProjectVisibility` sets.
-const VISIBILITY: &[&str] = &["ResourceAccessRole", "Visibility"];
+const VISIBILITY_PROPERTIES: &[&str] = &["ResourceAccessRole", "Visibility"];
 
-const EXISTS: &str = "ResourceAlreadyExistsException";
+const ALREADY_EXISTS: &str = "ResourceAlreadyExistsException";
 
 fn create(calls: &mut Calls<'_>, project: &Value) -> OrStop<Value> {
     let name = text(project, "Name");
     let input = Value::Object(all_settings(project));
     // If the project exists already, its tags have to show that an earlier try of this create has made it.
-    if calls.try_call(CodeBuild.action("CreateProject"), input, &[EXISTS])?.is_none() {
+    if calls.try_call(CodeBuild.action("CreateProject"), input, &[ALREADY_EXISTS])?.is_none() {
         let existing = read(calls, name)?;
         let tags = items(&existing, "tags").into_iter();
         let tags = tags.map(|tag| (text(&tag, "key").to_owned(), tag["value"].clone()));
@@ -107,7 +107,7 @@ fn create(calls: &mut Calls<'_>, project: &Value) -> OrStop<Value> {
 
     calls.created_id = Some(name.to_owned());
     let arn = arn(calls, name);
-    if VISIBILITY.iter().any(|property| project.get(property).is_some()) {
+    if VISIBILITY_PROPERTIES.iter().any(|property| project.get(property).is_some()) {
         set_visibility(calls, &arn, project)?;
     }
     if has_webhook(project) {
@@ -120,10 +120,11 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let name = change.identifier;
     let mut input = settings(change.desired, |property| change.affects(property));
     // `UpdateProject` keeps what a request does not mention.
-    let gone = |name: &&str| change.before.get(name).is_some() && change.desired.get(name).is_none();
-    for name in TYPE.properties.iter().copied().filter(gone) {
-        if let Some(default) = default_of(name) {
-            input.extend(all_settings(&json!({ name: default })));
+    let is_removed =
+        |property: &&str| change.before.get(property).is_some() && change.desired.get(property).is_none();
+    for property in TYPE.properties.iter().copied().filter(is_removed) {
+        if let Some(default) = value_after_removal(property) {
+            input.extend(all_settings(&json!({ property: default })));
         }
     }
     if change.affects("Tags") {
@@ -134,7 +135,7 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
         input.insert("name".into(), json!(name));
         calls.call(CodeBuild.idempotent("UpdateProject"), Value::Object(input))?;
     }
-    if change.affects_any(VISIBILITY) {
+    if change.affects_any(VISIBILITY_PROPERTIES) {
         let arn = arn(calls, name);
         set_visibility(calls, &arn, change.desired)?;
     }
@@ -152,7 +153,7 @@ fn all_tags(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Value> {
 }
 
 /// Returns what takes the place of an optional setting that is gone from the template.
-fn default_of(property: &str) -> Option<Value> {
+fn value_after_removal(property: &str) -> Option<Value> {
     Some(match property {
         "AutoRetryLimit" => json!(0),
         "BadgeEnabled" => json!(false),
@@ -180,7 +181,7 @@ fn all_settings(project: &Value) -> Map<String, Value> {
 
 /// Returns the wanted properties as parameters of `CreateProject` and `UpdateProject`.
 fn settings(project: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
-    let has_own_action = |name: &str| VISIBILITY.contains(&name) || name == "Triggers";
+    let has_own_action = |name: &str| VISIBILITY_PROPERTIES.contains(&name) || name == "Triggers";
     let names = TYPE.properties.iter().copied().filter(|name| !has_own_action(name) && wanted(name));
     lower_camel_case(&pick(project, &names.collect::<Vec<_>>()))
 }
@@ -210,35 +211,37 @@ fn has_webhook(project: &Value) -> bool {
 }
 
 /// Returns the parameters that `CreateWebhook` and `UpdateWebhook` have in common.
-fn webhook(name: &str, project: &Value) -> Map<String, Value> {
+fn webhook_parameters(name: &str, project: &Value) -> Map<String, Value> {
     let triggers = pick(&project["Triggers"], &["BuildType", "FilterGroups", "PullRequestBuildPolicy"]);
-    let name = [("projectName".to_owned(), json!(name))];
-    name.into_iter().chain(lower_camel_case(&triggers)).collect()
+    let name_parameter = [("projectName".to_owned(), json!(name))];
+    name_parameter.into_iter().chain(lower_camel_case(&triggers)).collect()
 }
 
 fn create_webhook(calls: &mut Calls<'_>, name: &str, project: &Value) -> OrStop<()> {
-    let mut input = webhook(name, project);
+    let mut input = webhook_parameters(name, project);
     if let Some(Value::Object(given)) = project["Triggers"].get("ScopeConfiguration") {
         let mut scope = lower_camel_case(given);
         scope.entry("scope").or_insert(json!("GITHUB_ORGANIZATION"));
         input.insert("scopeConfiguration".into(), Value::Object(scope));
     }
     // An earlier try may have created it.
-    calls.try_call(CodeBuild.idempotent("CreateWebhook"), Value::Object(input), &[EXISTS]).map(drop)
+    calls.try_call(CodeBuild.idempotent("CreateWebhook"), Value::Object(input), &[ALREADY_EXISTS]).map(drop)
 }
 
 fn update_webhook(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     let name = change.identifier;
     let before = change.before;
     let desired = change.desired;
-    let scope = |project: &Value| project["Triggers"].get("ScopeConfiguration").cloned();
+    let scope_of = |project: &Value| project["Triggers"].get("ScopeConfiguration").cloned();
     // Only a new webhook gets the policy for pull requests that CodeBuild chooses.
-    let has_policy = |project: &Value| project["Triggers"].get("PullRequestBuildPolicy").is_some();
-    let can_stay = scope(before) == scope(desired) && (has_policy(desired) || !has_policy(before));
+    let has_pull_request_policy =
+        |project: &Value| project["Triggers"].get("PullRequestBuildPolicy").is_some();
+    let can_update_in_place = scope_of(before) == scope_of(desired)
+        && (has_pull_request_policy(desired) || !has_pull_request_policy(before));
 
-    if has_webhook(before) && has_webhook(desired) && can_stay {
+    if has_webhook(before) && has_webhook(desired) && can_update_in_place {
         // `UpdateWebhook` keeps what a request does not mention.
-        let mut input = webhook(name, desired);
+        let mut input = webhook_parameters(name, desired);
         input.entry("buildType").or_insert(json!("BUILD"));
         input.entry("filterGroups").or_insert(json!([]));
         return calls.call(CodeBuild.idempotent("UpdateWebhook"), Value::Object(input)).map(drop);

@@ -18,6 +18,7 @@ pub fn canonical(raw: &[u8]) -> Result<String> {
     if inside_asset.contains('\0') {
         return Err(unsafe_path(text, "has a control character"));
     }
+    // `join` fails only for a segment `..`, which is refused next.
     let path = join(&resolve("", up_to_asset)?, inside_asset).unwrap_or_default();
     if text.split(['/', '\\']).any(|segment| segment == "..") {
         return Err(unsafe_path(text, "has a segment `..`"));

@@ -127,9 +127,10 @@ impl ZipIndex {
     /// Returns the range of the object that contains the entry, as offset and length in bytes. The range is
     /// longer than the entry, because only the local header says how long the header itself is.
     pub fn entry_range(&self, entry: &ZipEntry) -> (u64, u64) {
+        // The header is followed by the path and by an extra field, whose length is a `u16`.
         let longest_header = LOCAL_HEADER_LENGTH + entry.path_length + u64::from(u16::MAX);
-        let wanted = longest_header.saturating_add(entry.compressed_size);
-        (entry.offset, wanted.min(self.directory_offset.saturating_sub(entry.offset)))
+        let longest_entry = longest_header.saturating_add(entry.compressed_size);
+        (entry.offset, longest_entry.min(self.directory_offset.saturating_sub(entry.offset)))
     }
 }
 
@@ -142,7 +143,7 @@ pub fn locate_end(tail: &[u8], object_size: u64) -> Result<DirectoryRange> {
     let offset = archive.directory_offset();
     let len = object_size.saturating_sub(offset);
     if archive.entries_hint() > MAX_ENTRIES {
-        return Err(too_many(archive.entries_hint()));
+        return Err(too_many_entries(archive.entries_hint()));
     }
     if len > MAX_DIRECTORY_BYTES {
         return Err(too_large(format!(
@@ -169,15 +170,15 @@ pub fn read_directory(tail: &[u8], object_size: u64) -> Result<ZipIndex> {
     {
         entry_count += 1;
         if entry_count > MAX_ENTRIES {
-            return Err(too_many(entry_count));
+            return Err(too_many_entries(entry_count));
         }
-        let path = record.file_path();
+        let raw_path = record.file_path();
         let mode = record.mode();
         // The Finder of macOS packs resource forks beside the files.
-        if path.as_bytes().starts_with(b"__MACOSX/") || matches!(path.as_bytes(), b"./" | b".") {
+        if raw_path.as_bytes().starts_with(b"__MACOSX/") || matches!(raw_path.as_bytes(), b"./" | b".") {
             continue;
         }
-        let canonical_path = canonical(path.as_bytes())?;
+        let canonical_path = canonical(raw_path.as_bytes())?;
         let method = match record.compression_method() {
             _ if record.flags().is_encrypted() => Method::Other(record.compression_method().as_u16()),
             CompressionMethod::STORE => Method::Stored,
@@ -193,7 +194,7 @@ pub fn read_directory(tail: &[u8], object_size: u64) -> Result<ZipIndex> {
             offset: record.local_header_offset(),
             mode: mode.value(),
             link: mode.is_symlink(),
-            path_length: path.as_bytes().len() as u64,
+            path_length: raw_path.as_bytes().len() as u64,
         };
         if record.is_dir() {
             index.folders.push(ZipEntry { path: format!("{canonical_path}/"), ..entry });
@@ -268,7 +269,7 @@ pub fn raw<'a>(entry: &ZipEntry, bytes: &'a [u8]) -> Result<&'a [u8]> {
 /// starts at that offset and includes at least the local header.
 pub fn content_start(entry: &ZipEntry, bytes: &[u8]) -> Result<u64> {
     check_method(entry)?;
-    content_offset(bytes).map(|start| start as u64).ok_or_else(|| damaged(entry, "has no local header"))
+    local_header_length(bytes).map(|start| start as u64).ok_or_else(|| damaged(entry, "has no local header"))
 }
 
 /// Refuses entries that are encrypted or compressed by an unusual method.
@@ -294,13 +295,13 @@ pub fn damaged(entry: &ZipEntry, why: &str) -> Error {
 
 /// Returns the compressed content, which follows the local header, or `None` if `bytes` lacks a part of it.
 fn compressed<'a>(entry: &ZipEntry, bytes: &'a [u8]) -> Option<&'a [u8]> {
-    let start = content_offset(bytes)?;
+    let start = local_header_length(bytes)?;
     let end = start.checked_add(usize::try_from(entry.compressed_size).ok()?)?;
     bytes.get(start..end)
 }
 
 /// Returns the length of the local header with which `bytes` begins.
-fn content_offset(bytes: &[u8]) -> Option<usize> {
+fn local_header_length(bytes: &[u8]) -> Option<usize> {
     let header = bytes.get(..usize::try_from(LOCAL_HEADER_LENGTH).ok()?)?;
     let u16_at = |at: usize| Some(usize::from(u16::from_le_bytes(header.get(at..at + 2)?.try_into().ok()?)));
     if !header.starts_with(b"PK\x03\x04") {
@@ -364,10 +365,11 @@ struct FetchedPart<'a> {
 
 impl ReaderAt for FetchedPart<'_> {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let outside = || io::Error::new(io::ErrorKind::UnexpectedEof, "before the bytes that were fetched");
-        let skip =
-            usize::try_from(offset.checked_sub(self.start).ok_or_else(outside)?).map_err(|_| outside())?;
-        self.bytes.get(skip..).unwrap_or_default().read(buffer)
+        let not_fetched_error =
+            || io::Error::new(io::ErrorKind::UnexpectedEof, "before the bytes that were fetched");
+        let offset_in_part = usize::try_from(offset.checked_sub(self.start).ok_or_else(not_fetched_error)?)
+            .map_err(|_| not_fetched_error())?;
+        self.bytes.get(offset_in_part..).unwrap_or_default().read(buffer)
     }
 }
 
@@ -383,7 +385,7 @@ fn too_large(message: String) -> Error {
     )
 }
 
-fn too_many(entries: u64) -> Error {
+fn too_many_entries(entries: u64) -> Error {
     too_large(format!("the zip of the cloud assembly has {entries} files; it may have at most {MAX_ENTRIES}"))
 }
 

@@ -195,8 +195,8 @@ fn read_file_asset(asset: &Fields<'_>, folder: &str) -> Result<FileAsset> {
 fn read_image_asset(asset: &Fields<'_>, folder: &str) -> Result<ImageAsset> {
     let source = read_source(asset)?;
     let source = match read_command(&source)? {
-        // A path outside of the assembly is one on the machine that synthesized the app.
-        Some(command) => match loaded_archive(&command).and_then(|path| resolve(folder, path).ok()) {
+        // An archive outside of the assembly is on the machine that synthesized the app, so its command stays an `Executable`.
+        Some(command) => match docker_load_input(&command).and_then(|path| resolve(folder, path).ok()) {
             Some(archive) => ImageSource::Archive(archive),
             None => ImageSource::Executable(command),
         },
@@ -233,7 +233,7 @@ fn read_command(source: &Fields<'_>) -> Result<Option<Vec<String>>> {
 
 /// Returns the path of the archive if a command runs `docker load`, directly or in a shell. The shell's script may get the path
 /// as its first argument, after a name for the shell (`sh -c '… "$1"' name path`).
-fn loaded_archive(command: &[String]) -> Option<&str> {
+fn docker_load_input(command: &[String]) -> Option<&str> {
     let words = command.iter().flat_map(|argument| argument.split_whitespace());
     let mut words = words.skip_while(|word| *word != "load").skip(1);
     let path = match words.next()? {
@@ -241,6 +241,7 @@ fn loaded_archive(command: &[String]) -> Option<&str> {
         word => word.strip_prefix("--input=")?,
     };
     match path.trim_matches(['"', '\'']) {
+        // The script's first argument follows `sh`, `-c`, the script and the name.
         "$1" | "${1}" => command.get(4).map(String::as_str),
         path => Some(path),
     }

@@ -22,6 +22,7 @@ use crate::json;
 use crate::text::several;
 
 /// The dummy values of aws-cdk-lib by context provider. A manifest lacks those of a VPC, and an older one lacks all.
+/// Spaces separate the values of one provider.
 const DUMMY_VALUES: [(&str, &str); 5] = [
     ("ami", "ami-1234"),
     ("availability-zones", "dummy1a dummy1b dummy1c"),
@@ -59,22 +60,22 @@ fn has_word(text: &[u8], word: &str) -> bool {
 
 /// Returns the texts by which a template shows that it has the dummy value of a lookup. `props` is the field of the manifest.
 pub(super) fn dummy_values(provider: &str, props: &Value) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
+    let mut search_texts = BTreeSet::new();
     for (_, values) in DUMMY_VALUES.iter().filter(|(name, _)| *name == provider) {
-        found.extend(values.split(' ').map(str::to_owned));
+        search_texts.extend(values.split(' ').map(str::to_owned));
     }
     if let Some(name) = props["parameterName"].as_str() {
-        found.insert(format!("dummy-value-for-{name}"));
+        search_texts.insert(format!("dummy-value-for-{name}"));
     }
 
     // Only the texts that look made up count. `dummyValue` may also have real ones, such as the name of a zone or a common default.
     for text in json::strings(&props["dummyValue"]).filter(|text| looks_made_up(text)) {
         // Constructs take an ARN apart and put it together in another form, so only its last part is searched for.
         let last_part = if text.starts_with("arn:") { text.rsplit('/').next() } else { None };
-        found.insert(last_part.unwrap_or(text).to_owned());
+        search_texts.insert(last_part.unwrap_or(text).to_owned());
     }
-    found.remove("");
-    found
+    search_texts.remove("");
+    search_texts
 }
 
 /// Whether a text has one of the marks by which CDK's dummy values differ from real ones.
@@ -85,6 +86,7 @@ fn looks_made_up(text: &str) -> bool {
 
 /// Returns the stacks that may have made a lookup: those in its account and region, or all if the app has none there.
 fn possible_owners<'a>(assembly: &'a Assembly, lookup: &MissingContext) -> Vec<&'a AssemblyStack> {
+    // `stack.missing` has the lookups that the manifests list as missing, whichever stack has made them.
     let mut owners: Vec<&AssemblyStack> =
         assembly.stacks.iter().filter(|stack| stack.missing.contains(lookup)).collect();
 
@@ -118,7 +120,7 @@ pub(crate) fn check<'d>(
     traces_of: impl Fn(&AssemblyStack) -> Traces<'d>,
 ) -> Result<()> {
     // The keys of the context values that a selected stack lacks, or may lack.
-    let mut keys = BTreeSet::new();
+    let mut missing_keys = BTreeSet::new();
     for stack in selected.iter().filter(|stack| !stack.missing.is_empty()) {
         let traces = traces_of(stack);
 
@@ -130,28 +132,28 @@ pub(crate) fn check<'d>(
                 || !traces.has_errors && owners.iter().any(|owner| traces_of(owner).has_errors);
 
             if traces.has_dummy_value(lookup) || may_be_owner && !is_owned_by_other_stack() {
-                keys.insert(lookup.key.as_str());
+                missing_keys.insert(lookup.key.as_str());
             }
         }
     }
-    if keys.is_empty() {
+    if missing_keys.is_empty() {
         return Ok(());
     }
 
-    let shown: Vec<&str> = keys.iter().copied().take(MAX_LISTED).collect();
-    let listed = shown.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
+    let shown_keys: Vec<&str> = missing_keys.iter().copied().take(MAX_LISTED).collect();
+    let quoted_keys = shown_keys.iter().map(|key| format!("`{key}`")).collect::<Vec<_>>().join(", ");
     Err(Error::new(
         Code::MissingContext,
         format!(
-            "the app's lookups have not run, so it was synthesized without {}: {listed}",
-            several(keys.len(), "context value")
+            "the app's lookups have not run, so it was synthesized without {}: {quoted_keys}",
+            several(missing_keys.len(), "context value")
         ),
     )
     .hint(
         "run `cdk synth` once with credentials of the account, commit `cdk.context.json`, and deploy \
          again",
     )
-    .detail("keys", shown))
+    .detail("keys", shown_keys))
 }
 
 #[cfg(test)]

@@ -146,7 +146,8 @@ impl Manifest {
         for (id, artifact) in fields.objects("artifacts")? {
             artifacts.insert(id.to_owned(), read_artifact(id, &artifact, folder)?);
         }
-        let missing = fields.object_list("missing")?.iter().map(read_missing).collect::<Result<_>>()?;
+        let missing =
+            fields.object_list("missing")?.iter().map(read_missing_context).collect::<Result<_>>()?;
         Ok(Self { version, artifacts, missing })
     }
 
@@ -185,14 +186,14 @@ pub(super) fn check_version(fields: &Fields<'_>, document: &str) -> Result<Strin
     Ok(version.to_owned())
 }
 
-fn read_missing(fields: &Fields<'_>) -> Result<MissingContext> {
+fn read_missing_context(fields: &Fields<'_>) -> Result<MissingContext> {
     let provider = fields.owned_text("provider")?.unwrap_or_default();
     let props = fields.iter().find(|(name, _)| *name == "props").map_or(&Value::Null, |(_, props)| props);
-    let text = |name: &str| props[name].as_str().map(str::to_owned);
+    let text_of_prop = |name: &str| props[name].as_str().map(str::to_owned);
 
     Ok(MissingContext {
         key: fields.required_text("key")?.to_owned(),
-        environment: Environment { account: text("account"), region: text("region") },
+        environment: Environment { account: text_of_prop("account"), region: text_of_prop("region") },
         dummy_values: lookups::dummy_values(&provider, props),
         provider,
     })
@@ -262,10 +263,10 @@ impl TemplateFacts {
         let section = |key: &str| fields.get(key).and_then(Value::as_object);
         // A section of the wrong form does not count as empty: the parser of templates reports what is
         // wrong with it.
-        let is_filled =
+        let is_filled_or_malformed =
             |resources: &Value| resources.as_object().is_none_or(|resources| !resources.is_empty());
         Ok(Self {
-            has_resources: fields.get("Resources").is_some_and(is_filled)
+            has_resources: fields.get("Resources").is_some_and(is_filled_or_malformed)
                 || section("Metadata").is_some_and(|metadata| metadata.contains_key(FORGOTTEN)),
             legacy_asset_parameters: section("Parameters")
                 .into_iter()

@@ -70,12 +70,12 @@ impl Metadata {
                             data.and_then(Value::as_array).into_iter().flatten().filter_map(read_tag),
                         );
                     }
-                    "aws:cdk:creationStack" => metadata.add_source(construct, data),
+                    "aws:cdk:creationStack" => metadata.add_source_position(construct, data),
                     "aws:cdk:logicalId" => {
                         let logical_id = data.and_then(Value::as_str).unwrap_or_default();
                         let paths = metadata.paths.entry(logical_id.to_owned()).or_default();
                         paths.insert(construct.trim_start_matches('/').to_owned());
-                        metadata.add_source(construct, entry.get("trace"));
+                        metadata.add_source_position(construct, entry.get("trace"));
                     }
                     "aws:cdk:asset" => metadata.legacy_assets.push(construct.to_owned()),
                     DO_NOT_REFACTOR if data.is_some_and(|data| *data == true) => {
@@ -105,7 +105,7 @@ impl Metadata {
         self.do_not_refactor.extend(other.do_not_refactor);
     }
 
-    fn add_source(&mut self, construct: &str, trace: Option<&Value>) {
+    fn add_source_position(&mut self, construct: &str, trace: Option<&Value>) {
         if let Some(source) = trace.and_then(source_in) {
             self.sources.insert(construct.trim_start_matches('/').to_owned(), source);
         }
@@ -123,8 +123,10 @@ impl Metadata {
 
 /// Reads a tag. CDK writes `key` or `Key`, depending on its version.
 fn read_tag(item: &Value) -> Option<(String, String)> {
-    let part = |lower: &str, upper: &str| item.get(lower).or_else(|| item.get(upper)).and_then(Value::as_str);
-    Some((part("key", "Key")?.to_owned(), part("value", "Value")?.to_owned()))
+    let text_of_either = |lowercase_key: &str, capitalized_key: &str| {
+        item.get(lowercase_key).or_else(|| item.get(capitalized_key)).and_then(Value::as_str)
+    };
+    Some((text_of_either("key", "Key")?.to_owned(), text_of_either("value", "Value")?.to_owned()))
 }
 
 #[cfg(test)]

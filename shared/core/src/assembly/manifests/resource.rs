@@ -82,35 +82,37 @@ pub(crate) type ReadFile<'f> = &'f dyn Fn(&str) -> Option<Vec<u8>>;
 /// Fails with `InvalidInput`, and names the resources that could be meant.
 pub fn find(
     assembly: &Assembly,
-    file: ReadFile<'_>,
+    read_file: ReadFile<'_>,
     types: &[&str],
     wanted: &str,
 ) -> Result<DeclaredResource> {
-    let mut of_types = Vec::new();
+    let mut all_with_types = Vec::new();
     let mut templates = Vec::new();
     for stack in &assembly.stacks {
-        of_types.extend(resources_with_types(stack, file, types, &mut templates)?);
+        all_with_types.extend(resources_with_types(stack, read_file, types, &mut templates)?);
     }
 
-    let path = shortened(wanted.trim_matches('/'));
-    let is_called = |resource: &&DeclaredResource| {
-        let in_stack = format!("{}/{}", templates[resource.position].stack, resource.id);
-        [resource.name.as_str(), &resource.id, &resource.id.logical_id(), &in_stack].contains(&path)
+    let wanted_path = shortened(wanted.trim_matches('/'));
+    let has_wanted_name = |resource: &&DeclaredResource| {
+        let stack_and_address = format!("{}/{}", templates[resource.position].stack, resource.id);
+        [resource.name.as_str(), &resource.id, &resource.id.logical_id(), &stack_and_address]
+            .contains(&wanted_path)
     };
-    let mut matching: Vec<&DeclaredResource> = of_types.iter().filter(is_called).collect();
+    let mut matching: Vec<&DeclaredResource> = all_with_types.iter().filter(has_wanted_name).collect();
     if matching.is_empty() {
-        for resource in &of_types {
-            if resource.name.strip_prefix(path).is_some_and(|rest| rest.starts_with('/')) {
+        for resource in &all_with_types {
+            if resource.name.strip_prefix(wanted_path).is_some_and(|rest| rest.starts_with('/')) {
                 matching.push(resource);
             }
         }
     }
 
     let (message, candidates) = match matching.as_slice() {
-        [one] => return Ok(DeclaredResource { templates: templates.into(), ..(*one).clone() }),
-        [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), of_types.iter().collect()),
+        [only_match] => return Ok(DeclaredResource { templates: templates.into(), ..(*only_match).clone() }),
+        [] => (format!("the app has no {} `{wanted}`", types.join(" or ")), all_with_types.iter().collect()),
         _ => (format!("`{wanted}` matches several resources"), matching),
     };
+    // The hint names at most 20 of the candidates.
     let names: Vec<&str> = candidates.iter().map(|resource| resource.name.as_str()).take(20).collect();
     let error = Error::new(Code::InvalidInput, message);
     Err(if names.is_empty() { error } else { error.hint(format!("name one of {}", names.join(", "))) })
@@ -120,32 +122,36 @@ pub fn find(
 /// list of templates to the resource that it chooses.
 fn resources_with_types(
     stack: &AssemblyStack,
-    file: ReadFile<'_>,
+    read_file: ReadFile<'_>,
     types: &[&str],
     templates: &mut Vec<DeclaredTemplate>,
 ) -> Result<Vec<DeclaredResource>> {
-    let read = |path: &str| {
-        let missing = || Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`"));
-        file(path).map(to_utf8).ok_or_else(missing)
+    let read_required = |path: &str| {
+        let missing_file_error =
+            || Error::new(Code::InvalidAssembly, format!("the assembly has no `{path}`"));
+        read_file(path).map(to_utf8).ok_or_else(missing_file_error)
     };
 
     let artifact = &stack.artifact;
-    let manifests = stack.asset_manifests.iter().map(|path| AssetManifest::parse(&read(path)?, path));
+    let manifests =
+        stack.asset_manifests.iter().map(|path| AssetManifest::parse(&read_required(path)?, path));
     let manifests = manifests.collect::<Result<Vec<_>>>()?;
     let mut metadata = artifact.metadata.clone();
     if let Some(path) = &artifact.metadata_file {
-        metadata.merge(Metadata::parse(&read(path)?, path)?);
+        metadata.merge(Metadata::parse(&read_required(path)?, path)?);
     }
 
-    let mut found = Vec::new();
+    let mut resources = Vec::new();
 
     // The templates that are still to be read, each with the path of its nested stack and the path of its file.
-    let mut unread = vec![(StackPath::ROOT, artifact.template.clone())];
-    while let Some((stack_path, path)) = unread.pop() {
-        let bytes = read(&path)?;
+    let mut unread_templates = vec![(StackPath::ROOT, artifact.template.clone())];
+    while let Some((stack_path, template_file)) = unread_templates.pop() {
+        let bytes = read_required(&template_file)?;
         if stack_path.depth() < MAX_NESTING_DEPTH {
-            let inner = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
-            unread.extend(inner.into_iter().map(|(logical_id, path)| (stack_path.child(&logical_id), path)));
+            let nested_files = nested_template_paths(&bytes, folder(&artifact.template), &manifests)?;
+            unread_templates.extend(
+                nested_files.into_iter().map(|(logical_id, file)| (stack_path.child(&logical_id), file)),
+            );
         }
 
         let constructs = in_stack([(&stack_path, bytes.as_slice())].into_iter(), &metadata);
@@ -155,14 +161,15 @@ fn resources_with_types(
             if types.iter().any(|type_name| resource["Type"] == *type_name) {
                 let id = stack_path.join(logical_id);
                 // A nested stack may use the same logical id. The shortest of the paths is then that of the root stack's resource.
-                let paths = if stack_path.is_empty() { metadata.paths.get(logical_id) } else { None };
-                let shortest = paths.into_iter().flatten().min_by_key(|path| path.len());
-                let path = match constructs.get(&id) {
+                let construct_paths =
+                    if stack_path.is_empty() { metadata.paths.get(logical_id) } else { None };
+                let shortest_path = construct_paths.into_iter().flatten().min_by_key(|path| path.len());
+                let construct_path = match constructs.get(&id) {
                     Some(construct) => Some(construct.path.clone()),
-                    None => shortest.map(|path| shortened(path).to_owned()),
+                    None => shortest_path.map(|path| shortened(path).to_owned()),
                 };
-                found.push(DeclaredResource {
-                    name: path.unwrap_or_else(|| format!("{}/{id}", artifact.name)),
+                resources.push(DeclaredResource {
+                    name: construct_path.unwrap_or_else(|| format!("{}/{id}", artifact.name)),
                     id,
                     // `find` fills this in. The current template is pushed below, at the index `position`.
                     templates: Arc::default(),
@@ -181,7 +188,7 @@ fn resources_with_types(
             manifests: manifests.clone(),
         });
     }
-    Ok(found)
+    Ok(resources)
 }
 
 /// Expands the loops of a template with the defaults of its parameters, so that the resources in them have logical ids.

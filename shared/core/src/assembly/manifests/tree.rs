@@ -52,19 +52,19 @@ impl Assembly {
         let mut walk = ManifestWalk { manifests, stacks: Vec::new(), folders: IndexMap::new() };
         walk.collect_stacks()?;
         let mut stacks = Vec::new();
-        for collected in &walk.stacks {
+        for collected_stack in &walk.stacks {
             let mut dependencies =
-                walk.stacks_of_artifacts(&collected.stack.folder, &collected.dependencies)?;
+                walk.stacks_of_artifacts(&collected_stack.stack.folder, &collected_stack.dependency_ids)?;
             // The dependencies of a stage apply to all stacks in it.
-            let mut folder = collected.stack.folder.as_str();
+            let mut folder = collected_stack.stack.folder.as_str();
             while let Some(stage) = walk.folders.get(folder).and_then(|content| content.stage.as_ref()) {
-                dependencies.extend(walk.stacks_of_artifacts(&stage.outer_folder, stage.dependencies)?);
+                dependencies.extend(walk.stacks_of_artifacts(&stage.outer_folder, stage.dependency_ids)?);
                 folder = &stage.outer_folder;
             }
 
             // This removes duplicates and keeps the order.
             let dependencies = dependencies.into_iter().collect::<IndexSet<usize>>().into_iter().collect();
-            stacks.push(AssemblyStack { dependencies, ..collected.stack.clone() });
+            stacks.push(AssemblyStack { dependencies, ..collected_stack.stack.clone() });
         }
         Ok(Self { stacks })
     }
@@ -80,7 +80,7 @@ struct ManifestWalk<'a> {
 /// A stack whose dependencies are still artifact ids.
 struct CollectedStack {
     stack: AssemblyStack,
-    dependencies: Vec<String>,
+    dependency_ids: Vec<String>,
 }
 
 /// What the manifest in a folder contributes to the assembly.
@@ -96,7 +96,7 @@ struct FolderContent<'a> {
 struct StageArtifact<'a> {
     /// The folder of the manifest that contains the artifact.
     outer_folder: String,
-    dependencies: &'a [String],
+    dependency_ids: &'a [String],
 }
 
 impl ManifestWalk<'_> {
@@ -109,10 +109,10 @@ impl ManifestWalk<'_> {
 
         // The manifests that are being read, the outermost first, each with its folder and its unread artifacts.
         let mut open_manifests = vec![(root.as_str(), manifest, manifest.artifacts.iter())];
-        while let Some((folder, manifest, artifacts)) = open_manifests.last_mut() {
+        while let Some((folder, manifest, unread_artifacts)) = open_manifests.last_mut() {
             let folder = *folder;
             let manifest = *manifest;
-            let Some((id, artifact)) = artifacts.next() else {
+            let Some((id, artifact)) = unread_artifacts.next() else {
                 open_manifests.pop();
                 continue;
             };
@@ -127,30 +127,31 @@ impl ManifestWalk<'_> {
                         missing: manifest.missing.iter().chain(&missing_for_every_stack).cloned().collect(),
                     };
                     self.folders.entry(folder).or_default().stacks_by_id.insert(id, self.stacks.len());
-                    self.stacks.push(CollectedStack { stack, dependencies: artifact.dependencies.clone() });
+                    self.stacks.push(CollectedStack { stack, dependency_ids: artifact.dependencies.clone() });
                 }
-                ArtifactKind::Assembly { folder: inner, .. } => {
-                    let (inner, nested) = self.manifests.get_key_value(inner).ok_or_else(|| {
-                        Error::new(
-                            Code::InvalidAssembly,
-                            format!("the nested assembly `{inner}` has no `manifest.json`"),
-                        )
-                    })?;
+                ArtifactKind::Assembly { folder: nested_folder, .. } => {
+                    let (nested_folder, nested_manifest) =
+                        self.manifests.get_key_value(nested_folder).ok_or_else(|| {
+                            Error::new(
+                                Code::InvalidAssembly,
+                                format!("the nested assembly `{nested_folder}` has no `manifest.json`"),
+                            )
+                        })?;
                     let stage = StageArtifact {
                         outer_folder: folder.to_owned(),
-                        dependencies: &artifact.dependencies,
+                        dependency_ids: &artifact.dependencies,
                     };
                     let content = FolderContent { stage: Some(stage), ..FolderContent::default() };
-                    if self.folders.insert(inner, content).is_some() {
+                    if self.folders.insert(nested_folder, content).is_some() {
                         return Err(Error::new(
                             Code::InvalidAssembly,
                             format!(
-                                "the cloud assembly lists the nested assembly `{inner}` twice, the \
+                                "the cloud assembly lists the nested assembly `{nested_folder}` twice, the \
                                  second time as artifact `{id}`"
                             ),
                         ));
                     }
-                    open_manifests.push((inner, nested, nested.artifacts.iter()));
+                    open_manifests.push((nested_folder, nested_manifest, nested_manifest.artifacts.iter()));
                 }
                 ArtifactKind::AssetManifest { .. } | ArtifactKind::Other(_) => {}
             }
@@ -158,19 +159,21 @@ impl ManifestWalk<'_> {
         Ok(())
     }
 
-    /// Returns the stacks that are meant by the artifact ids `dependencies` in the manifest of `folder`. A
+    /// Returns the stacks that are meant by the artifact ids `artifact_ids` in the manifest of `folder`. A
     /// stage means all stacks in it.
-    fn stacks_of_artifacts(&self, folder: &str, dependencies: &[String]) -> Result<Vec<usize>> {
+    fn stacks_of_artifacts(&self, folder: &str, artifact_ids: &[String]) -> Result<Vec<usize>> {
         let Some(manifest) = self.manifests.get(folder) else { return Ok(Vec::new()) };
-        let mut found = Vec::new();
-        for id in dependencies {
+        let mut stack_indices = Vec::new();
+        for id in artifact_ids {
             match manifest.artifacts.get(id).map(|artifact| &artifact.kind) {
                 Some(ArtifactKind::Stack(_)) => {
-                    found.extend(
+                    stack_indices.extend(
                         self.folders.get(folder).and_then(|content| content.stacks_by_id.get(id.as_str())),
                     );
                 }
-                Some(ArtifactKind::Assembly { folder: inner, .. }) => found.extend(self.stacks_below(inner)),
+                Some(ArtifactKind::Assembly { folder: nested_folder, .. }) => {
+                    stack_indices.extend(self.stacks_below(nested_folder))
+                }
                 Some(ArtifactKind::AssetManifest { .. } | ArtifactKind::Other(_)) => {}
                 None => {
                     let message = format!(
@@ -184,25 +187,25 @@ impl ManifestWalk<'_> {
                 }
             }
         }
-        Ok(found)
+        Ok(stack_indices)
     }
 
     /// Returns the stacks in a folder and in the nested assemblies that its manifest names.
     fn stacks_below(&self, folder: &str) -> Vec<usize> {
-        let mut found = Vec::new();
-        let mut to_visit = vec![folder];
-        while let Some(folder) = to_visit.pop() {
+        let mut stack_indices = Vec::new();
+        let mut folders_to_visit = vec![folder];
+        while let Some(folder) = folders_to_visit.pop() {
             if let Some(content) = self.folders.get(folder) {
-                found.extend(content.stacks_by_id.values().copied());
+                stack_indices.extend(content.stacks_by_id.values().copied());
             }
-            for (inner, content) in &self.folders {
+            for (nested_folder, content) in &self.folders {
                 if content.stage.as_ref().is_some_and(|stage| stage.outer_folder == folder) {
-                    to_visit.push(*inner);
+                    folders_to_visit.push(*nested_folder);
                 }
             }
         }
-        found.sort_unstable();
-        found
+        stack_indices.sort_unstable();
+        stack_indices
     }
 }
 

@@ -38,45 +38,49 @@ impl AssemblyReader {
         &self,
         stack: &AssemblyStack,
     ) -> Result<(IndexMap<StackPath, NestedTemplate>, BTreeSet<String>)> {
-        let mut found = IndexMap::new();
-        let mut missing = BTreeSet::new();
-        let root = &stack.artifact.template;
-        let (Some(manifests), Some(template)) = (self.asset_manifests(stack), self.documents.get(root))
+        let mut templates_by_path = IndexMap::new();
+        let mut files_to_fetch = BTreeSet::new();
+        let root_template_file = &stack.artifact.template;
+        let (Some(manifests), Some(template)) =
+            (self.asset_manifests(stack), self.documents.get(root_template_file))
         else {
-            return Ok((found, missing));
+            return Ok((templates_by_path, files_to_fetch));
         };
-        let mut to_read = vec![(StackPath::ROOT, template.as_slice())];
-        while let Some((path, template)) = to_read.pop() {
-            for (logical_id, file) in nested_template_paths(template, folder(root), &manifests)? {
-                if found.len() >= MAX_NESTED_STACKS {
+        let mut templates_to_search = vec![(StackPath::ROOT, template.as_slice())];
+        while let Some((parent_path, template)) = templates_to_search.pop() {
+            for (logical_id, file) in nested_template_paths(template, folder(root_template_file), &manifests)?
+            {
+                if templates_by_path.len() >= MAX_NESTED_STACKS {
                     return Err(Error::new(
                         Code::AssemblyTooLarge,
                         format!("stack {} has more than {MAX_NESTED_STACKS} nested stacks", stack.label()),
                     )
                     .hint("check whether a template nests itself, directly or through other templates"));
                 }
-                let path = path.child(&logical_id);
+                let path = parent_path.child(&logical_id);
                 match self.documents.get(&file) {
                     Some(template) => {
-                        found.insert(path.clone(), NestedTemplate { file, template: template.clone() });
-                        to_read.push((path, template));
+                        templates_by_path
+                            .insert(path.clone(), NestedTemplate { file, template: template.clone() });
+                        templates_to_search.push((path, template));
                     }
                     None => {
-                        missing.insert(file);
+                        files_to_fetch.insert(file);
                     }
                 }
             }
         }
-        Ok((found, missing))
+        Ok((templates_by_path, files_to_fetch))
     }
 
     /// Collects what shows whether a stack has made a context lookup that has no result: its documents, which may have a dummy value, and
     /// whether it has reported errors.
     pub(super) fn traces_of_lookups(&self, stack: &AssemblyStack) -> Traces<'_> {
         let (nested, _) = self.nested_templates(stack).unwrap_or_default();
-        let templates = nested.values().map(|nested| &nested.file).chain([&stack.artifact.template]);
-        let paths = templates.chain(&stack.asset_manifests);
-        let documents = paths.filter_map(|path| self.documents.get(path)).map(Vec::as_slice).collect();
+        let template_files = nested.values().map(|nested| &nested.file).chain([&stack.artifact.template]);
+        let document_files = template_files.chain(&stack.asset_manifests);
+        let documents =
+            document_files.filter_map(|path| self.documents.get(path)).map(Vec::as_slice).collect();
 
         let annotations = self.metadata(stack).map(|metadata| metadata.annotations).unwrap_or_default();
         let report = self.documents.get(validation::REPORT);

@@ -27,7 +27,7 @@ impl AssemblyReader {
             ));
         };
         let selected: Vec<&AssemblyStack> =
-            selector.selected().filter_map(|n| selector.assembly.stacks.get(n)).collect();
+            selector.selected().filter_map(|index| selector.assembly.stacks.get(index)).collect();
 
         // A stack that was synthesized without the result of a context lookup is refused.
         lookups::check(&selector.assembly, &selected, |stack| self.traces_of_lookups(stack))?;
@@ -51,9 +51,9 @@ impl AssemblyReader {
         for to_deploy in selector.finish()? {
             let Some(stack) = selector.assembly.stacks.get(to_deploy.index) else { continue };
             let metadata = self.metadata(stack)?;
-            for note in &metadata.annotations {
-                let text = format!("{} (stack {}): {}", note.construct, stack.label(), note.text);
-                match note.level {
+            for annotation in &metadata.annotations {
+                let text = format!("{} (stack {}): {}", annotation.construct, stack.label(), annotation.text);
+                match annotation.level {
                     Level::Warning => selection.warnings.push(text),
                     Level::Error => errors.push(text),
                 }
@@ -64,11 +64,11 @@ impl AssemblyReader {
             selection.stacks.push(stack);
         }
 
-        // The stacks that are not selected, each with the folder of its stage.
-        let stages = selector.assembly.stacks.iter().enumerate();
-        let stages =
-            stages.filter_map(|(n, stack)| Some((selector.key_in_own_account(n)?, stack.folder.clone())));
-        selection.unselected = stages.collect();
+        // `unselected` first gets all stacks of this account, each with the folder of its stage. Then the selected ones are removed.
+        let indexed_stacks = selector.assembly.stacks.iter().enumerate();
+        let stage_folders = indexed_stacks
+            .filter_map(|(index, stack)| Some((selector.key_in_own_account(index)?, stack.folder.clone())));
+        selection.unselected = stage_folders.collect();
         for stack in &selection.stacks {
             selection.unselected.remove(&stack.key());
         }
@@ -146,13 +146,14 @@ impl AssemblyReader {
 
 /// Refuses stacks whose constructs reported errors during synthesis.
 fn check_annotations(errors: &[String]) -> Result<()> {
-    let Some(first) = errors.first() else { return Ok(()) };
-    let more = if errors.len() > 1 { format!(" (and {} more)", errors.len() - 1) } else { String::new() };
-    let shown: Vec<&str> = errors.iter().map(String::as_str).take(MAX_LISTED).collect();
+    let Some(first_error) = errors.first() else { return Ok(()) };
+    let count_of_others =
+        if errors.len() > 1 { format!(" (and {} more)", errors.len() - 1) } else { String::new() };
+    let shown_errors: Vec<&str> = errors.iter().map(String::as_str).take(MAX_LISTED).collect();
     Err(Error::new(
         Code::AssemblyHasErrors,
-        format!("the app reported errors during synthesis: {first}{more}"),
+        format!("the app reported errors during synthesis: {first_error}{count_of_others}"),
     )
     .hint("correct these errors in the app, or select only stacks without errors")
-    .detail("errors", shown))
+    .detail("errors", shown_errors))
 }

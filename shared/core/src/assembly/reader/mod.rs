@@ -84,42 +84,42 @@ impl AssemblyReader {
         }
     }
 
-    /// Reads an assembly whose documents are at hand. `document` returns the one at a canonical path, if there is one.
+    /// Reads an assembly whose documents are at hand. `read_document` returns the one at a canonical path, if there is one.
     ///
     /// Fails as [`Self::supply`] and [`Self::finish`].
-    pub fn read(request: Request, document: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Selection> {
-        Self::read_from(None, request, document)
+    pub fn read(request: Request, read_document: impl Fn(&str) -> Option<Vec<u8>>) -> Result<Selection> {
+        Self::read_from(None, request, read_document)
     }
 
     /// Does the same as [`Self::read`], but stacks that name no account belong to `home`.
     pub(super) fn read_from(
         home: Option<&Account>,
         request: Request,
-        document: impl Fn(&str) -> Option<Vec<u8>>,
+        read_document: impl Fn(&str) -> Option<Vec<u8>>,
     ) -> Result<Selection> {
-        Self::supplied(home, request, document)?.finish()
+        Self::with_all_documents(home, request, read_document)?.finish()
     }
 
     /// Returns the stacks that [`Self::read_from`] would select, without checking their assets and annotations.
     pub(super) fn select_from(
         home: &Account,
         request: Request,
-        document: impl Fn(&str) -> Option<Vec<u8>>,
+        read_document: impl Fn(&str) -> Option<Vec<u8>>,
     ) -> Result<Vec<StackToDeploy>> {
-        Self::supplied(Some(home), request, document)?
+        Self::with_all_documents(Some(home), request, read_document)?
             .selector
             .map_or(Ok(Vec::new()), |selector| selector.finish())
     }
 
     /// Creates a reader, and supplies it with every document that it needs.
-    fn supplied(
+    fn with_all_documents(
         home: Option<&Account>,
         request: Request,
-        document: impl Fn(&str) -> Option<Vec<u8>>,
+        read_document: impl Fn(&str) -> Option<Vec<u8>>,
     ) -> Result<Self> {
         let mut reader = Self { home: home.cloned(), ..Self::new(request) };
         while let Some(path) = reader.needed.keys().next().cloned() {
-            reader.supply(&path, document(&path))?;
+            reader.supply(&path, read_document(&path))?;
         }
         Ok(reader)
     }
@@ -166,9 +166,11 @@ impl AssemblyReader {
             },
             (Some(bytes), _) => to_utf8(bytes),
             (None, Purpose::Candidate | Purpose::Report) => return self.go_on_without(path),
-            (None, Purpose::Manifest(folder)) => return Err(manifest_missing(folder).detail("path", path)),
+            (None, Purpose::Manifest(folder)) => {
+                return Err(missing_manifest_error(folder).detail("path", path));
+            }
             (None, Purpose::Document(stack) | Purpose::Template { label: stack, .. }) => {
-                return Err(document_missing(path, stack));
+                return Err(missing_document_error(path, stack));
             }
         };
         self.bytes_read = self.bytes_read.saturating_add(bytes.len() as u64);
@@ -198,7 +200,7 @@ impl AssemblyReader {
     }
 }
 
-fn manifest_missing(folder: &str) -> Error {
+fn missing_manifest_error(folder: &str) -> Error {
     if folder.is_empty() {
         return Error::new(Code::InvalidAssembly, "there is no `manifest.json` at the root of the assembly")
             .hint("upload the whole content of `cdk.out`, as `cdk synth` wrote it");
@@ -207,10 +209,10 @@ fn manifest_missing(folder: &str) -> Error {
         .hint("upload the whole content of `cdk.out`, its folders included")
 }
 
-fn document_missing(path: &str, stack: &str) -> Error {
+fn missing_document_error(path: &str, stack_label: &str) -> Error {
     Error::new(
         Code::InvalidAssembly,
-        format!("the assembly does not contain `{path}`, which stack {stack} needs"),
+        format!("the assembly does not contain `{path}`, which stack {stack_label} needs"),
     )
     .hint("upload the whole content of `cdk.out`")
     .detail("path", path)

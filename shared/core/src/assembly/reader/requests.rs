@@ -21,18 +21,21 @@ impl AssemblyReader {
     pub(super) fn add_manifest(&mut self, folder: String, bytes: &[u8]) -> Result<()> {
         let manifest = Manifest::parse(bytes, &folder)?;
         for (id, artifact) in &manifest.artifacts {
-            let ArtifactKind::Assembly { folder: inner, .. } = &artifact.kind else { continue };
-            let path = resolve(inner, "manifest.json")?;
-            if self.manifests.contains_key(inner) || *inner == folder || self.needed.contains_key(&path) {
+            let ArtifactKind::Assembly { folder: nested_folder, .. } = &artifact.kind else { continue };
+            let manifest_path = resolve(nested_folder, "manifest.json")?;
+            if self.manifests.contains_key(nested_folder)
+                || *nested_folder == folder
+                || self.needed.contains_key(&manifest_path)
+            {
                 return Err(Error::new(
                     Code::InvalidAssembly,
                     format!(
-                        "the cloud assembly lists the nested assembly `{inner}` twice, the second time \
+                        "the cloud assembly lists the nested assembly `{nested_folder}` twice, the second time \
                          as artifact `{id}`"
                     ),
                 ));
             }
-            self.needed.insert(path, Purpose::Manifest(inner.clone()));
+            self.needed.insert(manifest_path, Purpose::Manifest(nested_folder.clone()));
         }
         self.manifests.insert(folder, manifest);
         if self.manifests.len() + self.needed.len() > MAX_MANIFESTS {
@@ -97,25 +100,26 @@ impl AssemblyReader {
     /// Requests the documents of the selected stacks that have not been read.
     fn request_documents_of_selected(&mut self, selector: &StackSelector) -> Result<()> {
         let stacks: Vec<&AssemblyStack> =
-            selector.selected().filter_map(|n| selector.assembly.stacks.get(n)).collect();
+            selector.selected().filter_map(|index| selector.assembly.stacks.get(index)).collect();
         for stack in stacks {
             let name = &stack.artifact.name;
-            let as_template = Purpose::Template { name: name.clone(), label: stack.label() };
-            let template = &stack.artifact.template;
-            if !self.documents.contains_key(template) {
-                self.needed.insert(template.clone(), as_template.clone());
+            let template_purpose = Purpose::Template { name: name.clone(), label: stack.label() };
+            let template_file = &stack.artifact.template;
+            if !self.documents.contains_key(template_file) {
+                self.needed.insert(template_file.clone(), template_purpose.clone());
             }
             let paths = stack.asset_manifests.iter().chain(&stack.artifact.metadata_file);
             for path in paths.filter(|path| !self.documents.contains_key(*path)) {
                 self.needed.insert(path.clone(), Purpose::Document(stack.label()));
             }
             let location = TemplateLocation::stack(name.as_str());
-            let included = self.include_files(stack).map_err(|error| error.location(&location))?;
+            let unread_includes = self.include_files(stack).map_err(|error| error.location(&location))?;
 
             // Nested templates and included files are found only through documents that have been read already.
             let (_, unread_nested) = self.nested_templates(stack)?;
-            self.needed.extend(unread_nested.into_iter().map(|path| (path, as_template.clone())));
-            self.needed.extend(included.into_iter().map(|path| (path, Purpose::Document(stack.label()))));
+            self.needed.extend(unread_nested.into_iter().map(|path| (path, template_purpose.clone())));
+            self.needed
+                .extend(unread_includes.into_iter().map(|path| (path, Purpose::Document(stack.label()))));
         }
         Ok(())
     }
@@ -123,27 +127,29 @@ impl AssemblyReader {
     /// Inserts the assets that the templates of a stack include with `AWS::Include` into these templates. Returns the paths of the files
     /// that have to be read first.
     fn include_files(&mut self, stack: &AssemblyStack) -> Result<BTreeSet<String>> {
-        let mut missing = BTreeSet::new();
+        let mut unread_includes = BTreeSet::new();
         if self.request.publish_only {
-            return Ok(missing);
+            return Ok(unread_includes);
         }
-        let Some(manifests) = self.asset_manifests(stack) else { return Ok(missing) };
-        let nested = self.nested_templates(stack)?.0.into_values().map(|nested| nested.file);
-        let templates: BTreeSet<String> = nested.chain([stack.artifact.template.clone()]).collect();
-        for path in templates {
+        let Some(manifests) = self.asset_manifests(stack) else { return Ok(unread_includes) };
+        let nested_files =
+            self.nested_templates(stack)?.0.into_values().map(|nested_template| nested_template.file);
+        let template_files: BTreeSet<String> =
+            nested_files.chain([stack.artifact.template.clone()]).collect();
+        for path in template_files {
             let Some(template) = self.documents.get(&path) else { continue };
             match include_assets(template, &manifests, &self.documents)? {
                 Some(Included::Template(template)) => drop(self.documents.insert(path, template)),
-                Some(Included::Missing(files)) => missing.extend(files),
+                Some(Included::Missing(files)) => unread_includes.extend(files),
                 None => {}
             }
         }
-        Ok(missing)
+        Ok(unread_includes)
     }
 
     /// Requests the templates of stacks that may export what a selected one imports.
     fn request_candidate_templates(&mut self, selector: &StackSelector, candidates: &[usize]) {
-        for stack in candidates.iter().filter_map(|n| selector.assembly.stacks.get(*n)) {
+        for stack in candidates.iter().filter_map(|index| selector.assembly.stacks.get(*index)) {
             self.request_if_present(self.documents_with_exports(stack));
         }
     }
@@ -151,10 +157,10 @@ impl AssemblyReader {
     /// Requests the documents that show which stack has made a context lookup without a result, if that may be a selected stack.
     fn request_traces_of_lookups(&mut self, selector: &StackSelector) {
         let assembly = &selector.assembly;
-        for stack in selector.selected().filter_map(|n| assembly.stacks.get(n)) {
-            for other in lookups::stacks_to_read(assembly, stack) {
-                let mut paths = self.documents_with_exports(other);
-                paths.extend(other.artifact.metadata_file.clone());
+        for stack in selector.selected().filter_map(|index| assembly.stacks.get(index)) {
+            for possible_owner in lookups::stacks_to_read(assembly, stack) {
+                let mut paths = self.documents_with_exports(possible_owner);
+                paths.extend(possible_owner.artifact.metadata_file.clone());
                 self.request_if_present(paths);
             }
         }
@@ -172,11 +178,12 @@ impl AssemblyReader {
     /// Returns the paths of the documents that show what a stack exports: its template, and if that has nested stacks, the asset manifests
     /// and the nested templates that are known so far but not read.
     fn documents_with_exports(&self, stack: &AssemblyStack) -> Vec<String> {
-        let root = &stack.artifact.template;
-        let mut paths = vec![root.clone()];
+        let root_template_file = &stack.artifact.template;
+        let mut paths = vec![root_template_file.clone()];
 
-        let nests = |template: &Vec<u8>| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
-        if self.documents.get(root).is_some_and(nests) {
+        let mentions_nested_stack =
+            |template: &Vec<u8>| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
+        if self.documents.get(root_template_file).is_some_and(mentions_nested_stack) {
             paths.extend(stack.asset_manifests.iter().cloned());
             // What is wrong with a nested stack is reported only if its parent is selected.
             paths.extend(self.nested_templates(stack).map(|(_, unread)| unread).unwrap_or_default());

@@ -70,7 +70,7 @@ struct Splitter<'a> {
     assembly: &'a Assembly,
     request: &'a Request,
     /// The account of each stack, by its index.
-    accounts: Vec<Account>,
+    account_by_stack: Vec<Account>,
 }
 
 /// The stacks that a request names.
@@ -81,49 +81,51 @@ struct NamedStacks {
 }
 
 /// Returns the runs for a request, or `None` if it concerns only the account of the caller. An empty list of stacks, `*` and `**` each
-/// mean all stacks of that account. `document` returns a file of the assembly.
+/// mean all stacks of that account. `read_document` returns a file of the assembly.
 /// A name that matches no stack also gives `None`, because the run reports it.
 pub fn split(
     assembly: &Assembly,
     request: &Request,
-    document: &dyn Fn(&str) -> Option<Vec<u8>>,
+    read_document: &dyn Fn(&str) -> Option<Vec<u8>>,
 ) -> Option<Accounts> {
     let home = &request.account;
     // A stack with an invalid account counts as the caller's here, and is refused when it is read.
-    let mut accounts: Vec<Account> = Vec::new();
+    let mut account_by_stack: Vec<Account> = Vec::new();
     for stack in &assembly.stacks {
-        let named = stack.artifact.environment.account.as_ref().and_then(|account| account.parse().ok());
-        accounts.push(named.unwrap_or_else(|| home.clone()));
+        let declared_account =
+            stack.artifact.environment.account.as_ref().and_then(|account| account.parse().ok());
+        account_by_stack.push(declared_account.unwrap_or_else(|| home.clone()));
     }
 
-    if accounts.iter().all(|account| account == home) {
+    if account_by_stack.iter().all(|account| account == home) {
         return None;
     }
-    Splitter { assembly, request, accounts }.split(document)
+    Splitter { assembly, request, account_by_stack }.split(read_document)
 }
 
 impl Splitter<'_> {
     fn is_in_home_account(&self, index: usize) -> bool {
-        self.accounts.get(index) == Some(&self.request.account)
+        self.account_by_stack.get(index) == Some(&self.request.account)
     }
 
     /// Returns the stacks that the request names, or `None` if a name matches no stack.
     fn named_stacks(&self) -> Option<NamedStacks> {
-        let home_stacks = (0..self.accounts.len()).filter(|index| self.is_in_home_account(*index));
+        let home_stacks = (0..self.account_by_stack.len()).filter(|index| self.is_in_home_account(*index));
         let mut named = NamedStacks { indices: BTreeSet::new(), has_name_of_other_account: false };
         if self.request.stacks.is_empty() {
             named.indices.extend(home_stacks.clone());
         }
 
         for pattern in &self.request.stacks {
-            let found = find_stacks(self.assembly, pattern);
+            let matching_stacks = find_stacks(self.assembly, pattern);
             if ["*", "**"].contains(&pattern.as_str()) {
                 named.indices.extend(home_stacks.clone());
-            } else if found.is_empty() {
+            } else if matching_stacks.is_empty() {
                 return None;
             } else {
-                named.has_name_of_other_account |= !found.iter().any(|index| self.is_in_home_account(*index));
-                named.indices.extend(found);
+                named.has_name_of_other_account |=
+                    !matching_stacks.iter().any(|index| self.is_in_home_account(*index));
+                named.indices.extend(matching_stacks);
             }
         }
         Some(named)
@@ -133,7 +135,7 @@ impl Splitter<'_> {
     fn request_for(&self, account: &Account, wanted: &BTreeSet<usize>) -> Request {
         let mut stacks = Vec::new();
         for &index in wanted {
-            if self.accounts.get(index) == Some(account)
+            if self.account_by_stack.get(index) == Some(account)
                 && let Some(stack) = self.assembly.stacks.get(index)
             {
                 stacks.push(unambiguous_name(self.assembly, stack));
@@ -142,7 +144,7 @@ impl Splitter<'_> {
         Request { stacks, account: account.clone(), ..self.request.clone() }
     }
 
-    fn split(&self, document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
+    fn split(&self, read_document: &dyn Fn(&str) -> Option<Vec<u8>>) -> Option<Accounts> {
         let home = &self.request.account;
         let NamedStacks { indices: named, has_name_of_other_account } = self.named_stacks()?;
         let mut are_required = has_name_of_other_account;
@@ -152,20 +154,20 @@ impl Splitter<'_> {
 
         // An account is selected again whenever another one turns out to need more of its stacks.
         let mut selections = BTreeMap::new();
-        let mut to_select: BTreeSet<&Account> =
-            named.iter().filter_map(|index| self.accounts.get(*index)).collect();
-        while let Some(account) = to_select.pop_first() {
+        let mut accounts_to_select: BTreeSet<&Account> =
+            named.iter().filter_map(|index| self.account_by_stack.get(*index)).collect();
+        while let Some(account) = accounts_to_select.pop_first() {
             let selection =
-                AssemblyReader::read_from(Some(home), self.request_for(account, &wanted), document);
+                AssemblyReader::read_from(Some(home), self.request_for(account, &wanted), read_document);
             if !self.request.exclusively
                 && let Ok(selection) = &selection
             {
                 for producer in producers_in_other_accounts(selection) {
                     are_required |= account == home && named.contains(&producer);
-                    if let Some(producer_account) = self.accounts.get(producer)
+                    if let Some(producer_account) = self.account_by_stack.get(producer)
                         && wanted.insert(producer)
                     {
-                        to_select.insert(producer_account);
+                        accounts_to_select.insert(producer_account);
                     }
                 }
             }
@@ -196,7 +198,7 @@ impl Splitter<'_> {
             let mut needs = BTreeSet::new();
             for producer in producers_in_other_accounts(&selection) {
                 if wanted.contains(&producer)
-                    && let Some(producer_account) = self.accounts.get(producer)
+                    && let Some(producer_account) = self.account_by_stack.get(producer)
                     && producer_account != account
                 {
                     needs.insert(producer_account.clone());
@@ -216,16 +218,16 @@ impl Splitter<'_> {
 
     /// Describes a selected stack for the run of its account.
     fn describe(&self, stack: &SelectedStack, named: &BTreeSet<usize>) -> Option<AccountStack> {
-        let mut all = self.assembly.stacks.iter().enumerate();
-        let (index, in_assembly) =
-            all.find(|(_, other)| other.artifact.display_name == stack.display_name)?;
+        let mut indexed_stacks = self.assembly.stacks.iter().enumerate();
+        let (index, assembly_stack) =
+            indexed_stacks.find(|(_, other)| other.artifact.display_name == stack.display_name)?;
         Some(AccountStack {
             key: stack.key(),
             display_name: stack.display_name.clone(),
             id: stack.id.clone(),
             is_named: named.contains(&index),
-            name_in_input: unambiguous_name(self.assembly, in_assembly),
-            unnamed_stage: unnamed_stage(self.assembly, &self.request.stacks, in_assembly),
+            name_in_input: unambiguous_name(self.assembly, assembly_stack),
+            unnamed_stage: unnamed_stage(self.assembly, &self.request.stacks, assembly_stack),
         })
     }
 }
@@ -237,18 +239,19 @@ fn producers_in_other_accounts(selection: &Selection) -> impl Iterator<Item = us
 
 /// Sorts the runs so that producers come first, and adds the indirect needs of each run to its `needs`.
 fn sort_producers_first(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
-    let position = |account: &Account| runs.iter().position(|run| run.account == *account);
+    let index_of_run = |account: &Account| runs.iter().position(|run| run.account == *account);
+    // For the index of each run, the indices of the runs that it needs.
     let needs: Dependencies =
-        runs.iter().map(|run| run.needs.iter().filter_map(position).collect()).enumerate().collect();
+        runs.iter().map(|run| run.needs.iter().filter_map(index_of_run).collect()).enumerate().collect();
     let order = sort_into_levels(&needs, &(0..runs.len()).collect()).map_err(|cycle| {
-        let names: Vec<&str> =
-            cycle.iter().filter_map(|n| runs.get(*n)).map(|run| run.account.as_str()).collect();
+        let accounts_in_cycle: Vec<&str> =
+            cycle.iter().filter_map(|index| runs.get(*index)).map(|run| run.account.as_str()).collect();
         Error::new(
             Code::CircularDependency,
             format!(
                 "these accounts have stacks that depend on each other in a cycle, so one command cannot \
                  deploy them: {}",
-                names.join(" → ")
+                accounts_in_cycle.join(" → ")
             ),
         )
         .hint(
@@ -258,10 +261,12 @@ fn sort_producers_first(runs: &[AccountRun]) -> Result<Vec<AccountRun>> {
     })?;
 
     let mut sorted: Vec<AccountRun> = Vec::new();
-    for run in order.levels.iter().flatten().filter_map(|n| runs.get(*n)) {
-        let indirect =
-            sorted.iter().filter(|other| run.needs.contains(&other.account)).flat_map(|other| &other.needs);
-        sorted.push(AccountRun { needs: indirect.chain(&run.needs).cloned().collect(), ..run.clone() });
+    for run in order.levels.iter().flatten().filter_map(|index| runs.get(*index)) {
+        let indirect_needs = sorted
+            .iter()
+            .filter(|earlier_run| run.needs.contains(&earlier_run.account))
+            .flat_map(|earlier_run| &earlier_run.needs);
+        sorted.push(AccountRun { needs: indirect_needs.chain(&run.needs).cloned().collect(), ..run.clone() });
     }
     Ok(sorted)
 }
@@ -294,12 +299,12 @@ impl AccountPlan {
     ///
     /// # Errors
     /// Returns `InvalidInput` for an id that was cut or changed.
-    pub fn parse(id: &str) -> Result<Option<Vec<Self>>> {
-        if !id.contains(':') {
+    pub fn parse(joined_id: &str) -> Result<Option<Vec<Self>>> {
+        if !joined_id.contains(':') {
             return Ok(None);
         }
         let mut plans: Vec<Self> = Vec::new();
-        for part in id.trim().split(',') {
+        for part in joined_id.trim().split(',') {
             let mut fields = part.split(':');
             let account = fields.next().and_then(|field| field.parse().ok());
             let id = fields.next();

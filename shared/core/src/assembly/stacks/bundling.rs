@@ -26,19 +26,19 @@ pub type Documents<'a> = &'a dyn Fn(&str) -> Option<Vec<u8>>;
 /// Returns `stacks` together with all on which they depend according to the manifests. All are indices in [`Assembly::stacks`].
 pub fn with_dependencies(assembly: &Assembly, stacks: BTreeSet<usize>) -> BTreeSet<usize> {
     let mut to_visit = Vec::from_iter(stacks);
-    let mut found = BTreeSet::new();
+    let mut reached = BTreeSet::new();
     while let Some(index) = to_visit.pop() {
         if let Some(stack) = assembly.stacks.get(index)
-            && found.insert(index)
+            && reached.insert(index)
         {
             to_visit.extend(&stack.dependencies);
         }
     }
-    found
+    reached
 }
 
 /// Returns the stacks that a request deploys, in all accounts. Errors in the request or the assembly are ignored; the run reports them.
-pub fn chosen(assembly: &Assembly, request: &Request, document: Documents<'_>) -> BTreeSet<usize> {
+pub fn chosen(assembly: &Assembly, request: &Request, read_document: Documents<'_>) -> BTreeSet<usize> {
     let account_of = |index: &usize| -> Account {
         let account =
             assembly.stacks.get(*index).and_then(|stack| stack.artifact.environment.account.as_ref());
@@ -69,8 +69,8 @@ pub fn chosen(assembly: &Assembly, request: &Request, document: Documents<'_>) -
                 .filter_map(|index| assembly.stacks.get(*index))
                 .map(|stack| unambiguous_name(assembly, stack));
             let account_request = Request { stacks: stacks.collect(), account, ..request.clone() };
-            for stack in
-                AssemblyReader::select_from(&request.account, account_request, document).unwrap_or_default()
+            for stack in AssemblyReader::select_from(&request.account, account_request, read_document)
+                .unwrap_or_default()
             {
                 chosen.extend(stack.producers_in_other_accounts.into_iter().chain([stack.index]));
             }
@@ -87,18 +87,20 @@ pub fn chosen(assembly: &Assembly, request: &Request, document: Documents<'_>) -
 pub fn wrongly_skipped(
     assembly: &Assembly,
     chosen: &BTreeSet<usize>,
-    document: Documents<'_>,
+    read_document: Documents<'_>,
 ) -> BTreeSet<usize> {
     let read_text =
-        |path: &str| String::from_utf8_lossy(&to_utf8(document(path).unwrap_or_default())).into_owned();
-    let assets: Vec<Vec<Asset>> = assembly.stacks.iter().map(|stack| file_assets(stack, document)).collect();
-    if !assets.iter().flatten().any(Asset::is_skipped) {
+        |path: &str| String::from_utf8_lossy(&to_utf8(read_document(path).unwrap_or_default())).into_owned();
+    let assets_by_stack: Vec<Vec<ListedFileAsset>> =
+        assembly.stacks.iter().map(|stack| file_assets(stack, read_document)).collect();
+    if !assets_by_stack.iter().flatten().any(ListedFileAsset::is_skipped) {
         return BTreeSet::new();
     }
 
     let chosen_stacks: Vec<&AssemblyStack> =
         chosen.iter().filter_map(|index| assembly.stacks.get(*index)).collect();
-    let chosen_assets: Vec<&Asset> = chosen.iter().filter_map(|index| assets.get(*index)).flatten().collect();
+    let chosen_assets: Vec<&ListedFileAsset> =
+        chosen.iter().filter_map(|index| assets_by_stack.get(*index)).flatten().collect();
 
     // All templates of the chosen stacks become one text, which is searched for hashes and logical ids.
     let mut chosen_templates = String::new();
@@ -113,14 +115,14 @@ pub fn wrongly_skipped(
         }
     }
 
-    let is_used_by_hash = |asset: &Asset| {
+    let is_used_by_hash = |asset: &ListedFileAsset| {
         asset.is_skipped()
             && chosen_templates.contains(&asset.id)
             && chosen_assets.iter().all(|chosen_asset| chosen_asset.id != asset.id)
     };
-    let mut needed = BTreeSet::new();
-    for (index, (stack, assets)) in assembly.stacks.iter().zip(&assets).enumerate() {
-        if !assets.iter().any(Asset::is_skipped) {
+    let mut needed_stacks = BTreeSet::new();
+    for (index, (stack, assets)) in assembly.stacks.iter().zip(&assets_by_stack).enumerate() {
+        if !assets.iter().any(ListedFileAsset::is_skipped) {
             continue;
         }
         let is_dependency =
@@ -129,10 +131,10 @@ pub fn wrongly_skipped(
             || assets.iter().any(is_used_by_hash)
             || is_dependency && has_version_used_in(&read_text(&stack.artifact.template), &chosen_templates)
         {
-            needed.insert(index);
+            needed_stacks.insert(index);
         }
     }
-    needed
+    needed_stacks
 }
 
 /// Whether `template` has the version of a function whose logical id occurs in `other_templates`.
@@ -155,24 +157,25 @@ pub struct PartialBundling {
 pub fn partial_bundling(
     assembly: &Assembly,
     request: &Request,
-    document: Documents<'_>,
+    read_document: Documents<'_>,
 ) -> Option<PartialBundling> {
     // Only the dependencies in the manifests are certain, so those that follow from imports are left out.
-    let mut requested = chosen(assembly, &Request { exclusively: true, ..request.clone() }, document);
+    let mut requested = chosen(assembly, &Request { exclusively: true, ..request.clone() }, read_document);
     if !request.exclusively {
         requested = with_dependencies(assembly, requested);
     }
-    let is_staged = |asset: &Asset| asset.path.as_ref().is_some_and(|path| path.starts_with("asset."));
+    let is_staged =
+        |asset: &ListedFileAsset| asset.path.as_ref().is_some_and(|path| path.starts_with("asset."));
 
     let mut bundled = Vec::new();
     let mut skipped = Vec::new();
     for (index, stack) in assembly.stacks.iter().enumerate() {
-        let assets = file_assets(stack, document);
-        let is_complete = assets.iter().all(|asset| asset.path.is_some());
+        let assets = file_assets(stack, read_document);
+        let has_all_assets = assets.iter().all(|asset| asset.path.is_some());
 
-        if is_complete && assets.iter().any(is_staged) {
+        if has_all_assets && assets.iter().any(is_staged) {
             bundled.push(stack.artifact.display_name.clone());
-        } else if !is_complete && requested.contains(&index) {
+        } else if !has_all_assets && requested.contains(&index) {
             skipped.push(stack.artifact.display_name.clone());
         }
     }
@@ -180,25 +183,25 @@ pub fn partial_bundling(
 }
 
 /// A file asset, as an asset manifest lists it.
-struct Asset {
+struct ListedFileAsset {
     id: String,
     /// Its canonical path, unless it is outside of the assembly.
     path: Option<String>,
 }
 
-impl Asset {
+impl ListedFileAsset {
     fn is_skipped(&self) -> bool {
         self.path.is_none()
     }
 }
 
-fn file_assets(stack: &AssemblyStack, document: Documents<'_>) -> Vec<Asset> {
+fn file_assets(stack: &AssemblyStack, read_document: Documents<'_>) -> Vec<ListedFileAsset> {
     let mut assets = Vec::new();
-    for manifest in stack.asset_manifests.iter().filter_map(|path| document(path)) {
+    for manifest in stack.asset_manifests.iter().filter_map(|path| read_document(path)) {
         let manifest: Value = serde_json::from_slice(&to_utf8(manifest)).unwrap_or_default();
         for (id, asset) in manifest["files"].as_object().into_iter().flatten() {
             if let Some(path) = asset["source"]["path"].as_str() {
-                assets.push(Asset { id: id.clone(), path: resolve(&stack.folder, path).ok() });
+                assets.push(ListedFileAsset { id: id.clone(), path: resolve(&stack.folder, path).ok() });
             }
         }
     }

@@ -25,18 +25,18 @@ pub(crate) struct DeployOrder {
 }
 
 /// Adds dependencies, each as a node and the one on which it depends. Leaves out those that would close a cycle.
-pub(super) fn add_without_cycles(dependencies: &mut Dependencies, more: Vec<(usize, usize)>) {
-    for (node, dependency) in more {
-        let direct = |node: &usize| dependencies.get(node).into_iter().flatten().copied().collect();
+pub(super) fn add_without_cycles(dependencies: &mut Dependencies, additions: Vec<(usize, usize)>) {
+    for (node, dependency) in additions {
+        let dependencies_of = |node: &usize| dependencies.get(node).into_iter().flatten().copied().collect();
 
         // If `node` can be reached from its new dependency, the two would depend on each other.
-        if !reachable([dependency], direct).contains(&node) {
+        if !reachable([dependency], dependencies_of).contains(&node) {
             dependencies.entry(node).or_default().insert(dependency);
         }
     }
 }
 
-/// Sorts the nodes `kept` into levels. A dependency on a node that is not kept is replaced by the
+/// Sorts the nodes in `kept` into levels. A dependency on a node that is not kept is replaced by the
 /// dependencies of that node.
 ///
 /// If nodes depend on each other in a cycle, the error contains them in order, with the first one again at
@@ -47,13 +47,16 @@ pub(super) fn sort_into_levels(
 ) -> Result<DeployOrder, Vec<usize>> {
     let dependencies = dependencies_among(dependencies, kept);
     let sorted = topological_order(&dependencies)?;
-    let mut depths: BTreeMap<usize, usize> = BTreeMap::new();
+    let mut level_by_node: BTreeMap<usize, usize> = BTreeMap::new();
     let mut levels: Vec<Vec<usize>> = Vec::new();
     for &node in &sorted {
-        let direct = dependencies.get(&node).into_iter().flatten();
-        let depth = direct.filter_map(|dependency| depths.get(dependency)).max().map_or(0, |depth| depth + 1);
-        depths.insert(node, depth);
-        match levels.get_mut(depth) {
+        let direct_dependencies = dependencies.get(&node).into_iter().flatten();
+        let level_index = direct_dependencies
+            .filter_map(|dependency| level_by_node.get(dependency))
+            .max()
+            .map_or(0, |level_index| level_index + 1);
+        level_by_node.insert(node, level_index);
+        match levels.get_mut(level_index) {
             Some(level) => level.push(node),
             None => levels.push(vec![node]),
         }
@@ -67,27 +70,27 @@ pub(super) fn sort_into_levels(
 /// Returns the dependencies of the nodes `kept` on each other. A path through other nodes becomes a direct
 /// dependency.
 fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> Dependencies {
-    let direct = |node: &usize| dependencies.get(node).into_iter().flatten().copied();
+    let dependencies_of = |node: &usize| dependencies.get(node).into_iter().flatten().copied();
 
     let mut among_kept = Dependencies::new();
     for &node in kept {
-        let (mut found, mut to_visit): (BTreeSet<usize>, BTreeSet<usize>) =
-            direct(&node).partition(|dependency| kept.contains(dependency));
+        let (mut kept_dependencies, mut left_out_to_visit): (BTreeSet<usize>, BTreeSet<usize>) =
+            dependencies_of(&node).partition(|dependency| kept.contains(dependency));
 
         // The nodes that are left out are searched for the kept nodes behind them.
-        let mut seen = to_visit.clone();
-        while let Some(left_out) = to_visit.pop_first() {
-            for dependency in direct(&left_out) {
+        let mut left_out_seen = left_out_to_visit.clone();
+        while let Some(left_out) = left_out_to_visit.pop_first() {
+            for dependency in dependencies_of(&left_out) {
                 if !kept.contains(&dependency) {
-                    if seen.insert(dependency) {
-                        to_visit.insert(dependency);
+                    if left_out_seen.insert(dependency) {
+                        left_out_to_visit.insert(dependency);
                     }
                 } else if dependency != node {
-                    found.insert(dependency);
+                    kept_dependencies.insert(dependency);
                 }
             }
         }
-        among_kept.insert(node, found);
+        among_kept.insert(node, kept_dependencies);
     }
     among_kept
 }
@@ -97,13 +100,14 @@ fn dependencies_among(dependencies: &Dependencies, kept: &BTreeSet<usize>) -> De
 fn topological_order(dependencies: &Dependencies) -> Result<Vec<usize>, Vec<usize>> {
     // `graph` needs nodes that are numbered without gaps, so each node is replaced by its position among the keys.
     let nodes: Vec<usize> = dependencies.keys().copied().collect();
-    let mut by_position = Vec::new();
-    for direct in dependencies.values() {
-        by_position.push(direct.iter().filter_map(|node| nodes.binary_search(node).ok()).collect());
+    let mut dependencies_by_position = Vec::new();
+    for direct_dependencies in dependencies.values() {
+        dependencies_by_position
+            .push(direct_dependencies.iter().filter_map(|node| nodes.binary_search(node).ok()).collect());
     }
 
     let nodes_at = |positions: Vec<usize>| positions.into_iter().map(|position| nodes[position]).collect();
-    match graph::topological_order(&by_position) {
+    match graph::topological_order(&dependencies_by_position) {
         Ok(order) => Ok(nodes_at(order)),
         Err(Cycle(cycle)) => Err(nodes_at(cycle)),
     }

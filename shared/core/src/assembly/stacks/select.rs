@@ -135,7 +135,7 @@ impl StackSelector {
             expected_exports: BTreeSet::new(),
         };
         selector.include_manifest_dependencies();
-        selector.check_records()?;
+        selector.check_record_keys()?;
         Ok(selector)
     }
 
@@ -193,43 +193,43 @@ impl StackSelector {
         }
 
         // The stacks that are not selected, by the region and the name of each of their exports.
-        let mut exporters: BTreeMap<(Region, &str), Vec<usize>> = BTreeMap::new();
+        let mut unselected_exporters: BTreeMap<(Region, &str), Vec<usize>> = BTreeMap::new();
         for (&index, links) in self.links.iter().filter(|(index, _)| !self.selected.contains(index)) {
             let Some(key) = self.key_in_own_account(index) else { continue };
             for export in &links.exports {
-                exporters.entry((key.region.clone(), export)).or_default().push(index);
+                unselected_exporters.entry((key.region.clone(), export)).or_default().push(index);
             }
         }
 
         // An exporter is either added to the selection, or its export is expected to exist already.
-        let mut added = BTreeSet::new();
+        let mut added_exporters = BTreeSet::new();
         let mut expected = BTreeSet::new();
         let mut notices = Vec::new();
         for UnresolvedImport { consumer, region, export } in self.unresolved_imports() {
-            let all_exporters = exporters.get(&(region, export)).cloned().unwrap_or_default();
+            let exporters_of_name = unselected_exporters.get(&(region, export)).cloned().unwrap_or_default();
             // Several stages may have a stack that exports the name. Then the one in the stage of the
             // consumer is meant.
-            let in_same_stage: Vec<usize> = all_exporters
+            let in_same_stage: Vec<usize> = exporters_of_name
                 .iter()
                 .copied()
                 .filter(|index| self.folder(*index) == self.folder(consumer))
                 .collect();
             let consumer_label = self.label(consumer);
-            let candidates = if in_same_stage.is_empty() { &all_exporters } else { &in_same_stage };
+            let candidates = if in_same_stage.is_empty() { &exporters_of_name } else { &in_same_stage };
             match candidates.as_slice() {
                 [] => {}
-                [one] => {
-                    let Some(producer) = self.key(*one) else { continue };
+                [exporter] => {
+                    let Some(producer) = self.key(*exporter) else { continue };
                     let app_export = AppExport { producer, name: export.into() };
                     if !self.request.exporters.include(&app_export) {
                         expected.insert(app_export);
                         continue;
                     }
 
-                    added.insert(*one);
+                    added_exporters.insert(*exporter);
                     notices.push(format!(
                         "stack {} is included: {consumer_label} imports `{export}` from it",
-                        self.label(*one)
+                        self.label(*exporter)
                     ));
                 }
                 several => {
@@ -244,15 +244,15 @@ impl StackSelector {
             }
         }
 
-        let has_new = !added.is_empty();
-        self.selected.extend(added);
+        let has_added_any = !added_exporters.is_empty();
+        self.selected.extend(added_exporters);
         self.expected_exports = expected;
         for notice in notices {
             add_notice(&mut self.notices, notice);
         }
         self.include_manifest_dependencies();
-        self.check_records()?;
-        Ok(has_new)
+        self.check_record_keys()?;
+        Ok(has_added_any)
     }
 
     /// Sorts the selected stacks. Each one comes after the stacks on which it depends according to the
@@ -297,16 +297,16 @@ impl StackSelector {
 
     /// Returns the stacks of other accounts on which a stack depends, or whose outputs it reads.
     fn producers_in_other_accounts(&self, index: usize, stack: &AssemblyStack) -> Vec<usize> {
-        let is_needed = |other: &usize| {
+        let is_foreign_producer = |other: &usize| {
             let Some(account) = foreign_account(&self.assembly, &self.request, *other) else { return false };
-            let mut read =
+            let mut foreign_reads =
                 self.links.get(&index).into_iter().flat_map(|links| &links.outputs_of_other_accounts);
             stack.dependencies.contains(other)
-                || read.any(|(read_account, key)| {
+                || foreign_reads.any(|(read_account, key)| {
                     read_account.as_str() == account && self.key(*other).as_ref() == Some(key)
                 })
         };
-        (0..self.assembly.stacks.len()).filter(is_needed).collect()
+        (0..self.assembly.stacks.len()).filter(is_foreign_producer).collect()
     }
 
     /// Returns the dependencies of every stack, from the manifests and from the templates.
@@ -317,7 +317,8 @@ impl StackSelector {
         }
 
         let keys = self.selected_keys();
-        let stacks: BTreeMap<&RecordKey, usize> = keys.iter().map(|(index, key)| (key, *index)).collect();
+        let index_by_key: BTreeMap<&RecordKey, usize> =
+            keys.iter().map(|(index, key)| (key, *index)).collect();
         let exporters = self.index_by_name(&keys, |links| &links.exports);
         for (index, key) in &keys {
             let Some(links) = self.links.get(index) else { continue };
@@ -326,8 +327,8 @@ impl StackSelector {
             for name in &links.imports {
                 producers.extend(exporters.get(&(&key.region, name.as_str())).into_iter().flatten());
             }
-            for source in &links.outputs {
-                producers.extend(stacks.get(source));
+            for read_stack in &links.outputs {
+                producers.extend(index_by_key.get(read_stack));
             }
             // A stack that imports from itself is refused elsewhere.
             producers.remove(index);
@@ -361,15 +362,15 @@ impl StackSelector {
     fn index_by_name<'a, Name: AsRef<str> + 'a>(
         &'a self,
         keys: &'a BTreeMap<usize, RecordKey>,
-        names: fn(&Links) -> &BTreeSet<Name>,
+        names_in_links: fn(&Links) -> &BTreeSet<Name>,
     ) -> BTreeMap<(&'a Region, &'a str), Vec<usize>> {
-        let mut found: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        let mut stacks_by_name: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         for (index, key) in keys {
-            for name in self.links.get(index).into_iter().flat_map(names) {
-                found.entry((&key.region, name.as_ref())).or_default().push(*index);
+            for name in self.links.get(index).into_iter().flat_map(names_in_links) {
+                stacks_by_name.entry((&key.region, name.as_ref())).or_default().push(*index);
             }
         }
-        found
+        stacks_by_name
     }
 
     /// Returns the imports of the selected stacks that no other selected stack exports.
@@ -442,7 +443,7 @@ impl StackSelector {
     }
 
     /// Checks the names and regions of the selected stacks, and that no two of them have the same record.
-    fn check_records(&self) -> Result<()> {
+    fn check_record_keys(&self) -> Result<()> {
         let mut records: BTreeMap<RecordKey, Vec<&AssemblyStack>> = BTreeMap::new();
         for stack in self.selected.iter().filter_map(|index| self.assembly.stacks.get(*index)) {
             records.entry(record_key(stack, &self.request)?).or_default().push(stack);
@@ -486,21 +487,22 @@ pub fn find_stacks(assembly: &Assembly, pattern: &str) -> Vec<usize> {
             .map(|(index, _)| index)
             .collect()
     };
-    let exact = [
+    let exact_matches = [
         stacks_where(&|stack| stack.artifact.name == pattern),
         stacks_where(&|stack| stack.artifact.display_name == pattern.strip_prefix('/').unwrap_or(pattern)),
         stacks_where(&|stack| stack.artifact.id == pattern),
     ];
-    if let Some(found) = exact.into_iter().find(|found| !found.is_empty()) {
+    if let Some(found) = exact_matches.into_iter().find(|found| !found.is_empty()) {
         return found;
     }
     if !pattern.contains(['*', '?']) {
         return Vec::new();
     }
-    let is_path = pattern.contains('/');
+    let is_construct_path = pattern.contains('/');
     stacks_where(&|AssemblyStack { artifact, .. }| {
         glob_matches(pattern, &artifact.display_name)
-            || !is_path && (glob_matches(pattern, &artifact.name) || glob_matches(pattern, &artifact.id))
+            || !is_construct_path
+                && (glob_matches(pattern, &artifact.name) || glob_matches(pattern, &artifact.id))
     })
 }
 
@@ -517,12 +519,12 @@ pub fn unambiguous_name(assembly: &Assembly, stack: &AssemblyStack) -> String {
 /// and lists the stacks.
 pub fn stack_not_found(assembly: &Assembly, pattern: &str) -> Error {
     let labels: Vec<String> = assembly.stacks.iter().map(AssemblyStack::label).collect();
-    let names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
-    let names = names.filter(|name| !only_shares_stage(pattern, name));
-    let listed = join_labels(&labels);
-    let hint = match nearest(pattern, names) {
-        Some(similar) => format!("did you mean `{similar}`? The assembly has {listed}"),
-        None => format!("the assembly has {listed}"),
+    let all_names = assembly.stacks.iter().flat_map(|stack| stack.artifact.names());
+    let suggestable_names = all_names.filter(|name| !only_shares_stage(pattern, name));
+    let label_list = join_labels(&labels);
+    let hint = match nearest(pattern, suggestable_names) {
+        Some(similar) => format!("did you mean `{similar}`? The assembly has {label_list}"),
+        None => format!("the assembly has {label_list}"),
     };
     let names: Vec<&str> =
         assembly.stacks.iter().take(MAX_LISTED).map(|stack| stack.artifact.name.as_str()).collect();
@@ -569,14 +571,14 @@ fn requested_stacks(
     let mut selected = BTreeSet::new();
     let mut errors = Vec::new();
     for pattern in &request.stacks {
-        let found = find_stacks(assembly, pattern);
-        if found.is_empty() {
+        let matching_stacks = find_stacks(assembly, pattern);
+        if matching_stacks.is_empty() {
             errors
                 .push(nested_stack_requested(pattern).unwrap_or_else(|| stack_not_found(assembly, pattern)));
-        } else if let Some(in_account) = keep_own_account(assembly, request, &found, notices) {
+        } else if let Some(in_account) = keep_own_account(assembly, request, &matching_stacks, notices) {
             selected.extend(in_account);
         } else {
-            errors.push(wrong_account(assembly, request, &found, &format!("stack `{pattern}`")));
+            errors.push(wrong_account(assembly, request, &matching_stacks, &format!("stack `{pattern}`")));
         }
     }
     Error::all(errors)?;
@@ -596,20 +598,20 @@ fn nested_stack_requested(pattern: &str) -> Option<Error> {
     )
 }
 
-/// Returns the stacks of `found` that belong to the run's account, and adds a notice for each of the others.
+/// Returns the stacks of `stack_indices` that belong to the run's account, and adds a notice for each of the others.
 /// Returns `None` if none belongs to it.
 fn keep_own_account(
     assembly: &Assembly,
     request: &Request,
-    found: &[usize],
+    stack_indices: &[usize],
     notices: &mut Vec<String>,
 ) -> Option<BTreeSet<usize>> {
-    let (in_account, others): (Vec<usize>, Vec<usize>) =
-        found.iter().partition(|index| foreign_account(assembly, request, **index).is_none());
+    let (in_account, in_other_accounts): (Vec<usize>, Vec<usize>) =
+        stack_indices.iter().partition(|index| foreign_account(assembly, request, **index).is_none());
     if in_account.is_empty() {
         return None;
     }
-    for index in others {
+    for index in in_other_accounts {
         if let (Some(stack), Some(account)) =
             (assembly.stacks.get(index), foreign_account(assembly, request, index))
         {
@@ -631,13 +633,13 @@ fn foreign_account<'a>(assembly: &'a Assembly, request: &Request, index: usize) 
     (account != request.account.as_str()).then_some(account)
 }
 
-fn wrong_account(assembly: &Assembly, request: &Request, found: &[usize], subject: &str) -> Error {
+fn wrong_account(assembly: &Assembly, request: &Request, stack_indices: &[usize], subject: &str) -> Error {
     let accounts: BTreeSet<&str> =
-        found.iter().filter_map(|index| foreign_account(assembly, request, *index)).collect();
-    let listed = accounts.iter().copied().collect::<Vec<_>>().join(", ");
+        stack_indices.iter().filter_map(|index| foreign_account(assembly, request, *index)).collect();
+    let account_list = accounts.iter().copied().collect::<Vec<_>>().join(", ");
     Error::new(
         Code::WrongAccount,
-        format!("{subject} belongs to account {listed}; this cdkd deploys to {}", request.account),
+        format!("{subject} belongs to account {account_list}; this cdkd deploys to {}", request.account),
     )
     .hint(format!(
         "deploy with the cdkd that is installed in the stack's account, as {} does; or set the stack's \
@@ -655,12 +657,12 @@ fn add_notice(notices: &mut Vec<String>, notice: String) {
 
 /// The key of the record under which a stack is deployed.
 fn record_key(stack: &AssemblyStack, request: &Request) -> Result<RecordKey> {
-    let in_assembly = |error: Error| {
+    let as_assembly_error = |error: Error| {
         Error::new(Code::InvalidAssembly, format!("stack {}: {}", stack.label(), error.message()))
             .hint("correct the stack's name or `env.region` in the app")
     };
     // The records of nested stacks have a `~` in their names.
-    let name = stack.artifact.name.parse::<StackName>().map_err(in_assembly)?;
+    let name = stack.artifact.name.parse::<StackName>().map_err(as_assembly_error)?;
     if name.parent().is_some() {
         return Err(Error::new(
             Code::InvalidAssembly,
@@ -669,7 +671,7 @@ fn record_key(stack: &AssemblyStack, request: &Request) -> Result<RecordKey> {
         .hint("correct the stack's name in the app"));
     }
     let region = match &stack.artifact.environment.region {
-        Some(region) => region.parse().map_err(in_assembly)?,
+        Some(region) => region.parse().map_err(as_assembly_error)?,
         None => request.region.clone(),
     };
     Ok(RecordKey::new(name, region))

@@ -98,13 +98,13 @@ impl Selection {
     /// Groups the stacks into levels. Each stack is one level above the highest of those on which it depends.
     /// Stacks in the same level can be deployed in any order.
     pub fn levels(&self) -> Vec<Vec<&SelectedStack>> {
-        let mut depths: BTreeMap<RecordKey, usize> = BTreeMap::new();
+        let mut level_by_stack: BTreeMap<RecordKey, usize> = BTreeMap::new();
         let mut levels: Vec<Vec<&SelectedStack>> = Vec::new();
         for stack in &self.stacks {
-            let levels_of_dependencies = stack.dependencies.iter().filter_map(|key| depths.get(key));
-            let depth = levels_of_dependencies.max().map_or(0, |depth| depth + 1);
-            depths.insert(stack.key(), depth);
-            match levels.get_mut(depth) {
+            let levels_of_dependencies = stack.dependencies.iter().filter_map(|key| level_by_stack.get(key));
+            let level_index = levels_of_dependencies.max().map_or(0, |level_index| level_index + 1);
+            level_by_stack.insert(stack.key(), level_index);
+            match levels.get_mut(level_index) {
                 Some(level) => level.push(stack),
                 None => levels.push(vec![stack]),
             }
@@ -121,9 +121,9 @@ impl Selection {
         added: Vec<SelectedStack>,
         producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     ) -> Result<()> {
-        let first = self.stacks.len();
+        let first_added = self.stacks.len();
         self.stacks.extend(added);
-        self.order_from(first, producers)
+        self.order_from(first_added, producers)
     }
 
     /// Makes each stack depend on its `producers`, unless that would close a cycle, and sorts the stacks again.
@@ -131,26 +131,26 @@ impl Selection {
         self.order_from(0, producers)
     }
 
-    /// Adds the dependencies from `producers` in which the consumer or the producer is at the position `first` or later.
+    /// Adds the dependencies from `producers` in which the consumer or the producer is at the position `first_added` or later.
     fn order_from(
         &mut self,
-        first: usize,
+        first_added: usize,
         producers: &BTreeMap<RecordKey, BTreeSet<RecordKey>>,
     ) -> Result<()> {
         let (positions, mut dependencies) = self.dependencies();
-        let mut more = Vec::new();
+        let mut additions = Vec::new();
         // Of the dependencies in a cycle, the one that is added last is dropped. An added stack is in the run to get new values from its
         // producers, so its dependencies are added first.
         for (consumer, stack) in self.stacks.iter().enumerate().rev() {
             for key in producers.get(&stack.key()).into_iter().flatten() {
                 if let Some(&producer) = positions.get(key)
-                    && (consumer >= first || producer >= first)
+                    && (consumer >= first_added || producer >= first_added)
                 {
-                    more.push((consumer, producer));
+                    additions.push((consumer, producer));
                 }
             }
         }
-        add_without_cycles(&mut dependencies, more);
+        add_without_cycles(&mut dependencies, additions);
         self.sort(&dependencies, &(0..self.stacks.len()).collect())
     }
 
@@ -210,11 +210,11 @@ impl Selection {
 /// Collects the values of a stack's parameters from the run and from the manifest. Those from the record are
 /// not known yet.
 pub(crate) fn sources(run: IndexMap<String, String>, manifest: IndexMap<String, String>) -> ParameterSources {
-    let text =
+    let as_json_strings =
         |map: IndexMap<String, String>| map.into_iter().map(|(name, value)| (name, Value::String(value)));
     ParameterSources {
-        run: text(run).collect(),
-        manifest: text(manifest).collect(),
+        run: as_json_strings(run).collect(),
+        manifest: as_json_strings(manifest).collect(),
         ..ParameterSources::default()
     }
 }
@@ -312,11 +312,11 @@ impl SelectedStack {
 
     /// Whether the stack, or one nested in it, adds types to the account's CloudFormation registry. Other stacks of the run may need them.
     pub fn changes_registry(&self) -> bool {
-        let has_any = |template: &[u8]| {
-            let mut types = resource_types::all().filter(|facts| facts.plan.changes_registry);
-            types.any(|facts| memchr::memmem::find(template, facts.name.as_bytes()).is_some())
+        let mentions_registry_type = |template: &[u8]| {
+            let mut registry_types = resource_types::all().filter(|facts| facts.plan.changes_registry);
+            registry_types.any(|facts| memchr::memmem::find(template, facts.name.as_bytes()).is_some())
         };
-        self.all_templates().any(has_any)
+        self.all_templates().any(mentions_registry_type)
     }
 
     /// The canonical paths of the stack's template and of those of its nested stacks. These templates are
@@ -328,9 +328,9 @@ impl SelectedStack {
 
     /// Refuses assets of the legacy synthesizer (`UnsupportedAsset`, requirement A12).
     pub fn check_synthesizer(&self) -> Result<()> {
-        let legacy = self.facts.legacy_asset_parameters.iter().chain(&self.legacy_assets);
-        let legacy: Vec<&str> = legacy.map(String::as_str).take(MAX_LISTED).collect();
-        if !self.asset_manifests.is_empty() || legacy.is_empty() {
+        let legacy_asset_names = self.facts.legacy_asset_parameters.iter().chain(&self.legacy_assets);
+        let legacy_asset_names: Vec<&str> = legacy_asset_names.map(String::as_str).take(MAX_LISTED).collect();
+        if !self.asset_manifests.is_empty() || legacy_asset_names.is_empty() {
             return Ok(());
         }
         Err(Error::new(
@@ -343,7 +343,7 @@ impl SelectedStack {
              value `aws-cdk:newStyleStackSynthesis: false` from the app",
         )
         .location(&TemplateLocation::stack(self.name.as_str()))
-        .detail("assets", legacy))
+        .detail("assets", legacy_asset_names))
     }
 }
 

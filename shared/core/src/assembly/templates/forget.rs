@@ -56,7 +56,7 @@ impl Forgotten<'_> {
 
         for id in &removed_ids {
             if template["Resources"][id]["Type"] == NESTED {
-                return Err(refused(
+                return Err(cannot_forget_error(
                     id,
                     "it is a nested stack",
                     "name the resources in the nested stack instead",
@@ -73,20 +73,21 @@ impl Forgotten<'_> {
             let is_kept = |id: &Value| !id.as_str().is_some_and(|id| self.is_forgotten(id));
             match resource.get_mut("DependsOn") {
                 Some(Value::Array(ids)) => ids.retain(is_kept),
-                Some(one) if !is_kept(one) => *one = json!([]),
+                Some(single_id) if !is_kept(single_id) => *single_id = json!([]),
                 _ => {}
             }
         }
 
         if let Some(outputs) = template.get_mut("Outputs").and_then(Value::as_object_mut) {
-            let mut kept = Map::new();
+            let mut kept_outputs = Map::new();
             for (name, output) in &*outputs {
-                let resolved = self.replace_references(output)?;
-                if resolved == *output || output.get("Export").is_none() {
-                    kept.insert(name.clone(), resolved);
+                let rewritten_output = self.replace_references(output)?;
+                // An output stays if it has no reference to a forgotten resource, or is not exported.
+                if rewritten_output == *output || output.get("Export").is_none() {
+                    kept_outputs.insert(name.clone(), rewritten_output);
                 }
             }
-            *outputs = kept;
+            *outputs = kept_outputs;
         }
 
         template["Metadata"][FORGOTTEN] = json!(removed_ids);
@@ -99,8 +100,8 @@ impl Forgotten<'_> {
 
     /// Returns an expression in which the references to forgotten resources are replaced by their values.
     fn replace_references(&self, expression: &Value) -> Result<Value> {
-        let function = expression.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next());
-        let value = match function.map(|(name, argument)| (name.as_str(), argument)) {
+        let intrinsic = expression.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next());
+        let replacement = match intrinsic.map(|(name, argument)| (name.as_str(), argument)) {
             Some(("Ref", Value::String(id))) => self.recorded_value(id)?,
             Some(("Fn::GetAtt", Value::String(name))) => self.recorded_value(name)?,
             Some(("Fn::GetAtt", Value::Array(path))) => match path.as_slice() {
@@ -110,7 +111,7 @@ impl Forgotten<'_> {
                 [Value::String(id), _] if self.is_forgotten(id) => {
                     let hint = "write the name of the attribute as a literal in the app, deploy that, \
                      and try again";
-                    return Err(refused(
+                    return Err(cannot_forget_error(
                         id,
                         "the template uses one of its attributes by a computed name",
                         hint,
@@ -121,8 +122,8 @@ impl Forgotten<'_> {
             Some(("Fn::Sub", argument)) => return self.replace_references_in_sub(argument),
             _ => None,
         };
-        if let Some(value) = value {
-            return Ok(value);
+        if let Some(replacement) = replacement {
+            return Ok(replacement);
         }
         Ok(match expression {
             Value::Object(fields) => {
@@ -181,16 +182,24 @@ impl Forgotten<'_> {
         // A secret that AWS has generated (`minted`) is read from the resource itself. No dynamic reference could stand for it in the
         // template.
         if node.secrets().iter().any(|secret| secret.minted.is_some()) {
-            return Err(refused(logical_id, &format!("the template uses its secret `{name}`"), hint));
+            return Err(cannot_forget_error(
+                logical_id,
+                &format!("the template uses its secret `{name}`"),
+                hint,
+            ));
         }
         let value = node.stored();
         value.map(Some).map_err(|_| {
-            refused(logical_id, &format!("the template uses `{name}`, whose value cdkd has not stored"), hint)
+            cannot_forget_error(
+                logical_id,
+                &format!("the template uses `{name}`, whose value cdkd has not stored"),
+                hint,
+            )
         })
     }
 }
 
-fn refused(logical_id: &str, why: &str, hint: &str) -> Error {
+fn cannot_forget_error(logical_id: &str, why: &str, hint: &str) -> Error {
     Error::new(Code::InvalidInput, format!("cdkd cannot stop managing `{logical_id}`, because {why}"))
         .hint(hint)
 }

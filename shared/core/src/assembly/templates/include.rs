@@ -22,11 +22,11 @@ use crate::assembly::manifests::asset_manifest::AssetManifest;
 use crate::error::{Code, Error, Result};
 use crate::json::listed;
 
-const FUNCTION: &str = "Fn::Transform";
-const SECTION: &str = "Transform";
-const NAME: &str = "AWS::Include";
+const TRANSFORM_FUNCTION: &str = "Fn::Transform";
+const TRANSFORM_SECTION: &str = "Transform";
+const INCLUDE_MACRO: &str = "AWS::Include";
 /// The field in which a call keeps its file until the other files of its list have been read, because their order matters.
-const CONTENT: &str = "cdkd:content";
+const CONTENT_FIELD: &str = "cdkd:content";
 
 type Object = Map<String, Value>;
 /// Returns the file at a location, or `None` if it is not at hand.
@@ -53,17 +53,23 @@ pub(crate) fn include_assets(
 ) -> Result<Option<Included<BTreeSet<String>>>> {
     let Some(document) = parse_if_including(template) else { return Ok(None) };
 
-    let mut missing = BTreeSet::new();
+    let mut unread_paths = BTreeSet::new();
     let template = expand_template(document, &mut |location| {
         let Some(path) = file_published_at(location, manifests) else { return Ok(None) };
         let Some(file) = documents.get(&path) else {
-            missing.insert(path);
+            unread_paths.insert(path);
             return Ok(None);
         };
-        parse(file).map(Some).map_err(|why| unusable(&path, &format!("is not a JSON or YAML object: {why}")))
+        parse(file)
+            .map(Some)
+            .map_err(|why| unusable_file_error(&path, &format!("is not a JSON or YAML object: {why}")))
     })?;
 
-    Ok(Some(if missing.is_empty() { Included::Template(template) } else { Included::Missing(missing) }))
+    Ok(Some(if unread_paths.is_empty() {
+        Included::Template(template)
+    } else {
+        Included::Missing(unread_paths)
+    }))
 }
 
 /// Puts the objects of S3 that a template includes in their places. `downloads` has those that were read, by their URIs.
@@ -76,24 +82,25 @@ pub(super) fn include_downloads(
     downloads: &BTreeMap<String, Vec<u8>>,
     evaluate: impl Fn(&Value) -> Option<String>,
 ) -> Result<Included<Vec<TemplateUrl>>> {
-    let mut missing = Vec::new();
+    let mut unread_urls = Vec::new();
     let template = expand_template(document, &mut |location| {
         let uri = evaluate(location).ok_or_else(|| unknown_location(location))?;
         let Some(file) = downloads.get(&uri) else {
-            missing.push(TemplateUrl::from_s3_uri(&uri)?);
+            unread_urls.push(TemplateUrl::from_s3_uri(&uri)?);
             return Ok(None);
         };
 
         // The message of the parser could quote an object that was never meant for a template.
-        let content = parse(file)
-            .map_err(|_| unusable(&uri, "is not a JSON or YAML object, or has short forms such as `!Sub`"))?;
+        let content = parse(file).map_err(|_| {
+            unusable_file_error(&uri, "is not a JSON or YAML object, or has short forms such as `!Sub`")
+        })?;
         if has_includes(&content) {
-            return Err(unusable(&uri, "includes a file itself"));
+            return Err(unusable_file_error(&uri, "includes a file itself"));
         }
         Ok(Some(content))
     })?;
 
-    Ok(if missing.is_empty() { Included::Template(template) } else { Included::Missing(missing) })
+    Ok(if unread_urls.is_empty() { Included::Template(template) } else { Included::Missing(unread_urls) })
 }
 
 /// Returns a template as if the files that it still includes were empty.
@@ -104,7 +111,7 @@ pub(crate) fn without_includes(template: &[u8]) -> Cow<'_, [u8]> {
 
 /// Parses a template if it includes a file.
 pub(super) fn parse_if_including(template: &[u8]) -> Option<Object> {
-    memchr::memmem::find(template, NAME.as_bytes())?;
+    memchr::memmem::find(template, INCLUDE_MACRO.as_bytes())?;
 
     // Whoever parses the template later reports what is wrong with it.
     serde_json::from_slice::<Object>(template).ok().filter(has_includes)
@@ -120,7 +127,7 @@ fn has_includes(document: &Object) -> bool {
         }
     }
 
-    calls(document, SECTION).iter().any(is_include)
+    calls(document, TRANSFORM_SECTION).iter().any(is_include)
         || calls_only_include(document)
         || document.values().any(has_call)
 }
@@ -131,40 +138,44 @@ fn calls<'a>(fields: &'a Object, key: &str) -> &'a [Value] {
 }
 
 fn is_include(call: &Value) -> bool {
-    call["Name"] == NAME
+    call["Name"] == INCLUDE_MACRO
 }
 
 /// Whether an object has an `Fn::Transform` without other macros. One with others stays, so that the later check refuses it.
 fn calls_only_include(fields: &Object) -> bool {
-    let all = calls(fields, FUNCTION);
-    !all.is_empty() && all.iter().all(is_include)
+    let macro_calls = calls(fields, TRANSFORM_FUNCTION);
+    !macro_calls.is_empty() && macro_calls.iter().all(is_include)
 }
 
 /// Replaces all calls of `AWS::Include` in a template, in `Fn::Transform` and in the section `Transform`.
-fn expand_template(document: Object, read: &mut ReadFile<'_>) -> Result<Vec<u8>> {
+fn expand_template(document: Object, read_file: &mut ReadFile<'_>) -> Result<Vec<u8>> {
     let mut template = Value::Object(document);
-    expand_includes(&mut template, read)?;
+    expand_includes(&mut template, read_file)?;
     if let Value::Object(sections) = &mut template {
-        replace_calls(sections, SECTION, read)?;
+        replace_calls(sections, TRANSFORM_SECTION, read_file)?;
     }
 
     Ok(template.to_string().into_bytes())
 }
 
 /// Replaces each `Fn::Transform` that only includes files, the innermost first.
-fn expand_includes(value: &mut Value, read: &mut ReadFile<'_>) -> Result<()> {
+fn expand_includes(value: &mut Value, read_file: &mut ReadFile<'_>) -> Result<()> {
     match value {
-        Value::Array(items) => items.iter_mut().try_for_each(|item| expand_includes(item, read)),
+        Value::Array(items) => items.iter_mut().try_for_each(|item| expand_includes(item, read_file)),
         Value::Object(fields) => {
-            fields.values_mut().try_for_each(|field| expand_includes(field, read))?;
-            if calls_only_include(fields) { replace_calls(fields, FUNCTION, read) } else { Ok(()) }
+            fields.values_mut().try_for_each(|field| expand_includes(field, read_file))?;
+            if calls_only_include(fields) {
+                replace_calls(fields, TRANSFORM_FUNCTION, read_file)
+            } else {
+                Ok(())
+            }
         }
         _ => Ok(()),
     }
 }
 
 /// Replaces the calls of `AWS::Include` under a key by the fields of their files, once all of these are at hand.
-fn replace_calls(fields: &mut Object, key: &str, read: &mut ReadFile<'_>) -> Result<()> {
+fn replace_calls(fields: &mut Object, key: &str, read_file: &mut ReadFile<'_>) -> Result<()> {
     let (mut includes, other_macros): (Vec<Value>, Vec<Value>) =
         calls(fields, key).iter().cloned().partition(is_include);
     if includes.is_empty() {
@@ -172,14 +183,14 @@ fn replace_calls(fields: &mut Object, key: &str, read: &mut ReadFile<'_>) -> Res
     }
 
     for call in &mut includes {
-        if call.get(CONTENT).is_none()
-            && let Some(content) = read(&call["Parameters"]["Location"])?
+        if call.get(CONTENT_FIELD).is_none()
+            && let Some(content) = read_file(&call["Parameters"]["Location"])?
         {
-            call[CONTENT] = Value::Object(content);
+            call[CONTENT_FIELD] = Value::Object(content);
         }
     }
     // While a file is missing, the calls stay, and keep the files that have been read.
-    if includes.iter().any(|call| call.get(CONTENT).is_none()) {
+    if includes.iter().any(|call| call.get(CONTENT_FIELD).is_none()) {
         includes.extend(other_macros);
         fields.insert(key.to_owned(), Value::Array(includes));
         return Ok(());
@@ -191,14 +202,14 @@ fn replace_calls(fields: &mut Object, key: &str, read: &mut ReadFile<'_>) -> Res
         fields.insert(key.to_owned(), Value::Array(other_macros));
     }
     // A field of a file replaces one of the same name, and moves to the end.
-    for (name, field) in includes.iter().filter_map(|call| call[CONTENT].as_object()).flatten() {
+    for (name, field) in includes.iter().filter_map(|call| call[CONTENT_FIELD].as_object()).flatten() {
         fields.shift_remove(name);
         fields.insert(name.clone(), field.clone());
     }
     Ok(())
 }
 
-fn unusable(file: &str, problem: &str) -> Error {
+fn unusable_file_error(file: &str, problem: &str) -> Error {
     Error::new(Code::InvalidTemplate, format!("the template includes `{file}`, which {problem}")).hint(
         "a file for `AWS::Include` has to be one JSON or YAML object, with long forms such as `Fn::Sub`, \
          and no further includes",
@@ -206,15 +217,15 @@ fn unusable(file: &str, problem: &str) -> Error {
 }
 
 fn unknown_location(location: &Value) -> Error {
-    let message = format!("the `Location` of `{NAME}` is not known before the deploy: {location}");
+    let message = format!("the `Location` of `{INCLUDE_MACRO}` is not known before the deploy: {location}");
     Error::new(Code::UnsupportedIntrinsic, message)
         .hint("build it from parameters and mappings, or use the `s3ObjectUrl` of an `Asset`")
 }
 
 /// Parses an included file as JSON, or else as YAML. The error is the message of the YAML parser.
 fn parse(file: &[u8]) -> Result<Map<String, Value>, String> {
-    if let Ok(found) = serde_json::from_slice(file) {
-        return Ok(found);
+    if let Ok(object) = serde_json::from_slice(file) {
+        return Ok(object);
     }
     let options = serde_saphyr::options! {
         // A definition may repeat one part for each of its operations.

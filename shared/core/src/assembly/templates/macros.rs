@@ -90,9 +90,9 @@ impl SelectedStack {
 
     /// Whether a template has a nested stack whose own template the assembly lacks.
     pub fn lacks_nested_templates(&self) -> bool {
-        let has_nested =
+        let mentions_nested_stack =
             |(_, template): &(&StackPath, &[u8])| memchr::memmem::find(template, NESTED.as_bytes()).is_some();
-        self.templates().filter(has_nested).any(|(path, template)| {
+        self.templates().filter(mentions_nested_stack).any(|(path, template)| {
             let document: Value = serde_json::from_slice(template).unwrap_or_default();
             let mut resources = document["Resources"].as_object().into_iter().flatten();
             resources.any(|(logical_id, resource)| {
@@ -139,11 +139,11 @@ impl SelectedStack {
 
     /// Fails if a renamed stack inherits a parameter value from its old name, but its macros have run with a different default.
     pub fn check_inherited(&self, inherited: &Map<String, Value>, bound: &BoundParameters) -> Result<()> {
-        let differs = |(name, value): &(&String, &Value)| {
+        let differs_from_used_default = |(name, value): &(&String, &Value)| {
             bound.sources.get(*name) == Some(&ParameterOrigin::Default)
-                && self.parameters.get(*name).is_some_and(|used| *used != parameter_text(value))
+                && self.parameters.get(*name).is_some_and(|used_value| *used_value != parameter_text(value))
         };
-        let Some((name, _)) = inherited.iter().find(differs) else { return Ok(()) };
+        let Some((name, _)) = inherited.iter().find(differs_from_used_default) else { return Ok(()) };
         let message = format!(
             "the stack was renamed to `{}`, and its macros need the value of the parameter `{name}` \
              before cdkd can copy it from the old stack",
@@ -165,8 +165,8 @@ impl SelectedStack {
         let mut missing = MissingTemplates::default();
         for (path, template) in self.templates() {
             let key = path.record_key(&self.key());
-            let (parent, logical_id) = path.address().parts();
-            let bound = match parents.get(&parent) {
+            let (parent_path, logical_id) = path.address().parts();
+            let bound = match parents.get(&parent_path) {
                 _ if path.is_root() => known.parameters.clone(),
                 // The parent is not complete yet.
                 None => continue,
@@ -219,8 +219,8 @@ impl SelectedStack {
         missing: &mut MissingTemplates,
     ) -> Result<()> {
         for logical_id in parent.nested_stacks() {
-            let nested = path.child(&logical_id);
-            if self.nested.contains_key(&nested) {
+            let nested_path = path.child(&logical_id);
+            if self.nested.contains_key(&nested_path) {
                 continue;
             }
 
@@ -232,7 +232,7 @@ impl SelectedStack {
                 let location =
                     TemplateLocation::stack(path.record_key(&self.key()).stack.as_str()).at(&logical_id);
                 let url = TemplateUrl::parse(&url).map_err(|error| error.location(&location))?;
-                missing.downloads.push((nested, url));
+                missing.downloads.push((nested_path, url));
             }
         }
         Ok(())
@@ -283,7 +283,7 @@ pub fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
     let refused: Vec<String> =
         expansion.own_macros().filter(|name| !is_allowed(name)).map(str::to_owned).collect();
     let Some(name) = refused.first() else { return Ok(()) };
-    let all = [allowed, &refused].concat().join(",");
+    let allowed_with_refused = [allowed, &refused].concat().join(",");
     Err(Error::new(
         Code::UnsupportedIntrinsic,
         format!("the template uses the macro `{name}`, and cdkd's installation does not allow the macro"),
@@ -291,6 +291,6 @@ pub fn check_allowed(expansion: &Expansion, allowed: &[String]) -> Result<()> {
     .location(&TemplateLocation::stack(expansion.stack.as_str()))
     .hint(format!(
         "a macro runs code even in a plan, so an administrator has to allow it, by setting the \
-         installation's parameter `Macros` to `{all}`"
+         installation's parameter `Macros` to `{allowed_with_refused}`"
     )))
 }

@@ -95,8 +95,8 @@ impl<'f> ConstantEvaluator<'f> {
             && let Some((delimiter, items)) =
                 join_arguments(argument).filter(|(delimiter, items)| !has_optional_items(delimiter, items))
         {
-            for (n, item) in items.iter().enumerate() {
-                if n > 0 {
+            for (index, item) in items.iter().enumerate() {
+                if index > 0 {
                     visit(Fragment::Text(delimiter.into()));
                 }
                 self.for_each_fragment(item, visit);
@@ -138,14 +138,21 @@ impl<'f> ConstantEvaluator<'f> {
         match name {
             "Ref" => self.constants.get(argument.as_str()?).map(Cow::Borrowed),
             "Fn::FindInMap" => {
-                let [map, top, second] = argument.as_array()?.as_slice() else { return None };
-                let key = |value: &Value| -> Option<String> {
+                let [map_name, top_level_key, second_level_key] = argument.as_array()?.as_slice() else {
+                    return None;
+                };
+                let constant_key = |value: &Value| -> Option<String> {
                     value
                         .as_str()
                         .map(str::to_owned)
                         .or_else(|| self.constant_value(value).map(Cow::into_owned))
                 };
-                scalar(self.mappings?.get(key(map)?)?.get(key(top)?)?.get(key(second)?)?)
+                scalar(
+                    self.mappings?
+                        .get(constant_key(map_name)?)?
+                        .get(constant_key(top_level_key)?)?
+                        .get(constant_key(second_level_key)?)?,
+                )
             }
             _ => None,
         }

@@ -77,27 +77,33 @@ impl AssetRedirections {
             scratch: Vec::new(),
         };
         for (section, field) in [("Resources", "Properties"), ("Outputs", "Value")] {
-            for (id, item) in template.get_mut(section).and_then(Value::as_object_mut).into_iter().flatten() {
-                let asset = asset_reference(item);
-                if let Some(value) = item.get_mut(field) {
+            for (id, resource_or_output) in
+                template.get_mut(section).and_then(Value::as_object_mut).into_iter().flatten()
+            {
+                let asset = asset_reference(resource_or_output);
+                if let Some(value) = resource_or_output.get_mut(field) {
                     rewriter.owner.clone_from(id);
 
                     // CDK's metadata says that this reference is to an asset. If it would be left unchanged, the assembly lacks that asset.
                     if let Some(asset) = asset {
-                        let missing = rewriter.references_left_in(asset);
-                        rewriter.rewritten.missing.extend(missing);
+                        let missing_assets = rewriter.references_left_in(asset);
+                        rewriter.rewritten.missing.extend(missing_assets);
                     }
                     rewriter.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
                 }
-                let metadata = item.get_mut("Metadata").and_then(Value::as_object_mut).into_iter().flatten();
+                let metadata = resource_or_output
+                    .get_mut("Metadata")
+                    .and_then(Value::as_object_mut)
+                    .into_iter()
+                    .flatten();
                 for (_, value) in metadata.filter(|(name, _)| name.starts_with("AWS::CloudFormation::")) {
                     rewriter.owner.clone_from(id);
                     rewriter.redirect_value(value, &Neighbour::NOTHING, &Neighbour::NOTHING);
                 }
             }
         }
-        if let (Some(mappings), Some(place)) = (mappings, template.get_mut("Mappings")) {
-            *place = mappings;
+        if let (Some(mappings), Some(mappings_section)) = (mappings, template.get_mut("Mappings")) {
+            *mappings_section = mappings;
         }
 
         // The later check of evaluated values has to accept the references that were left on purpose.
@@ -113,8 +119,8 @@ impl AssetRedirections {
 fn asset_reference(resource: &Value) -> Option<Value> {
     let property = resource.get("Metadata")?.get("aws:asset:property")?.as_str()?;
     let value = property.split('.').try_fold(resource.get("Properties")?, |value, name| value.get(name))?;
-    let field = |names: [&str; 2]| names.into_iter().find_map(|name| value.get(name));
-    match (field(["S3Bucket", "Bucket"]), field(["S3Key", "Key"])) {
+    let either_field = |names: [&str; 2]| names.into_iter().find_map(|name| value.get(name));
+    match (either_field(["S3Bucket", "Bucket"]), either_field(["S3Key", "Key"])) {
         (Some(bucket), Some(key)) => Some(json!({"Fn::Join": ["/", [bucket, key]]})),
         _ => Some(value.clone()),
     }
@@ -140,32 +146,35 @@ impl ConstantText {
     /// Adjusts the ranges of parameters after names in the text have been replaced. `redirected` has the old range and the new length of
     /// each name. A parameter that was a part of a name is forgotten.
     fn adjust_parameters(&mut self, redirected: &[(Range<usize>, usize)]) {
-        self.parameters.retain(|(parameter, _)| {
-            redirected.iter().all(|(range, _)| parameter.end <= range.start || range.end <= parameter.start)
+        self.parameters.retain(|(parameter_range, _)| {
+            redirected.iter().all(|(name_range, _)| {
+                parameter_range.end <= name_range.start || name_range.end <= parameter_range.start
+            })
         });
-        for (parameter, _) in &mut self.parameters {
-            let mut removed = 0;
-            let mut added = 0;
-            for (range, new_length) in redirected {
-                if range.end <= parameter.start {
-                    removed += range.len();
-                    added += new_length;
+        for (parameter_range, _) in &mut self.parameters {
+            let mut removed_bytes = 0;
+            let mut added_bytes = 0;
+            for (name_range, new_length) in redirected {
+                if name_range.end <= parameter_range.start {
+                    removed_bytes += name_range.len();
+                    added_bytes += new_length;
                 }
             }
-            *parameter = parameter.start + added - removed..parameter.end + added - removed;
+            *parameter_range = parameter_range.start + added_bytes - removed_bytes
+                ..parameter_range.end + added_bytes - removed_bytes;
         }
     }
 
     /// Returns the items of a `Fn::Join` for this text.
     fn into_items(self) -> Vec<Value> {
         let mut values = Vec::new();
-        let mut done = 0;
+        let mut copied_up_to = 0;
         for (range, name) in self.parameters {
-            values.extend(self.text.get(done..range.start).map(Value::from));
+            values.extend(self.text.get(copied_up_to..range.start).map(Value::from));
             values.push(json!({ "Ref": name }));
-            done = range.end;
+            copied_up_to = range.end;
         }
-        values.extend(self.text.get(done..).map(Value::from));
+        values.extend(self.text.get(copied_up_to..).map(Value::from));
         values.retain(|value| value != "");
         values
     }
@@ -188,9 +197,9 @@ const NOT_CONSTANT: u8 = 0xFF;
 impl Rewriter<'_> {
     /// Returns the references in a value that would be left unchanged. This is a trial run, whose other results are discarded.
     fn references_left_in(&mut self, mut value: Value) -> Vec<(String, String)> {
-        let rewritten = std::mem::take(self.rewritten);
+        let result_so_far = std::mem::take(self.rewritten);
         self.redirect_value(&mut value, &Neighbour::NOTHING, &Neighbour::NOTHING);
-        std::mem::replace(self.rewritten, rewritten).left
+        std::mem::replace(self.rewritten, result_so_far).left
     }
 
     /// Redirects the references in a value between two neighbours. Returns whether anything changed.
@@ -286,15 +295,15 @@ impl Rewriter<'_> {
         let items = self.join_items(value);
         let mut rewritten_items = Vec::with_capacity(items.len());
         let mut is_changed = false;
-        for (n, item) in items.iter().enumerate() {
-            let previous = n.checked_sub(1).and_then(|n| items.get(n));
-            let previous_is_first = n == 1;
+        for (index, item) in items.iter().enumerate() {
+            let previous = index.checked_sub(1).and_then(|index| items.get(index));
+            let previous_is_first = index == 1;
             let left_neighbour =
                 neighbour(previous, previous_is_first, before, |text, outer| format!("{outer}{text}"));
 
-            let next_is_last = n + 2 == items.len();
+            let next_is_last = index + 2 == items.len();
             let right_neighbour =
-                neighbour(items.get(n + 1), next_is_last, after, |text, outer| format!("{text}{outer}"));
+                neighbour(items.get(index + 1), next_is_last, after, |text, outer| format!("{text}{outer}"));
 
             rewritten_items.push(match item {
                 JoinItem::Text(constant) => {
@@ -331,20 +340,20 @@ impl Rewriter<'_> {
         let delimiter = Neighbour { text: delimiter.into(), continues_unknown: true };
         // If all items between an item and the end of the list may be left out, the item may be next to the
         // text outside of the list. Then its neighbour is unknown.
-        let leading_optional = items.iter().take_while(|item| may_be_no_value(item)).count();
+        let leading_optional_count = items.iter().take_while(|item| may_be_no_value(item)).count();
         let end_of_required =
             items.len() - items.iter().rev().take_while(|item| may_be_no_value(item)).count();
-        let count = items.len();
+        let item_count = items.len();
         let mut is_changed = false;
-        for (n, item) in items.iter_mut().enumerate() {
-            let left_neighbour = match n {
+        for (index, item) in items.iter_mut().enumerate() {
+            let left_neighbour = match index {
                 0 => before,
-                n if n <= leading_optional && !before.is_nothing() => &Neighbour::UNKNOWN,
+                index if index <= leading_optional_count && !before.is_nothing() => &Neighbour::UNKNOWN,
                 _ => &delimiter,
             };
-            let right_neighbour = match n + 1 {
-                n if n == count => after,
-                n if n >= end_of_required && !after.is_nothing() => &Neighbour::UNKNOWN,
+            let right_neighbour = match index + 1 {
+                next_index if next_index == item_count => after,
+                next_index if next_index >= end_of_required && !after.is_nothing() => &Neighbour::UNKNOWN,
                 _ => &delimiter,
             };
             is_changed |= self.redirect_value(item, left_neighbour, right_neighbour);
@@ -363,12 +372,13 @@ impl Rewriter<'_> {
         after: &Neighbour<'_>,
     ) -> bool {
         if let Value::Array(items) = parts {
-            let mut whole = json!({ "Fn::Join": [delimiter, std::mem::take(items)] });
-            let is_changed = self.redirect_expression(&mut whole, before, after);
+            let mut join_of_list = json!({ "Fn::Join": [delimiter, std::mem::take(items)] });
+            let is_changed = self.redirect_expression(&mut join_of_list, before, after);
             *parts = if is_changed {
-                json!([whole])
+                json!([join_of_list])
             } else {
-                whole.pointer_mut("/Fn::Join/1").map(Value::take).unwrap_or_default()
+                // The items were moved into the `Fn::Join` above, and are moved back.
+                join_of_list.pointer_mut("/Fn::Join/1").map(Value::take).unwrap_or_default()
             };
             return is_changed;
         }
@@ -428,18 +438,19 @@ impl Rewriter<'_> {
     }
 }
 
-/// Returns the neighbour on one side of an item. `item` is the next item on that side, and `is_last` says that no other comes after it.
+/// Returns the neighbour on one side of an item. `adjacent_item` is the next item on that side.
+/// `is_outermost` says that no other lies beyond it.
 /// Then `outer`, the neighbour of the whole expression, is added to its text by `concatenate`.
 fn neighbour<'e>(
-    item: Option<&JoinItem>,
-    is_last: bool,
+    adjacent_item: Option<&JoinItem>,
+    is_outermost: bool,
     outer: &Neighbour<'e>,
     concatenate: impl Fn(&str, &str) -> String,
 ) -> Neighbour<'e> {
-    match item {
+    match adjacent_item {
         None => outer.clone(),
         Some(JoinItem::Expression(_)) => Neighbour::UNKNOWN,
-        Some(JoinItem::Text(constant)) if is_last => Neighbour {
+        Some(JoinItem::Text(constant)) if is_outermost => Neighbour {
             text: concatenate(&constant.text, &outer.text).into(),
             continues_unknown: outer.continues_unknown,
         },

@@ -50,18 +50,18 @@ fn evaluate(value: &Value) -> String {
                     Value::String(text) => (text.as_str(), None),
                     list => (list[0].as_str().unwrap(), list[1].as_object()),
                 };
-                let mut out = String::new();
+                let mut result = String::new();
                 let mut rest = text;
-                while let Some((before, behind)) = rest.split_once("${") {
-                    out.push_str(before);
-                    let (name, behind) = behind.split_once('}').unwrap();
+                while let Some((before, after)) = rest.split_once("${") {
+                    result.push_str(before);
+                    let (name, after) = after.split_once('}').unwrap();
                     match name.strip_prefix('!') {
-                        Some(literal) => out.extend(["${", literal, "}"]),
-                        None => out.push_str(&look_up(name, variables)),
+                        Some(literal) => result.extend(["${", literal, "}"]),
+                        None => result.push_str(&look_up(name, variables)),
                     }
-                    rest = behind;
+                    rest = after;
                 }
-                out + rest
+                result + rest
             }
             other => panic!("{other:?}"),
         },
@@ -78,25 +78,25 @@ fn look_up(name: &str, variables: Option<&Map<String, Value>>) -> String {
 
 /// Replaces the names in a finished text.
 fn redirect_text(text: &str) -> String {
-    let mut out = String::new();
+    let mut result = String::new();
     let mut rest = text;
-    while let Some(at) = rest.find(FROM) {
-        out.push_str(&rest[..at]);
-        let behind = &rest[at + FROM.len()..];
+    while let Some(name_start) = rest.find(FROM) {
+        result.push_str(&rest[..name_start]);
+        let after_name = &rest[name_start + FROM.len()..];
         let may_begin =
-            out.chars().next_back().is_none_or(|c| !c.is_ascii_alphanumeric() && !"-_.".contains(c));
-        let may_end = match behind.chars().next() {
+            result.chars().next_back().is_none_or(|c| !c.is_ascii_alphanumeric() && !"-_.".contains(c));
+        let may_end = match after_name.chars().next() {
             None => true,
             Some('.') => {
-                let next = &behind[1..];
-                next.is_empty() || next.starts_with([' ', '"']) || next.starts_with("s3.")
+                let after_dot = &after_name[1..];
+                after_dot.is_empty() || after_dot.starts_with([' ', '"']) || after_dot.starts_with("s3.")
             }
             Some(c) => !c.is_ascii_alphanumeric() && !"-_".contains(c),
         };
-        out.push_str(if may_begin && may_end { TO } else { FROM });
-        rest = behind;
+        result.push_str(if may_begin && may_end { TO } else { FROM });
+        rest = after_name;
     }
-    out + rest
+    result + rest
 }
 
 fn text() -> impl Strategy<Value = String> {
