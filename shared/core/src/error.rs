@@ -437,7 +437,7 @@ impl Error {
         candidates: impl IntoIterator<Item = &'a N>,
     ) -> Self {
         match nearest(wanted, candidates) {
-            Some(near) => self.hint(format!("did you mean `{near}`?")),
+            Some(most_similar) => self.hint(format!("did you mean `{most_similar}`?")),
             None => self,
         }
     }
@@ -459,12 +459,12 @@ impl Error {
         }
         match &mut self.0.location {
             None => self.0.location = Some(location.clone()),
-            Some(inner) => {
-                if inner.stack.is_none() {
-                    inner.stack.clone_from(&location.stack);
+            Some(known_location) => {
+                if known_location.stack.is_none() {
+                    known_location.stack.clone_from(&location.stack);
                 }
-                if inner.logical_id.is_none() {
-                    inner.logical_id.clone_from(&location.logical_id);
+                if known_location.logical_id.is_none() {
+                    known_location.logical_id.clone_from(&location.logical_id);
                 }
             }
         }
@@ -521,7 +521,9 @@ impl Error {
     /// Reads a document that [`cause`](Self::cause) wrote. Any other value becomes a [`Code::InternalError`]
     /// that has the value in its details.
     pub fn from_cause(cause: &Value) -> Self {
-        let code = cause["code"].as_str().and_then(|name| Code::ALL.iter().find(|c| c.name() == name));
+        let code = cause["code"]
+            .as_str()
+            .and_then(|name| Code::ALL.iter().find(|candidate| candidate.name() == name));
         match (code, cause["message"].as_str()) {
             (Some(code), Some(message)) => {
                 let mut error = Self::new(*code, message);
@@ -545,20 +547,20 @@ impl Error {
             return errors.into_iter().next().map_or(Ok(()), Err);
         }
 
-        let mut flat = Vec::new();
+        let mut single_errors = Vec::new();
         for mut error in errors {
             if error.0.combined.is_empty() {
-                flat.push(error);
+                single_errors.push(error);
             } else {
-                flat.append(&mut error.0.combined);
+                single_errors.append(&mut error.0.combined);
             }
         }
 
-        let Some(first) = flat.first().cloned() else { return Ok(()) };
+        let Some(first) = single_errors.first().cloned() else { return Ok(()) };
         let mut error = Error::new(first.code(), String::new());
         error.0.hint = first.0.hint;
         error.0.location = first.0.location.map(|location| TemplateLocation { path: Vec::new(), ..location });
-        error.set_combined(flat);
+        error.set_combined(single_errors);
         Err(error)
     }
 
@@ -631,6 +633,7 @@ pub fn nearest<'a, N: AsRef<str> + ?Sized + 'a>(
         .into_iter()
         .map(AsRef::as_ref)
         .map(|candidate| (strsim::jaro_winkler(&wanted.to_lowercase(), &candidate.to_lowercase()), candidate))
+        // The score goes from 0 for nothing in common to 1 for equal texts.
         .filter(|(score, _)| *score >= 0.75)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, candidate)| candidate)

@@ -39,20 +39,20 @@ pub fn read(bytes: &[u8]) -> Result<Value, Fault> {
 /// Returns a file in UTF-8 without a byte order mark. Editors of Windows write such a mark, and the `>` of PowerShell 5 writes
 /// UTF-16.
 pub fn to_utf8(file: Vec<u8>) -> Vec<u8> {
-    let (units, is_big_endian) = match file.as_slice() {
-        [0xef, 0xbb, 0xbf, rest @ ..] => return rest.to_vec(),
-        [0xff, 0xfe, rest @ ..] => (rest, false),
-        [0xfe, 0xff, rest @ ..] => (rest, true),
+    let (utf16, is_big_endian) = match file.as_slice() {
+        [0xef, 0xbb, 0xbf, remaining_bytes @ ..] => return remaining_bytes.to_vec(),
+        [0xff, 0xfe, remaining_bytes @ ..] => (remaining_bytes, false),
+        [0xfe, 0xff, remaining_bytes @ ..] => (remaining_bytes, true),
         // Without a mark, UTF-16 shows in the zero byte beside a first character that is ASCII.
-        all @ [1..=0x7f, 0, ..] => (all, false),
-        all @ [0, 1..=0x7f, ..] => (all, true),
+        whole_file @ [1..=0x7f, 0, ..] => (whole_file, false),
+        whole_file @ [0, 1..=0x7f, ..] => (whole_file, true),
         _ => return file,
     };
     let decode_unit = if is_big_endian { u16::from_be_bytes } else { u16::from_le_bytes };
-    let (units, rest) = units.as_chunks();
-    let text = String::from_utf16(&units.iter().copied().map(decode_unit).collect::<Vec<_>>());
+    let (utf16, remaining_bytes) = utf16.as_chunks();
+    let text = String::from_utf16(&utf16.iter().copied().map(decode_unit).collect::<Vec<_>>());
     match text {
-        Ok(text) if rest.is_empty() => text.into_bytes(),
+        Ok(text) if remaining_bytes.is_empty() => text.into_bytes(),
         _ => file,
     }
 }
@@ -106,7 +106,7 @@ fn depth(value: &Value) -> usize {
 
 /// Counts the levels of a document that the parser did not read to its end.
 fn depth_of_text(bytes: &[u8]) -> usize {
-    let mut open = 0_usize;
+    let mut open_levels = 0_usize;
     let mut deepest = 0;
     let mut in_string = false;
     let mut escaped = false;
@@ -117,10 +117,10 @@ fn depth_of_text(bytes: &[u8]) -> usize {
             b'"' => in_string = !in_string,
             _ if in_string => {}
             b'[' | b'{' => {
-                open += 1;
-                deepest = deepest.max(open);
+                open_levels += 1;
+                deepest = deepest.max(open_levels);
             }
-            b']' | b'}' => open = open.saturating_sub(1),
+            b']' | b'}' => open_levels = open_levels.saturating_sub(1),
             _ => {}
         }
     }

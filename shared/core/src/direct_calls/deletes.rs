@@ -25,7 +25,7 @@ pub fn options(type_name: &str, properties: &Value, takes_snapshot: bool) -> Val
     facts(type_name)
         .delete
         .delete_options
-        .and_then(|options| options(properties, takes_snapshot))
+        .and_then(|options_from_properties| options_from_properties(properties, takes_snapshot))
         .unwrap_or_default()
 }
 
@@ -56,7 +56,7 @@ pub(crate) fn is_rule(type_name: &str, identifier: &str) -> bool {
 }
 
 /// Returns the description of the delete, if the type is deleted with a single action of its service.
-fn find(type_name: &str) -> Option<&'static DeleteAction> {
+fn delete_action(type_name: &str) -> Option<&'static DeleteAction> {
     match facts(type_name).delete.service_delete? {
         ServiceDelete::Action(action) => Some(action),
         _ => None,
@@ -69,13 +69,13 @@ fn is_deleted_as(type_name: &str, way: ServiceDelete) -> bool {
 
 /// Whether the service goes on with a delete after it has answered.
 pub fn takes_time(type_name: &str) -> bool {
-    find(type_name).is_some_and(|known| known.describe.is_some())
+    delete_action(type_name).is_some_and(|delete| delete.describe.is_some())
 }
 
 /// Whether a final snapshot can be taken of resources of this type.
 pub(crate) fn takes_snapshot(type_name: &str) -> bool {
     is_deleted_as(type_name, ServiceDelete::Volume)
-        || find(type_name).is_some_and(|known| known.snapshot.is_some())
+        || delete_action(type_name).is_some_and(|delete| delete.snapshot.is_some())
 }
 
 /// Returns the identifiers of what has to be deleted of a resource without a single-resource stack. Returns `None` if cdkd cannot
@@ -84,19 +84,20 @@ pub fn identifiers(type_name: &str, physical_id: &str, properties: &Value) -> Op
     let facts = facts(type_name);
     match (facts.delete.service_delete?, facts.delete.deleted_identifiers) {
         (ServiceDelete::Nothing, _) => Some(Vec::new()),
-        (ServiceDelete::Action(_), Some(identifiers)) => identifiers(physical_id, properties),
+        (ServiceDelete::Action(_), Some(derive_identifiers)) => derive_identifiers(physical_id, properties),
         (ServiceDelete::Action(_), None) => Some(vec![physical_id.to_owned()]),
         (ServiceDelete::Volume | ServiceDelete::Rule, _) => None,
     }
 }
 
-/// Returns a name for the final snapshot of a resource, in a form that all of these services accept. `mark` makes it
+/// Returns a name for the final snapshot of a resource, in a form that all of these services accept. `unique_suffix` makes it
 /// unique.
-pub fn snapshot_name(stack: &str, logical_id: &str, mark: &str) -> String {
-    let part = |text: &str, length: usize| -> String {
+pub fn snapshot_name(stack: &str, logical_id: &str, unique_suffix: &str) -> String {
+    let alphanumeric_prefix = |text: &str, length: usize| -> String {
         text.chars().filter(char::is_ascii_alphanumeric).take(length).collect()
     };
-    format!("{}-{}-{mark}", part(stack, 16), part(logical_id, 16)).to_lowercase()
+    format!("{}-{}-{unique_suffix}", alphanumeric_prefix(stack, 16), alphanumeric_prefix(logical_id, 16))
+        .to_lowercase()
 }
 
 /// Returns a request parameter. One with a plural name takes a list.
@@ -113,19 +114,23 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
         let input = json!({ "GroupId": group, "IpPermissions": [permission] });
         return Service::Ec2.idempotent("RevokeSecurityGroupIngress").with(input);
     }
-    let Some(delete) = find(type_name) else {
+    let Some(delete) = delete_action(type_name) else {
         // The only other case is a volume.
         let tags = json!([{ "ResourceType": "snapshot", "Tags": [{ "Key": "Name", "Value": snapshot }] }]);
         let input = json!({ "VolumeId": identifier, "TagSpecifications": tags });
         return Service::Ec2.action("CreateSnapshot").with(input);
     };
 
-    let parts = delete.identifier.iter().zip(identifier.split('|')).filter(|(_, part)| !part.is_empty());
-    let mut input: Map<String, Value> = parts.map(|(name, part)| parameter(name, part)).collect();
+    // `delete.identifier` has the name of the parameter for each part of the identifier.
+    let identifier_parts =
+        delete.identifier.iter().zip(identifier.split('|')).filter(|(_, part)| !part.is_empty());
+    let mut input: Map<String, Value> = identifier_parts.map(|(name, part)| parameter(name, part)).collect();
     // One parameter names the final snapshot. Some services need another parameter to skip it.
     match (snapshot, delete.snapshot, delete.no_snapshot) {
-        (Some(name), Some(parameter), _) => drop(input.insert(parameter.to_owned(), json!(name))),
-        (None, _, Some(parameter)) => drop(input.insert(parameter.to_owned(), json!(true))),
+        (Some(name), Some(snapshot_parameter), _) => {
+            drop(input.insert(snapshot_parameter.to_owned(), json!(name)))
+        }
+        (None, _, Some(skip_parameter)) => drop(input.insert(skip_parameter.to_owned(), json!(true))),
         _ => {}
     }
     input.extend(options.as_object().cloned().unwrap_or_default());
@@ -133,18 +138,18 @@ pub fn begin(type_name: &str, identifier: &str, snapshot: Option<&str>, options:
 }
 
 /// Returns the request that tells how far the delete is, or `None` if [`begin`] has finished it. For a volume,
-/// `snapshot` is the id of its snapshot.
-pub fn poll_request(type_name: &str, identifier: &str, snapshot: &str) -> Option<ServiceRequest> {
+/// `snapshot_id` is the id of its snapshot.
+pub fn poll_request(type_name: &str, identifier: &str, snapshot_id: &str) -> Option<ServiceRequest> {
     if is_deleted_as(type_name, ServiceDelete::Rule) {
         return None;
     }
-    let Some(delete) = find(type_name) else {
-        let input = json!({ "SnapshotIds": [snapshot] });
+    let Some(delete) = delete_action(type_name) else {
+        let input = json!({ "SnapshotIds": [snapshot_id] });
         return Some(Service::Ec2.idempotent("DescribeSnapshots").with(input));
     };
     // `describe` has the action, the name of its parameter, and the JSON pointer to the status in its response.
-    let [action, name, _] = delete.describe?;
-    let input = Value::Object([parameter(name, identifier)].into_iter().collect());
+    let [action, parameter_name, _] = delete.describe?;
+    let input = Value::Object([parameter(parameter_name, identifier)].into_iter().collect());
     Some(delete.service.idempotent(action).with(input))
 }
 
@@ -182,7 +187,7 @@ pub fn state(type_name: &str, response: &ServiceResult) -> State {
         Err(refusal) => return State::Other(refusal.message.clone()),
     };
 
-    let status_pointer = find(type_name)
+    let status_pointer = delete_action(type_name)
         .and_then(|delete| delete.describe)
         .map_or("/snapshotSet/0/status", |[.., status_pointer]| status_pointer);
     match response.pointer(status_pointer).and_then(Value::as_str).unwrap_or("not known") {
@@ -215,11 +220,11 @@ mod tests {
             |request: ServiceRequest| format!("{:?} {} {}\n", request.service, request.action, request.input);
         let mut names: Vec<&str> = crate::resource_types::all()
             .map(|facts| facts.name)
-            .filter(|name| find(name).is_some())
+            .filter(|name| delete_action(name).is_some())
             .collect();
         names.sort_by_key(|name| name.to_lowercase());
         let told = names.into_iter().chain([VOLUME]).flat_map(|name| {
-            let has_parts = find(name).is_some_and(|known| known.identifier.len() > 1);
+            let has_parts = delete_action(name).is_some_and(|known| known.identifier.len() > 1);
             let identifier = if has_parts { "user|id0123456789abcdef" } else { "fs-0123456789" };
             let plain =
                 is_made_by_cloudformation(&name.into()).then(|| begin(name, identifier, None, &Value::Null));

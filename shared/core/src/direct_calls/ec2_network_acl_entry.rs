@@ -35,7 +35,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
     delete: Some(|calls, identifier| {
         let (acl, number, egress) = parse_identifier(identifier)?;
         let input = json!({ "NetworkAclId": acl, "RuleNumber": number, "Egress": egress });
-        let gone = &["InvalidNetworkAclEntry.NotFound", NO_ACL];
+        let gone = &["InvalidNetworkAclEntry.NotFound", ACL_NOT_FOUND];
         calls.call_tolerating(Ec2.idempotent("DeleteNetworkAclEntry"), input, gone)
     }),
 };
@@ -43,7 +43,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const ONLY: ServiceOnly = ServiceOnly {
     name: TYPE.name,
     objects: &[("Icmp", "Code Type"), ("PortRange", "From To")],
-    exists: |calls, identifier| Ok(find(calls, identifier)?.is_some()),
+    exists: |calls, identifier| Ok(describe_entry(calls, identifier)?.is_some()),
     // The physical id that CloudFormation makes up says nothing about the entry.
     identifier: |_, entry| identifier(entry),
     attributes: |_, _| json!({}),
@@ -53,11 +53,11 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
     name: TYPE.name,
     find: |calls, entry| {
         let identifier = identifier(entry);
-        Ok(find(calls, &identifier)?.map(|_| identifier))
+        Ok(describe_entry(calls, &identifier)?.map(|_| identifier))
     },
 };
 
-const NO_ACL: &str = "InvalidNetworkAclID.NotFound";
+const ACL_NOT_FOUND: &str = "InvalidNetworkAclID.NotFound";
 
 fn create(calls: &mut Calls<'_>, entry: &Value) -> OrStop<Value> {
     let input = parameters(entry);
@@ -65,10 +65,12 @@ fn create(calls: &mut Calls<'_>, entry: &Value) -> OrStop<Value> {
     let action = Ec2.action("CreateNetworkAclEntry");
     if calls.try_call(action, Value::Object(input.clone()), &["NetworkAclEntryAlreadyExists"])?.is_none() {
         // Entries have no tags. If an earlier try got no response, it has made an entry that is the same.
-        let existing = if calls.task.again { find(calls, &identifier)? } else { None };
-        let wanted = lower_camel_case(&input);
+        let existing = if calls.task.again { describe_entry(calls, &identifier)? } else { None };
+        let desired_fields = lower_camel_case(&input);
         let is_same = |existing: &Value| {
-            wanted.iter().all(|(name, value)| name == "networkAclId" || loosely_equal(&existing[name], value))
+            desired_fields
+                .iter()
+                .all(|(name, value)| name == "networkAclId" || loosely_equal(&existing[name], value))
         };
         if !existing.as_ref().is_some_and(is_same) {
             return Err(made_by_others());
@@ -100,14 +102,16 @@ fn parse_identifier(identifier: &str) -> OrStop<(&str, u64, bool)> {
 }
 
 /// Returns an entry as EC2 describes it, if it exists.
-fn find(calls: &mut Calls<'_>, identifier: &str) -> OrStop<Option<Value>> {
+fn describe_entry(calls: &mut Calls<'_>, identifier: &str) -> OrStop<Option<Value>> {
     let (acl, number, egress) = parse_identifier(identifier)?;
     let input = json!({ "NetworkAclIds": [acl] });
-    let found = calls.try_call(Ec2.idempotent("DescribeNetworkAcls"), input, &[NO_ACL])?;
-    let wanted = |entry: &Value| {
+    let response = calls.try_call(Ec2.idempotent("DescribeNetworkAcls"), input, &[ACL_NOT_FOUND])?;
+    let has_number_and_direction = |entry: &Value| {
         loosely_equal(&entry["ruleNumber"], &json!(number)) && loosely_equal(&entry["egress"], &json!(egress))
     };
-    Ok(found.and_then(|found| items(&found["networkAclSet"][0], "entrySet").into_iter().find(wanted)))
+    Ok(response.and_then(|response| {
+        items(&response["networkAclSet"][0], "entrySet").into_iter().find(has_number_and_direction)
+    }))
 }
 
 /// Returns the properties as parameters of `CreateNetworkAclEntry` and `ReplaceNetworkAclEntry`.

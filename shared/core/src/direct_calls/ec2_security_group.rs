@@ -43,31 +43,31 @@ fn create(calls: &mut Calls<'_>, group: &Value) -> OrStop<Value> {
 
     let mut input = pick(group, &["GroupName", "VpcId"]);
     input.insert("Description".into(), group["GroupDescription"].clone());
-    let made = ec2::create(calls, &KIND, input, group)?;
-    let id = text(&made, "groupId");
+    let created_group = ec2::create(calls, &KIND, input, group)?;
+    let id = text(&created_group, "groupId");
     calls.created_id = Some(id.to_owned());
     add_rules(calls, "AuthorizeSecurityGroupIngress", id, &ingress)?;
     if !egress.is_empty() {
-        revoke_default(calls, id)?;
+        revoke_default_rules(calls, id)?;
         add_rules(calls, "AuthorizeSecurityGroupEgress", id, &egress)?;
     }
     Ok(json!({ "GroupId": id, "Id": id }))
 }
 
 /// Revokes the default outbound rules of a new group, because the template's rules replace them.
-fn revoke_default(calls: &mut Calls<'_>, id: &str) -> OrStop<()> {
+fn revoke_default_rules(calls: &mut Calls<'_>, id: &str) -> OrStop<()> {
     for rule in rules_of_new_group() {
         let input = json!({ "GroupId": id, "IpPermissions": [permission(&rule)?] });
-        calls.call_tolerating(Ec2.idempotent("RevokeSecurityGroupEgress"), input, REVOKED)?;
+        calls.call_tolerating(Ec2.idempotent("RevokeSecurityGroupEgress"), input, NO_SUCH_RULE_CODES)?;
     }
     Ok(())
 }
 
 /// What EC2 says if a group lacks the rule that is to be revoked.
-const REVOKED: &[&str] = &["InvalidPermission.NotFound", "InvalidParameterValue"];
+const NO_SUCH_RULE_CODES: &[&str] = &["InvalidPermission.NotFound", "InvalidParameterValue"];
 
 /// What EC2 says if a group already has a rule that is to be added.
-const DUPLICATE: &[&str] = &["InvalidPermission.Duplicate"];
+const DUPLICATE_RULE_CODES: &[&str] = &["InvalidPermission.Duplicate"];
 
 /// The rules with which a new group lets everything out. Only one in a VPC with IPv6 has the second.
 pub(crate) fn rules_of_new_group() -> [Value; 2] {
@@ -111,7 +111,7 @@ fn normalized(rule: &Value) -> Value {
         Value::String(text) => text.to_lowercase(),
         other => other.to_string(),
     };
-    let name = match protocol.as_str() {
+    let protocol_name = match protocol.as_str() {
         "1" => "icmp",
         "6" => "tcp",
         "17" => "udp",
@@ -119,11 +119,11 @@ fn normalized(rule: &Value) -> Value {
         "all" => "-1",
         other => other,
     };
-    rule["IpProtocol"] = json!(name);
+    rule["IpProtocol"] = json!(protocol_name);
     if let Some(properties) = rule.as_object_mut() {
         properties.retain(|property, _| {
             property != "Description"
-                && !(name == "-1" && ["FromPort", "ToPort"].contains(&property.as_str()))
+                && !(protocol_name == "-1" && ["FromPort", "ToPort"].contains(&property.as_str()))
         });
     }
     rule
@@ -156,10 +156,10 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
 
     let id = change.identifier;
     // For each direction: the action that adds rules, the one that revokes them, and the new rules, which are added in one request.
-    let mut added = Vec::new();
+    let mut additions_by_direction = Vec::new();
     // The changes that take one request per rule, each with the error codes to ignore.
     let mut single_requests = Vec::new();
-    for [property, add, remove, describe] in DIRECTIONS {
+    for [property, authorize_action, revoke_action, set_description_action] in DIRECTIONS {
         let mut before = items(change.before, property);
         let desired = items(change.desired, property);
         let is_in =
@@ -171,32 +171,32 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
         if property == EGRESS && before.is_empty() && !desired.is_empty() {
             before = rules_of_new_group().to_vec();
             for rule in desired.iter().filter(|rule| is_default_rule(rule)) {
-                single_requests.push((add, permission(rule)?, DUPLICATE));
+                single_requests.push((authorize_action, permission(rule)?, DUPLICATE_RULE_CODES));
             }
         }
 
-        let new = desired.iter().filter(|rule| !is_in(rule, &before)).cloned().collect::<Vec<_>>();
-        added.push((add, remove, permissions(&new)?));
+        let new_rules = desired.iter().filter(|rule| !is_in(rule, &before)).cloned().collect::<Vec<_>>();
+        additions_by_direction.push((authorize_action, revoke_action, permissions(&new_rules)?));
         for rule in before.iter().filter(|rule| !is_in(rule, &desired)) {
-            single_requests.push((remove, permission(&normalized(rule))?, REVOKED));
+            single_requests.push((revoke_action, permission(&normalized(rule))?, NO_SUCH_RULE_CODES));
         }
         for rule in desired.iter().filter(|rule| is_in(rule, &before) && !before.contains(rule)) {
-            single_requests.push((describe, permission(rule)?, &[]));
+            single_requests.push((set_description_action, permission(rule)?, &[]));
         }
     }
 
     // New rules are added before old ones are revoked, because the group may be in use.
-    for position in 0..added.len() {
-        let (add, _, permissions) = &added[position];
-        if let Err(stop) = add_rules(calls, add, id, permissions) {
+    for position in 0..additions_by_direction.len() {
+        let (authorize_action, _, permissions) = &additions_by_direction[position];
+        if let Err(stop) = add_rules(calls, authorize_action, id, permissions) {
             if let Stop::Refused(_) = stop {
                 // The rules of the first direction are revoked again, because the next try would fail on them as
                 // duplicates.
-                for (_, remove, permissions) in
-                    added[..position].iter().filter(|(.., rules)| !rules.is_empty())
+                for (_, revoke_action, permissions) in
+                    additions_by_direction[..position].iter().filter(|(.., rules)| !rules.is_empty())
                 {
                     let input = json!({ "GroupId": id, "IpPermissions": permissions });
-                    calls.call_tolerating(Ec2.idempotent(remove), input, REVOKED)?;
+                    calls.call_tolerating(Ec2.idempotent(revoke_action), input, NO_SUCH_RULE_CODES)?;
                 }
             }
             return Err(stop);
@@ -208,13 +208,14 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
         calls.call_tolerating(Ec2.idempotent(action), input, tolerated_codes)?;
     }
 
-    let (tags, keys) = change.tags_to_set_and_remove();
-    if !tags.is_empty() {
-        calls.call(Ec2.idempotent("CreateTags"), json!({ "Resources": [id], "Tags": tags }))?;
+    let (tags_to_set, keys_to_remove) = change.tags_to_set_and_remove();
+    if !tags_to_set.is_empty() {
+        calls.call(Ec2.idempotent("CreateTags"), json!({ "Resources": [id], "Tags": tags_to_set }))?;
     }
-    if !keys.is_empty() {
-        let keys: Vec<Value> = keys.into_iter().map(|key| json!({ "Key": key })).collect();
-        calls.call(Ec2.idempotent("DeleteTags"), json!({ "Resources": [id], "Tags": keys }))?;
+    if !keys_to_remove.is_empty() {
+        let keys_to_remove: Vec<Value> =
+            keys_to_remove.into_iter().map(|key| json!({ "Key": key })).collect();
+        calls.call(Ec2.idempotent("DeleteTags"), json!({ "Resources": [id], "Tags": keys_to_remove }))?;
     }
     Ok(())
 }
@@ -225,16 +226,17 @@ fn add_rules(calls: &mut Calls<'_>, action: &'static str, id: &str, permissions:
         return Ok(());
     }
     // EC2 adds all rules of a request or none, so only an earlier try may have added them.
-    let tolerated_codes: &[&str] = if calls.task.again { DUPLICATE } else { &[] };
+    let tolerated_codes: &[&str] = if calls.task.again { DUPLICATE_RULE_CODES } else { &[] };
     let input = json!({ "GroupId": id, "IpPermissions": permissions });
     calls.call_tolerating(Ec2.action(action), input, tolerated_codes)
 }
 
 /// Converts the rules of a template. EC2 refuses a request that has a rule twice, so only the first counts.
 fn permissions(rules: &[Value]) -> OrStop<Vec<Value>> {
-    let is_first =
-        |(at, rule): &(usize, &Value)| !rules[..*at].iter().any(|earlier| is_same_rule(earlier, rule));
-    rules.iter().enumerate().filter(is_first).map(|(_, rule)| permission(rule)).collect()
+    let is_first_occurrence = |(position, rule): &(usize, &Value)| {
+        !rules[..*position].iter().any(|earlier| is_same_rule(earlier, rule))
+    };
+    rules.iter().enumerate().filter(is_first_occurrence).map(|(_, rule)| permission(rule)).collect()
 }
 
 /// Converts a rule of a template to an item of `IpPermissions`. A rule with other properties is left to Cloud Control.

@@ -31,7 +31,7 @@ pub(super) const SETTINGS: &[&str] =
     &["Description", "EventPattern", "RoleArn", "ScheduleExpression", "State"];
 
 /// The fields of a target that have the same form in templates and in the API.
-const TARGET: &[&str] = &[
+const SUPPORTED_TARGET_FIELDS: &[&str] = &[
     "Arn",
     "DeadLetterConfig",
     "HttpParameters",
@@ -50,7 +50,7 @@ fn create(calls: &mut Calls<'_>, rule: &Value) -> OrStop<Value> {
     let bus_and_name = pick(rule, &["EventBusName", "Name"]);
     // `PutRule` also changes a rule that somebody else has made.
     if let Some(existing) =
-        calls.try_call(Events.idempotent("DescribeRule"), Value::Object(bus_and_name), &[GONE])?
+        calls.try_call(Events.idempotent("DescribeRule"), Value::Object(bus_and_name), &[RULE_NOT_FOUND])?
     {
         let input = json!({ "ResourceARN": existing["Arn"] });
         let tags = calls.call(Events.idempotent("ListTagsForResource"), input)?;
@@ -81,44 +81,54 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     }
 
     // A changed target is in both lists. It keeps its id, so `PutTargets` overwrites it, and it is not removed.
-    let (new, old) = change.added_and_removed_items("Targets");
-    let kept = items(change.desired, "Targets");
-    let gone = old.iter().map(|old| &old["Id"]).filter(|id| kept.iter().all(|kept| kept["Id"] != **id));
-    let gone: Vec<Value> = gone.cloned().collect();
+    let (targets_to_put, outdated_targets) = change.added_and_removed_items("Targets");
+    let desired_targets = items(change.desired, "Targets");
+    let removed_ids = outdated_targets
+        .iter()
+        .map(|target| &target["Id"])
+        .filter(|id| desired_targets.iter().all(|target| target["Id"] != **id));
+    let removed_ids: Vec<Value> = removed_ids.cloned().collect();
 
     // New targets are added before old ones are removed, so that no event is lost. Old ones go first only as far as the
     // quota requires.
-    let (removed_first, removed_last) =
-        gone.split_at((kept.len() + gone.len()).saturating_sub(MOST_TARGETS).min(gone.len()));
+    let (removed_first, removed_last) = removed_ids.split_at(
+        (desired_targets.len() + removed_ids.len())
+            .saturating_sub(MAX_TARGETS_PER_RULE)
+            .min(removed_ids.len()),
+    );
     remove_targets(calls, bus, name, removed_first)?;
-    put_targets(calls, &rule, new)?;
+    put_targets(calls, &rule, targets_to_put)?;
     remove_targets(calls, bus, name, removed_last)
 }
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
     let (bus, name) = bus_and_name(arn)?;
     let input = json!({ "EventBusName": bus, "Rule": name });
-    let targets = calls.try_call(Events.idempotent("ListTargetsByRule"), input, &[GONE])?;
+    let targets = calls.try_call(Events.idempotent("ListTargetsByRule"), input, &[RULE_NOT_FOUND])?;
     let Some(targets) = targets else { return Ok(()) };
     let ids: Vec<Value> = items(&targets, "Targets").iter().map(|target| target["Id"].clone()).collect();
     remove_targets(calls, bus, name, &ids)?;
     calls.call_tolerating(
         Events.idempotent("DeleteRule"),
         json!({ "EventBusName": bus, "Name": name }),
-        &[GONE],
+        &[RULE_NOT_FOUND],
     )
 }
 
 /// How many targets a rule may have (Amazon EventBridge User Guide, "Quotas").
-const MOST_TARGETS: usize = 5;
+const MAX_TARGETS_PER_RULE: usize = 5;
 
-const GONE: &str = "ResourceNotFoundException";
+const RULE_NOT_FOUND: &str = "ResourceNotFoundException";
 
-/// Hands the call to Cloud Control if a target has a field that is not in [`TARGET`].
+/// Hands the call to Cloud Control if a target has a field that is not in [`SUPPORTED_TARGET_FIELDS`].
 fn check_target_fields(rule: &Value) -> OrStop<()> {
     let targets = items(rule, "Targets");
     let mut fields = targets.iter().flat_map(|target| target.as_object().into_iter().flatten());
-    if fields.all(|(name, _)| TARGET.contains(&name.as_str())) { Ok(()) } else { Err(Stop::ByCloudControl) }
+    if fields.all(|(name, _)| SUPPORTED_TARGET_FIELDS.contains(&name.as_str())) {
+        Ok(())
+    } else {
+        Err(Stop::ByCloudControl)
+    }
 }
 
 /// Returns the name of the bus and that of the rule. The ARN ends with `rule/name`, or `rule/bus/name` for a bus that is not the

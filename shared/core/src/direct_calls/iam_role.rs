@@ -30,53 +30,54 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const SETTINGS: &[&str] = &["Description", "MaxSessionDuration"];
 
 /// How many seconds a session may last if the template does not say it.
-const DEFAULT_SESSION: u32 = 3600;
+const DEFAULT_SESSION_SECONDS: u32 = 3600;
 
 fn create(calls: &mut Calls<'_>, role: &Value) -> OrStop<Value> {
-    let name = text(role, "RoleName");
+    let role_name = text(role, "RoleName");
     let mut input =
         pick(role, &["RoleName", "Path", "Description", "MaxSessionDuration", "PermissionsBoundary", "Tags"]);
     input.insert("AssumeRolePolicyDocument".into(), document(&role["AssumeRolePolicyDocument"]));
-    let created = calls.try_call(Iam.action("CreateRole"), Value::Object(input), &["EntityAlreadyExists"])?;
+    let create_response =
+        calls.try_call(Iam.action("CreateRole"), Value::Object(input), &["EntityAlreadyExists"])?;
     // If the role exists already, its tags have to show that an earlier try of this create has made it.
-    let made = if let Some(made) = created {
-        made
+    let role_response = if let Some(role_response) = create_response {
+        role_response
     } else {
-        let existing = calls.call(Iam.idempotent("GetRole"), json!({ "RoleName": name }))?;
+        let existing = calls.call(Iam.idempotent("GetRole"), json!({ "RoleName": role_name }))?;
         calls.must_be_from_earlier_try(&existing["Role"]["Tags"])?;
         existing
     };
 
-    calls.created_id = Some(name.to_owned());
-    attach(calls, name, &items(role, "ManagedPolicyArns"))?;
-    put_inline_policies(calls, name, &items(role, "Policies"))?;
-    Ok(json!({ "Arn": made["Role"]["Arn"], "RoleId": made["Role"]["RoleId"] }))
+    calls.created_id = Some(role_name.to_owned());
+    attach_managed_policies(calls, role_name, &items(role, "ManagedPolicyArns"))?;
+    put_inline_policies(calls, role_name, &items(role, "Policies"))?;
+    Ok(json!({ "Arn": role_response["Role"]["Arn"], "RoleId": role_response["Role"]["RoleId"] }))
 }
 
 fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
-    let name = change.identifier;
+    let role_name = change.identifier;
     let role = change.desired;
     if change.affects("AssumeRolePolicyDocument") {
         let document = document(&role["AssumeRolePolicyDocument"]);
-        let input = json!({ "RoleName": name, "PolicyDocument": document });
+        let input = json!({ "RoleName": role_name, "PolicyDocument": document });
         calls.call(Iam.idempotent("UpdateAssumeRolePolicy"), input)?;
     }
 
     if change.affects_any(SETTINGS) {
         // `UpdateRole` keeps what a request does not mention.
         let mut input = pick(role, &["MaxSessionDuration"]);
-        input.entry("MaxSessionDuration").or_insert(json!(DEFAULT_SESSION));
-        input.insert("RoleName".into(), json!(name));
+        input.entry("MaxSessionDuration").or_insert(json!(DEFAULT_SESSION_SECONDS));
+        input.insert("RoleName".into(), json!(role_name));
         input.insert("Description".into(), json!(text(role, "Description")));
         calls.call(Iam.idempotent("UpdateRole"), Value::Object(input))?;
     }
 
     if change.affects("PermissionsBoundary") {
         if let Some(boundary) = role.get("PermissionsBoundary") {
-            let input = json!({ "RoleName": name, "PermissionsBoundary": boundary });
+            let input = json!({ "RoleName": role_name, "PermissionsBoundary": boundary });
             calls.call(Iam.idempotent("PutRolePermissionsBoundary"), input)?;
         } else {
-            let input = json!({ "RoleName": name });
+            let input = json!({ "RoleName": role_name });
             calls.call_tolerating(
                 Iam.idempotent("DeleteRolePermissionsBoundary"),
                 input,
@@ -86,69 +87,73 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     }
 
     // New permissions come before old ones go, because the role may be in use.
-    let (attached, detached) = change.added_and_removed_items("ManagedPolicyArns");
-    let (changed, old) = change.added_and_removed_items("Policies");
-    attach(calls, name, &attached)?;
-    put_inline_policies(calls, name, &changed)?;
-    detach(calls, name, &detached)?;
-    let kept = items(role, "Policies");
-    // A changed policy is in `old` too, but was overwritten under its name and stays.
-    for policy in old.iter().filter(|old| kept.iter().all(|kept| kept["PolicyName"] != old["PolicyName"])) {
-        delete_policy(calls, name, &policy["PolicyName"])?;
+    let (arns_to_attach, arns_to_detach) = change.added_and_removed_items("ManagedPolicyArns");
+    let (policies_to_put, outdated_policies) = change.added_and_removed_items("Policies");
+    attach_managed_policies(calls, role_name, &arns_to_attach)?;
+    put_inline_policies(calls, role_name, &policies_to_put)?;
+    detach_managed_policies(calls, role_name, &arns_to_detach)?;
+    let desired_policies = items(role, "Policies");
+    // A changed policy is in `outdated_policies` too, but was overwritten under its name and stays.
+    for policy in outdated_policies.iter().filter(|outdated| {
+        desired_policies.iter().all(|desired| desired["PolicyName"] != outdated["PolicyName"])
+    }) {
+        delete_inline_policy(calls, role_name, &policy["PolicyName"])?;
     }
 
-    let (tags, keys) = change.tags_to_set_and_remove();
-    if !tags.is_empty() {
-        calls.call(Iam.idempotent("TagRole"), json!({ "RoleName": name, "Tags": tags }))?;
+    let (tags_to_set, keys_to_remove) = change.tags_to_set_and_remove();
+    if !tags_to_set.is_empty() {
+        calls.call(Iam.idempotent("TagRole"), json!({ "RoleName": role_name, "Tags": tags_to_set }))?;
     }
-    if !keys.is_empty() {
-        calls.call(Iam.idempotent("UntagRole"), json!({ "RoleName": name, "TagKeys": keys }))?;
+    if !keys_to_remove.is_empty() {
+        calls
+            .call(Iam.idempotent("UntagRole"), json!({ "RoleName": role_name, "TagKeys": keys_to_remove }))?;
     }
     Ok(())
 }
 
 /// Deletes a role with its inline policies. IAM refuses to delete a role that has any, or attached ones.
-fn delete(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
-    let role = || json!({ "RoleName": name });
-    let attached = calls.try_call(Iam.idempotent("ListAttachedRolePolicies"), role(), &["NoSuchEntity"])?;
+fn delete(calls: &mut Calls<'_>, role_name: &str) -> OrStop<()> {
+    let role_input = || json!({ "RoleName": role_name });
+    let attached =
+        calls.try_call(Iam.idempotent("ListAttachedRolePolicies"), role_input(), &["NoSuchEntity"])?;
     let Some(attached) = attached else { return Ok(()) };
     let attached: Vec<Value> =
         items(&attached, "AttachedPolicies").iter().map(|policy| policy["PolicyArn"].clone()).collect();
-    detach(calls, name, &attached)?;
+    detach_managed_policies(calls, role_name, &attached)?;
 
-    let inline = calls.call(Iam.idempotent("ListRolePolicies"), role())?;
-    for policy in items(&inline, "PolicyNames") {
-        delete_policy(calls, name, &policy)?;
+    let inline_policies = calls.call(Iam.idempotent("ListRolePolicies"), role_input())?;
+    for policy in items(&inline_policies, "PolicyNames") {
+        delete_inline_policy(calls, role_name, &policy)?;
     }
-    calls.call_tolerating(Iam.idempotent("DeleteRole"), role(), &["NoSuchEntity"])
+    calls.call_tolerating(Iam.idempotent("DeleteRole"), role_input(), &["NoSuchEntity"])
 }
 
-fn attach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> OrStop<()> {
+fn attach_managed_policies(calls: &mut Calls<'_>, role_name: &str, arns: &[Value]) -> OrStop<()> {
     for arn in arns {
-        calls.call(Iam.idempotent("AttachRolePolicy"), json!({ "RoleName": name, "PolicyArn": arn }))?;
+        calls.call(Iam.idempotent("AttachRolePolicy"), json!({ "RoleName": role_name, "PolicyArn": arn }))?;
     }
     Ok(())
 }
 
-fn detach(calls: &mut Calls<'_>, name: &str, arns: &[Value]) -> OrStop<()> {
+fn detach_managed_policies(calls: &mut Calls<'_>, role_name: &str, arns: &[Value]) -> OrStop<()> {
     for arn in arns {
-        let input = json!({ "RoleName": name, "PolicyArn": arn });
+        let input = json!({ "RoleName": role_name, "PolicyArn": arn });
         calls.call_tolerating(Iam.idempotent("DetachRolePolicy"), input, &["NoSuchEntity"])?;
     }
     Ok(())
 }
 
-fn put_inline_policies(calls: &mut Calls<'_>, name: &str, policies: &[Value]) -> OrStop<()> {
+fn put_inline_policies(calls: &mut Calls<'_>, role_name: &str, policies: &[Value]) -> OrStop<()> {
     for policy in policies {
         let document = document(&policy["PolicyDocument"]);
         let input =
-            json!({ "RoleName": name, "PolicyName": policy["PolicyName"], "PolicyDocument": document });
+            json!({ "RoleName": role_name, "PolicyName": policy["PolicyName"], "PolicyDocument": document });
         calls.call(Iam.idempotent("PutRolePolicy"), input)?;
     }
     Ok(())
 }
 
-fn delete_policy(calls: &mut Calls<'_>, name: &str, policy: &Value) -> OrStop<()> {
-    let input = json!({ "RoleName": name, "PolicyName": policy });
+fn delete_inline_policy(calls: &mut Calls<'_>, role_name: &str, policy_name: &Value) -> OrStop<()> {
+    let input = json!({ "RoleName": role_name, "PolicyName": policy_name });
     calls.call_tolerating(Iam.idempotent("DeleteRolePolicy"), input, &["NoSuchEntity"])
 }

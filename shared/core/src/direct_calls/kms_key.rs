@@ -31,18 +31,18 @@ pub(super) const TYPE: ServiceType = ServiceType {
 
 fn create(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
     // A repeated create first looks for the key of its earlier try, whose response may have been lost.
-    let earlier = if calls.task.again { find_own(calls)? } else { None };
-    let made = match earlier {
+    let earlier_key_id = if calls.task.again { key_of_earlier_try(calls)? } else { None };
+    let key_id = match earlier_key_id {
         Some(existing) => existing,
-        None => make(calls, key)?,
+        None => create_key(calls, key)?,
     };
-    let id = made.as_str().unwrap_or_default();
+    let id = key_id.as_str().unwrap_or_default();
     calls.created_id = Some(id.to_owned());
     if key["EnableKeyRotation"] == true {
         // An earlier try may already have enabled the rotation and disabled the key.
         calls.call_tolerating(
             Kms.idempotent("EnableKeyRotation"),
-            rotation(id, key),
+            rotation_parameters(id, key),
             &["DisabledException"],
         )?;
     }
@@ -53,28 +53,29 @@ fn create(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
 }
 
 /// Creates a key and returns its id.
-fn make(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
+fn create_key(calls: &mut Calls<'_>, key: &Value) -> OrStop<Value> {
     let names =
         ["BypassPolicyLockoutSafetyCheck", "Description", "KeySpec", "KeyUsage", "MultiRegion", "Origin"];
     let mut input = pick(key, &names);
     if let Some(policy) = key.get("KeyPolicy") {
         input.insert("Policy".into(), document(policy));
     }
-    input.insert("Tags".into(), tags(&items(key, "Tags")));
+    input.insert("Tags".into(), to_kms_tags(&items(key, "Tags")));
     Ok(calls.call(Kms.action("CreateKey"), Value::Object(input))?["KeyMetadata"]["KeyId"].clone())
 }
 
 /// Returns the id of the key that an earlier try of this create has made. KMS has neither client tokens nor a
 /// search for tags.
-fn find_own(calls: &mut Calls<'_>) -> OrStop<Option<Value>> {
+fn key_of_earlier_try(calls: &mut Calls<'_>) -> OrStop<Option<Value>> {
     let mut input = json!({ "Limit": 1000 });
     loop {
         let page = calls.call(Kms.idempotent("ListKeys"), input)?;
         for key in items(&page, "Keys") {
             // The policy of another key may hide it, and a key may be gone by now.
-            let hidden = &["AccessDeniedException", "NotFoundException"];
-            let of_key = json!({ "KeyId": key["KeyId"] });
-            let response = calls.try_call(Kms.idempotent("ListResourceTags"), of_key, hidden)?;
+            let unreadable_key_codes = &["AccessDeniedException", "NotFoundException"];
+            let tags_input = json!({ "KeyId": key["KeyId"] });
+            let response =
+                calls.try_call(Kms.idempotent("ListResourceTags"), tags_input, unreadable_key_codes)?;
             let tags = items(&response.unwrap_or_default(), "Tags");
             if tags.iter().any(|tag| tag["TagKey"] == MARK && tag["TagValue"] == calls.task.mark) {
                 return Ok(Some(key["KeyId"].clone()));
@@ -112,18 +113,19 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
     }
     if key["EnableKeyRotation"] == true {
         if change.affects_any(&["EnableKeyRotation", "RotationPeriodInDays"]) {
-            calls.call(Kms.idempotent("EnableKeyRotation"), rotation(id, key))?;
+            calls.call(Kms.idempotent("EnableKeyRotation"), rotation_parameters(id, key))?;
         }
     } else if change.before["EnableKeyRotation"] == true {
         calls.call(Kms.idempotent("DisableKeyRotation"), json!({ "KeyId": id }))?;
     }
 
-    let (changed, gone) = change.tags_to_set_and_remove();
-    if !changed.is_empty() {
-        calls.call(Kms.idempotent("TagResource"), json!({ "KeyId": id, "Tags": tags(&changed) }))?;
+    let (tags_to_set, tag_keys_to_remove) = change.tags_to_set_and_remove();
+    if !tags_to_set.is_empty() {
+        calls
+            .call(Kms.idempotent("TagResource"), json!({ "KeyId": id, "Tags": to_kms_tags(&tags_to_set) }))?;
     }
-    if !gone.is_empty() {
-        calls.call(Kms.idempotent("UntagResource"), json!({ "KeyId": id, "TagKeys": gone }))?;
+    if !tag_keys_to_remove.is_empty() {
+        calls.call(Kms.idempotent("UntagResource"), json!({ "KeyId": id, "TagKeys": tag_keys_to_remove }))?;
     }
 
     // The key is disabled last, because the rotation of a disabled key cannot be changed.
@@ -148,15 +150,15 @@ fn delete(calls: &mut Calls<'_>, id: &str) -> OrStop<()> {
 
 /// Returns the policy of a key that is created without one (AWS KMS Developer Guide, "Default key policy").
 fn default_policy(task: &Task<'_>) -> Value {
-    let account = format!("arn:{}:iam::{}:root", task.region.partition().name, task.account);
+    let account_root_arn = format!("arn:{}:iam::{}:root", task.region.partition().name, task.account);
     json!({ "Version": "2012-10-17", "Id": "key-default-1", "Statement": [{
-        "Sid": "Enable IAM User Permissions", "Effect": "Allow", "Principal": { "AWS": account },
+        "Sid": "Enable IAM User Permissions", "Effect": "Allow", "Principal": { "AWS": account_root_arn },
         "Action": "kms:*", "Resource": "*",
     }] })
 }
 
 /// Returns the parameters of `EnableKeyRotation`.
-fn rotation(id: &str, key: &Value) -> Value {
+fn rotation_parameters(id: &str, key: &Value) -> Value {
     let mut input = pick(key, &["RotationPeriodInDays"]);
     // The default is named, so that the period of an earlier template does not stay.
     input.entry("RotationPeriodInDays").or_insert(json!(365));
@@ -165,6 +167,6 @@ fn rotation(id: &str, key: &Value) -> Value {
 }
 
 /// Converts tags to those of KMS, whose fields have other names.
-fn tags(tags: &[Value]) -> Value {
+fn to_kms_tags(tags: &[Value]) -> Value {
     tags.iter().map(|tag| json!({ "TagKey": tag["Key"], "TagValue": tag["Value"] })).collect()
 }

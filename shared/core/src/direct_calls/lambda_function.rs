@@ -45,13 +45,13 @@ pub(super) const TYPE: ServiceType = ServiceType {
 };
 
 /// A function in a VPC is pending for minutes.
-const CREATE: Timeout = Timeout {
+const CREATE_TIMEOUT: Timeout = Timeout {
     minutes: 180,
     message: "the function is still pending after 3 hours; see its state in the Lambda console",
 };
 
 /// The same limit as CloudFormation's handler has. An update with a large image takes minutes.
-const UPDATE: Timeout = Timeout {
+const UPDATE_TIMEOUT: Timeout = Timeout {
     minutes: 180,
     message: "Lambda has not applied the update after 3 hours; see the function's state in the Lambda \
      console",
@@ -68,7 +68,7 @@ const NEED_THE_HANDLER: [&str; 3] =
     ["CapacityProviderConfig", "CodeSigningConfigArn", "PublishToLatestPublished"];
 
 /// The settings that Lambda gets directly, each with the value that it has if the template lacks it.
-fn settings() -> [(&'static str, Value); 5] {
+fn settings_with_defaults() -> [(&'static str, Value); 5] {
     [
         ("Description", json!("")),
         ("Environment", json!({ "Variables": {} })),
@@ -81,7 +81,7 @@ fn settings() -> [(&'static str, Value); 5] {
 fn create(calls: &mut Calls<'_>, function: &Value) -> OrStop<Value> {
     let name = text(function, "FunctionName");
     let mut input = pick(function, TYPE.properties);
-    input.insert("Code".to_owned(), code_of(function).ok_or(Stop::ByCloudControl)?.into());
+    input.insert("Code".to_owned(), code_parameters(function).ok_or(Stop::ByCloudControl)?.into());
     input.insert("Tags".to_owned(), tag_map(&items(function, "Tags")).into());
     if let Some(key) = input.shift_remove("KmsKeyArn") {
         input.insert("KMSKeyArn".to_owned(), key);
@@ -98,6 +98,7 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> OrStop<Value> {
             Err(refusal) => return Err(Stop::Refused(refusal)),
             Ok(_) => {}
         }
+        // The polls of a create need no note.
         Ok(String::new())
     };
 
@@ -107,18 +108,22 @@ fn create(calls: &mut Calls<'_>, function: &Value) -> OrStop<Value> {
     });
 
     // `send_create` runs once, and the second closure at each poll until the function is ready.
-    calls.begin_and_wait(CREATE, send_create, |calls, _| {
+    calls.begin_and_wait(CREATE_TIMEOUT, send_create, |calls, _| {
         calls.created_id = Some(name.to_owned());
         calls.early_attributes = Some(attributes.clone());
 
-        let found = describe(calls, name)?;
-        match text(&found, "State") {
+        let configuration = describe(calls, name)?;
+        match text(&configuration, "State") {
             "Failed" => {
-                let reason = format!("{} ({})", text(&found, "StateReason"), text(&found, "StateReasonCode"));
+                let reason = format!(
+                    "{} ({})",
+                    text(&configuration, "StateReason"),
+                    text(&configuration, "StateReasonCode")
+                );
                 Err(refused(NOT_STABILIZED, &reason))
             }
             // A run that resumes after weeks may find the function idle.
-            "Active" | "Inactive" => Ok(text(&found, "LastUpdateStatus") != "InProgress"),
+            "Active" | "Inactive" => Ok(text(&configuration, "LastUpdateStatus") != "InProgress"),
             _ => Ok(false),
         }
     })?;
@@ -138,28 +143,32 @@ fn must_be_of_earlier_try(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
         return Err(made_by_others());
     }
 
-    let found = calls.call(Lambda.idempotent("GetFunction"), json!({ "FunctionName": name }))?;
+    let existing = calls.call(Lambda.idempotent("GetFunction"), json!({ "FunctionName": name }))?;
     // Lambda leaves the tags out if the caller may not list them.
-    if !found["TagsError"].is_null() {
+    if !existing["TagsError"].is_null() {
         return Err(refused(
             "AccessDeniedException",
             "a function with this name exists, and cdkd needs `lambda:ListTags` to check whether this \
              deploy created it",
         ));
     }
-    calls.must_be_from_earlier_try(&found["Tags"])
+    calls.must_be_from_earlier_try(&existing["Tags"])
 }
 
 pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<String, Value>> {
-    let supported: Vec<&str> = settings().iter().map(|(name, _)| *name).chain(["Code"]).collect();
+    let supported: Vec<&str> =
+        settings_with_defaults().iter().map(|(name, _)| *name).chain(["Code"]).collect();
     change.must_only_change(NAME, "FunctionName", &supported)?;
     if NEED_THE_HANDLER.iter().any(|name| change.desired.get(name).is_some()) {
         return Err(Stop::ByCloudControl);
     }
 
-    let code = change.affects("Code").then(|| new_code(change).ok_or(Stop::ByCloudControl)).transpose()?;
-    let changed = settings().into_iter().filter(|(name, _)| change.affects(name));
-    let changed: Map<String, Value> = changed
+    let code = change
+        .affects("Code")
+        .then(|| code_update_parameters(change).ok_or(Stop::ByCloudControl))
+        .transpose()?;
+    let changed_settings = settings_with_defaults().into_iter().filter(|(name, _)| change.affects(name));
+    let changed_settings: Map<String, Value> = changed_settings
         .map(|(name, default)| {
             let value = change.desired.get(name).filter(|value| **value != json!({}));
             (name.to_owned(), value.cloned().unwrap_or(default))
@@ -167,8 +176,8 @@ pub(super) fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<Map<S
         .collect();
 
     // The settings come first, because the new code may need them.
-    if !changed.is_empty() {
-        send_and_wait(calls, change, "UpdateFunctionConfiguration", changed)?;
+    if !changed_settings.is_empty() {
+        send_and_wait(calls, change, "UpdateFunctionConfiguration", changed_settings)?;
     }
     if let Some(mut code) = code {
         code.extend(pick(change.desired, &["Architectures"]));
@@ -206,7 +215,7 @@ fn send_and_wait(
         Err(Stop::Refused(refusal)) if refusal.code == "ResourceConflictException" => Ok(BUSY.to_owned()),
         response => response.map(|_| SENT.to_owned()),
     };
-    let was_busy = calls.begin_and_wait(UPDATE, send_unless_busy, has_ended)? == BUSY;
+    let was_busy = calls.begin_and_wait(UPDATE_TIMEOUT, send_unless_busy, has_ended)? == BUSY;
 
     let send_again = |calls: &mut Calls<'_>| {
         if was_busy {
@@ -215,7 +224,7 @@ fn send_and_wait(
             Ok(String::new())
         }
     };
-    calls.begin_and_wait(UPDATE, send_again, has_ended).map(drop)
+    calls.begin_and_wait(UPDATE_TIMEOUT, send_again, has_ended).map(drop)
 }
 
 /// Calls an action that changes a function or an alias.
@@ -243,34 +252,38 @@ pub fn log_group_of_function(type_name: &str, name: &str, properties: &Value) ->
 }
 
 /// Returns the parameters that give a function its new code, or `None` if the old or the new code has to be left to Cloud Control.
-fn new_code(change: &Change<'_>) -> Option<Map<String, Value>> {
-    plain_code(change.before)?;
-    code_of(change.desired)
+fn code_update_parameters(change: &Change<'_>) -> Option<Map<String, Value>> {
+    // Only checks that the old code is supported too.
+    supported_code_property(change.before)?;
+    code_parameters(change.desired)
 }
 
 /// Returns the code of a function as Lambda takes it.
-fn code_of(function: &Value) -> Option<Map<String, Value>> {
-    let mut code = plain_code(function)?.clone();
+fn code_parameters(function: &Value) -> Option<Map<String, Value>> {
+    let mut code = supported_code_property(function)?.clone();
     if let Some(inline) = code.get_mut("ZipFile") {
-        *inline = json!(archive(inline.as_str()?, text(function, "Runtime"))?);
+        *inline = json!(zip_inline_code(inline.as_str()?, text(function, "Runtime"))?);
     }
     Some(code)
 }
 
 /// Returns the property `Code` of a function, unless it has a member other than the location or the text of the code.
-fn plain_code(function: &Value) -> Option<&Map<String, Value>> {
-    let known = ["ImageUri", "S3Bucket", "S3Key", "S3ObjectVersion", "ZipFile"];
-    function["Code"].as_object().filter(|code| code.keys().all(|name| known.contains(&name.as_str())))
+fn supported_code_property(function: &Value) -> Option<&Map<String, Value>> {
+    let supported_members = ["ImageUri", "S3Bucket", "S3Key", "S3ObjectVersion", "ZipFile"];
+    function["Code"]
+        .as_object()
+        .filter(|code| code.keys().all(|name| supported_members.contains(&name.as_str())))
 }
 
 /// Returns the archive that CloudFormation makes of inline code, in Base64. There is none if the code uses the module that
 /// CloudFormation adds for custom resources (AWS CloudFormation User Guide, "cfn-response module").
-fn archive(code: &str, runtime: &str) -> Option<String> {
-    let files = [("nodejs", "index.js"), ("python", "index.py")];
-    let (_, file) = files.into_iter().find(|(language, _)| runtime.starts_with(language))?;
+fn zip_inline_code(code: &str, runtime: &str) -> Option<String> {
+    let file_name_by_language = [("nodejs", "index.js"), ("python", "index.py")];
+    let (_, file_name) =
+        file_name_by_language.into_iter().find(|(language, _)| runtime.starts_with(language))?;
     if code.contains("cfnresponse") || code.contains("cfn-response") {
         return None;
     }
-    let zip = Archive::default().file(file, code.into()).zip(1).ok()?;
+    let zip = Archive::default().file(file_name, code.into()).zip(1).ok()?;
     Some(base64::engine::general_purpose::STANDARD.encode(zip))
 }

@@ -27,20 +27,20 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const LATEST: ExistenceCheck = ExistenceCheck { name: TYPE.name, find: latest };
 
 /// The same limit as CloudFormation's handler has. With `SnapStart`, a version may be pending for a quarter of an hour.
-const CREATE: Timeout = Timeout {
+const CREATE_TIMEOUT: Timeout = Timeout {
     minutes: 180,
     message: "the version is still pending after 3 hours; see its state in the Lambda console",
 };
 
 /// The text before the version number in the error for an unchanged function, from cdkd and from Cloud Control.
-const UNCHANGED: &str = "the function has not changed since its version ";
-const UNCHANGED_OF_CLOUD_CONTROL: &str = "A version for this Lambda function exists ( ";
+const UNCHANGED_PREFIX_OF_CDKD: &str = "the function has not changed since its version ";
+const UNCHANGED_PREFIX_OF_CLOUD_CONTROL: &str = "A version for this Lambda function exists ( ";
 
 /// Returns the number of the version that the function equals, if the refusal of a new version names one.
 pub(crate) fn equal_version(refusal: &str) -> Option<u64> {
-    [UNCHANGED, UNCHANGED_OF_CLOUD_CONTROL].into_iter().find_map(|words| {
-        let (_, rest) = refusal.split_once(words)?;
-        rest.split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
+    [UNCHANGED_PREFIX_OF_CDKD, UNCHANGED_PREFIX_OF_CLOUD_CONTROL].into_iter().find_map(|prefix| {
+        let (_, rest) = refusal.split_once(prefix)?;
+        rest.split(|character: char| !character.is_ascii_digit()).next()?.parse().ok()
     })
 }
 
@@ -53,16 +53,19 @@ fn create(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
     // Most versions are active at once, and need no further request.
     let is_known_as_active = Cell::new(false);
     let publish = |calls: &mut Calls<'_>| {
-        let made = calls.call(Lambda.action("PublishVersion"), pick(version, TYPE.properties).into())?;
-        let arn = text(&made, "FunctionArn");
+        let published = calls.call(Lambda.action("PublishVersion"), pick(version, TYPE.properties).into())?;
+        let arn = text(&published, "FunctionArn");
         // If the function has not changed, Lambda returns its last version, which somebody else may have published.
         if number_of(arn) <= calls.task.latest.and_then(number_of) {
-            return Err(refused(ALREADY_EXISTS, &format!("{UNCHANGED}{}", text(&made, "Version"))));
+            return Err(refused(
+                ALREADY_EXISTS,
+                &format!("{UNCHANGED_PREFIX_OF_CDKD}{}", text(&published, "Version")),
+            ));
         }
-        is_known_as_active.set(text(&made, "State") != "Pending");
+        is_known_as_active.set(text(&published, "State") != "Pending");
         Ok(arn.to_owned())
     };
-    let arn = calls.begin_and_wait(CREATE, publish, |calls, arn| {
+    let arn = calls.begin_and_wait(CREATE_TIMEOUT, publish, |calls, arn| {
         calls.created_id = Some(arn.to_owned());
         Ok(is_known_as_active.get() || is_active(calls, arn)?)
     })?;
@@ -70,9 +73,9 @@ fn create(calls: &mut Calls<'_>, version: &Value) -> OrStop<Value> {
 }
 
 fn is_active(calls: &mut Calls<'_>, arn: &str) -> OrStop<bool> {
-    let found = describe(calls, arn)?;
-    match text(&found, "State") {
-        "Failed" => Err(refused(NOT_STABILIZED, text(&found, "StateReason"))),
+    let configuration = describe(calls, arn)?;
+    match text(&configuration, "State") {
+        "Failed" => Err(refused(NOT_STABILIZED, text(&configuration, "StateReason"))),
         state => Ok(state == "Active"),
     }
 }
@@ -82,9 +85,10 @@ fn latest(calls: &mut Calls<'_>, version: &Value) -> OrStop<Option<String>> {
     let mut input = json!({ "FunctionName": version["FunctionName"] });
     let mut arns = Vec::new();
     loop {
-        let list = Lambda.idempotent("ListVersionsByFunction");
+        let list_versions = Lambda.idempotent("ListVersionsByFunction");
         // A missing function is left for the create to report, which is retried if the function is new.
-        let page = calls.try_call(list, input.clone(), &["ResourceNotFoundException"])?.unwrap_or_default();
+        let page =
+            calls.try_call(list_versions, input.clone(), &["ResourceNotFoundException"])?.unwrap_or_default();
         arns.extend(items(&page, "Versions").iter().map(|version| text(version, "FunctionArn").to_owned()));
         match text(&page, "NextMarker") {
             "" => break,

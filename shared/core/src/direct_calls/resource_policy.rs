@@ -44,8 +44,8 @@ pub(super) const EXISTS_ON_QUEUE: ExistenceCheck = ExistenceCheck {
     name: OF_QUEUE.name,
     find: |calls, policy| {
         let input = json!({ "QueueUrl": policy["Queue"], "AttributeNames": ["Policy"] });
-        let found = calls.try_call(Sqs.idempotent("GetQueueAttributes"), input, GONE)?.unwrap_or_default();
-        Ok((!text(&found["Attributes"], "Policy").is_empty()).then(|| text(policy, "Queue").to_owned()))
+        let response = calls.try_call(Sqs.idempotent("GetQueueAttributes"), input, GONE)?.unwrap_or_default();
+        Ok((!text(&response["Attributes"], "Policy").is_empty()).then(|| text(policy, "Queue").to_owned()))
     },
 };
 
@@ -53,12 +53,13 @@ pub(super) const EXISTS_ON_TOPIC: ExistenceCheck = ExistenceCheck {
     name: OF_TOPIC.name,
     find: |calls, policy| {
         let input = json!({ "TopicArn": policy["TopicArn"] });
-        let found = calls.try_call(Sns.idempotent("GetTopicAttributes"), input, &["NotFound"])?;
-        let is_own_policy = |entry: &Value| {
-            let document = text(entry, "value").parse::<Value>();
-            entry["key"] == "Policy" && document.is_ok_and(|document| document["Id"] != DEFAULT_ID)
+        let response = calls.try_call(Sns.idempotent("GetTopicAttributes"), input, &["NotFound"])?;
+        let is_non_default_policy = |attribute: &Value| {
+            let document = text(attribute, "value").parse::<Value>();
+            attribute["key"] == "Policy"
+                && document.is_ok_and(|document| document["Id"] != DEFAULT_TOPIC_POLICY_ID)
         };
-        let exists = items(&found.unwrap_or_default(), "Attributes").iter().any(is_own_policy);
+        let exists = items(&response.unwrap_or_default(), "Attributes").iter().any(is_non_default_policy);
         Ok(exists.then(|| text(policy, "TopicArn").to_owned()))
     },
 };
@@ -67,21 +68,21 @@ pub(super) const EXISTS_ON_TOPIC: ExistenceCheck = ExistenceCheck {
 const NONE_IGNORED: &[&str] = &[];
 
 /// The id of the policy that SNS gives a new topic.
-const DEFAULT_ID: &str = "__default_policy_ID";
+const DEFAULT_TOPIC_POLICY_ID: &str = "__default_policy_ID";
 
 fn new_document(policy: &Value) -> OrStop<&Value> {
     policy.get("PolicyDocument").ok_or(Stop::ByCloudControl)
 }
 
-/// Sets the policy of a queue. The error codes in `gone` are ignored.
-fn set_queue_policy(calls: &mut Calls<'_>, url: &str, policy: &Value, gone: &[&str]) -> OrStop<()> {
+/// Sets the policy of a queue. The error codes in `ignored_codes` are ignored.
+fn set_queue_policy(calls: &mut Calls<'_>, url: &str, policy: &Value, ignored_codes: &[&str]) -> OrStop<()> {
     let input = json!({ "QueueUrl": url, "Attributes": { "Policy": document(policy) } });
-    calls.try_call(Sqs.idempotent("SetQueueAttributes"), input, gone).map(drop)
+    calls.try_call(Sqs.idempotent("SetQueueAttributes"), input, ignored_codes).map(drop)
 }
 
-fn set_topic_policy(calls: &mut Calls<'_>, arn: &str, policy: &Value, gone: &[&str]) -> OrStop<()> {
+fn set_topic_policy(calls: &mut Calls<'_>, arn: &str, policy: &Value, ignored_codes: &[&str]) -> OrStop<()> {
     let input = json!({ "TopicArn": arn, "AttributeName": "Policy", "AttributeValue": document(policy) });
-    calls.try_call(Sns.idempotent("SetTopicAttributes"), input, gone).map(drop)
+    calls.try_call(Sns.idempotent("SetTopicAttributes"), input, ignored_codes).map(drop)
 }
 
 /// Returns the policy that SNS gives a new topic. It allows only the account of the topic.
@@ -96,7 +97,7 @@ fn default_topic_policy(arn: &str) -> Value {
         "SNS:ListSubscriptionsByTopic",
         "SNS:Publish",
     ];
-    json!({ "Version": "2008-10-17", "Id": DEFAULT_ID, "Statement": [{
+    json!({ "Version": "2008-10-17", "Id": DEFAULT_TOPIC_POLICY_ID, "Statement": [{
         "Sid": "__default_statement_ID", "Effect": "Allow", "Principal": { "AWS": "*" }, "Action": actions, "Resource": arn,
         "Condition": { "StringEquals": { "AWS:SourceOwner": Arn::parse(arn).map(|arn| arn.account) } },
     }] })

@@ -33,20 +33,22 @@ pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck {
         let Some(name) = bucket["BucketName"].as_str() else { return Ok(None) };
         match calls.call_or_refusal(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
             Err(refusal) if refusal.code == "NoSuchBucket" => Ok(None),
-            Err(refusal) if !EXISTS.contains(&refusal.code.as_str()) => Err(unreadable(name, refusal)),
+            Err(refusal) if !BUCKET_EXISTS_CODES.contains(&refusal.code.as_str()) => {
+                Err(error_for_refused_read(name, refusal))
+            }
             _ => Ok(Some(name.to_owned())),
         }
     },
 };
 
 /// What S3 says of a bucket without tags, and of one in another region.
-const EXISTS: &[&str] = &["NoSuchTagSet", "PermanentRedirect"];
+const BUCKET_EXISTS_CODES: &[&str] = &["NoSuchTagSet", "PermanentRedirect"];
 
 /// Converts a refused read to an error. A denial that does not blame a policy of this account means that another
 /// account has the name. S3 names the denying policy only within an account or an organization (Amazon S3 User Guide,
 /// "Troubleshoot access denied (403 Forbidden) errors"), and a bucket of this account needs no bucket policy to allow
 /// the read.
-fn unreadable(name: &str, refusal: Refusal) -> Stop {
+fn error_for_refused_read(name: &str, refusal: Refusal) -> Stop {
     let blames_own_policy =
         refusal.message.contains("not authorized") && !refusal.message.contains("no resource-based policy");
     if refusal.code != "AccessDenied" || blames_own_policy {
@@ -62,63 +64,69 @@ fn unreadable(name: &str, refusal: Refusal) -> Stop {
 
 fn create(calls: &mut Calls<'_>, bucket: &Value) -> OrStop<Value> {
     let name = text(bucket, "BucketName");
-    let encryption = items(&bucket["BucketEncryption"], "ServerSideEncryptionConfiguration");
+    let encryption_rules = items(&bucket["BucketEncryption"], "ServerSideEncryptionConfiguration");
 
-    // Cloud Control knows the other settings of a rule.
-    let is_known = |rule: &Value| {
+    // A bucket is left to Cloud Control if an encryption rule has no default encryption, or has settings other than these two.
+    let is_supported_rule = |rule: &Value| {
         let mut names = rule.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
         rule.get("ServerSideEncryptionByDefault").is_some()
             && names.all(|name| ["BucketKeyEnabled", "ServerSideEncryptionByDefault"].contains(&name))
     };
-    if !encryption.iter().all(is_known) {
+    if !encryption_rules.iter().all(is_supported_rule) {
         return Err(Stop::ByCloudControl);
     }
 
     match calls.call_or_refusal(S3.idempotent("GetBucketTagging"), json!({ "Bucket": name }))? {
-        Err(refusal) if refusal.code == "NoSuchBucket" => make(calls, name)?,
+        Err(refusal) if refusal.code == "NoSuchBucket" => create_bucket(calls, name)?,
         // The name was free before the earlier try, so that try has created this bucket, and stopped before it set the
         // tags.
         Err(refusal) if refusal.code == "NoSuchTagSet" && calls.task.again => {}
         Err(refusal) if refusal.code == "NoSuchTagSet" => return Err(made_by_others()),
-        Err(refusal) => return Err(unreadable(name, refusal)),
+        Err(refusal) => return Err(error_for_refused_read(name, refusal)),
         Ok(tagging) => calls.must_be_from_earlier_try(&tagging["TagSet"])?,
     }
     calls.created_id = Some(name.to_owned());
 
     let tags = items(bucket, "Tags");
     if !tags.is_empty() {
-        put(calls, name, "PutBucketTagging", "Tagging", &json!({ "TagSet": tags }))?;
+        put_setting(calls, name, "PutBucketTagging", "Tagging", &json!({ "TagSet": tags }))?;
     }
-    if let Some(owner) = bucket.get("OwnershipControls") {
-        put(calls, name, "PutBucketOwnershipControls", "OwnershipControls", owner)?;
+    if let Some(ownership_controls) = bucket.get("OwnershipControls") {
+        put_setting(calls, name, "PutBucketOwnershipControls", "OwnershipControls", ownership_controls)?;
     }
-    if let Some(block) = bucket.get("PublicAccessBlockConfiguration") {
-        put(calls, name, "PutPublicAccessBlock", "PublicAccessBlockConfiguration", block)?;
+    if let Some(public_access_block) = bucket.get("PublicAccessBlockConfiguration") {
+        put_setting(
+            calls,
+            name,
+            "PutPublicAccessBlock",
+            "PublicAccessBlockConfiguration",
+            public_access_block,
+        )?;
     }
-    if !encryption.is_empty() {
-        let rules = encryption.into_iter().map(|mut rule| {
-            let default = rule["ServerSideEncryptionByDefault"].take();
-            let mut renamed = json!({ "ApplyServerSideEncryptionByDefault": default });
+    if !encryption_rules.is_empty() {
+        let rules = encryption_rules.into_iter().map(|mut rule| {
+            let default_encryption = rule["ServerSideEncryptionByDefault"].take();
+            let mut api_rule = json!({ "ApplyServerSideEncryptionByDefault": default_encryption });
             if let Some(enabled) = rule.get("BucketKeyEnabled") {
-                renamed["BucketKeyEnabled"] = enabled.clone();
+                api_rule["BucketKeyEnabled"] = enabled.clone();
             }
-            renamed
+            api_rule
         });
         let rules = json!({ "Rules": rules.collect::<Vec<_>>() });
-        put(calls, name, "PutBucketEncryption", "ServerSideEncryptionConfiguration", &rules)?;
+        put_setting(calls, name, "PutBucketEncryption", "ServerSideEncryptionConfiguration", &rules)?;
     }
     if let Some(versioning) = bucket.get("VersioningConfiguration") {
-        put(calls, name, "PutBucketVersioning", "VersioningConfiguration", versioning)?;
+        put_setting(calls, name, "PutBucketVersioning", "VersioningConfiguration", versioning)?;
     }
 
     // The other attributes are read from Cloud Control.
     Ok(json!({ "BucketName": name }))
 }
 
-fn make(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
+fn create_bucket(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     let region = calls.task.region.as_str();
     let mut input = json!({ "Bucket": name });
-    // S3 refuses the name of its first region here.
+    // S3 refuses `us-east-1` as a location constraint.
     if region != "us-east-1" {
         input["CreateBucketConfiguration"] = json!({ "LocationConstraint": region });
     }
@@ -132,7 +140,7 @@ fn make(calls: &mut Calls<'_>, name: &str) -> OrStop<()> {
     }
 }
 
-fn put(
+fn put_setting(
     calls: &mut Calls<'_>,
     name: &str,
     action: &'static str,

@@ -36,7 +36,7 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const EXISTENCE_CHECK: ExistenceCheck = ExistenceCheck { name: TYPE.name, find };
 
 /// SNS knows the subscriptions of a deleted topic for up to a minute.
-const CREATE: Timeout = Timeout {
+const CREATE_TIMEOUT: Timeout = Timeout {
     minutes: 5,
     message: "the topic does not list the new subscription after 5 minutes; deploy again",
 };
@@ -49,30 +49,30 @@ fn create(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Value> {
     // Otherwise the response has no ARN until the receiver has confirmed the subscription.
     input.insert("ReturnSubscriptionArn".into(), json!(true));
 
-    let subscribe = |calls: &mut Calls<'_>, _: &str| {
+    let subscribe_and_check = |calls: &mut Calls<'_>, _: &str| {
         // This also succeeds if the subscription exists. Only `find` tells whether it does.
         let arn = match calls.call_or_refusal(Sns.idempotent("Subscribe"), input.clone().into())? {
-            Ok(made) => text(&made, "SubscriptionArn").to_owned(),
+            Ok(response) => text(&response, "SubscriptionArn").to_owned(),
             Err(refusal) if refusal.message.contains("already exists") => return Err(made_by_others()),
             Err(refusal) => return Err(Stop::Refused(refusal)),
         };
         calls.created_id = Some(arn.clone());
-        is_alive(calls, subscription, &arn)
+        is_listed_by_topic(calls, subscription, &arn)
     };
 
     // Each poll subscribes again, because SNS may have returned the dead subscription of a deleted topic.
-    calls.begin_and_wait(CREATE, |_| Ok(String::new()), subscribe)?;
+    calls.begin_and_wait(CREATE_TIMEOUT, |_| Ok(String::new()), subscribe_and_check)?;
     Ok(json!({ "Arn": calls.created_id }))
 }
 
 /// Whether the topic lists a subscription. For a while, SNS returns that of a deleted topic with the same name, which delivers
 /// nothing (aws-cloudformation-resource-providers-sns, pull request 70).
-fn is_alive(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> OrStop<bool> {
+fn is_listed_by_topic(calls: &mut Calls<'_>, subscription: &Value, arn: &str) -> OrStop<bool> {
     let is_this_subscription = |listed: &Value| {
         listed["SubscriptionArn"] == arn || !is_confirmed(listed) && has_same_protocol(listed, subscription)
     };
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
-    match search(calls, "ListSubscriptionsByTopic", topic, is_this_subscription) {
+    match first_listed_arn(calls, "ListSubscriptionsByTopic", topic, is_this_subscription) {
         // A topic of another account may allow nothing but to subscribe.
         Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => Ok(true),
         found => found.map(|found| found.is_some()),
@@ -95,17 +95,17 @@ fn find(calls: &mut Calls<'_>, subscription: &Value) -> OrStop<Option<String>> {
 
     // An unconfirmed subscription is ignored, because it delivers nothing, and outlives the stack that has created it
     // (requirement P20).
-    let is_same = |listed: &Value| {
+    let is_same_subscription = |listed: &Value| {
         is_confirmed(listed)
             && has_same_protocol(listed, subscription)
             && ["TopicArn", "Endpoint"].iter().all(|name| text(listed, name) == text(subscription, name))
     };
     let topic = json!({ "TopicArn": subscription["TopicArn"] });
-    match search(calls, "ListSubscriptionsByTopic", topic, is_same) {
-        Err(Stop::Refused(refusal)) if refusal.code == GONE => Ok(None),
+    match first_listed_arn(calls, "ListSubscriptionsByTopic", topic, is_same_subscription) {
+        Err(Stop::Refused(refusal)) if refusal.code == NOT_FOUND_CODE => Ok(None),
         // A topic of another account may allow nothing but to subscribe. This lists those of the caller.
         Err(Stop::Refused(refusal)) if refusal.code == "AuthorizationError" => {
-            search(calls, "ListSubscriptions", json!({}), is_same)
+            first_listed_arn(calls, "ListSubscriptions", json!({}), is_same_subscription)
         }
         found => found,
     }
@@ -121,7 +121,7 @@ fn has_same_protocol(one: &Value, other: &Value) -> bool {
 }
 
 /// Returns the ARN of the first subscription that is wanted, from any page of a list.
-fn search(
+fn first_listed_arn(
     calls: &mut Calls<'_>,
     action: &'static str,
     mut input: Value,
@@ -169,16 +169,18 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
 }
 
 fn delete(calls: &mut Calls<'_>, arn: &str) -> OrStop<()> {
-    let subscription = json!({ "SubscriptionArn": arn });
-    let found = calls.try_call(Sns.idempotent("GetSubscriptionAttributes"), subscription.clone(), &[GONE])?;
-    let Some(found) = found else { return Ok(()) };
-    let is_pending = |entry: &Value| entry["key"] == "PendingConfirmation" && entry["value"] == "true";
-    if items(&found, "Attributes").iter().any(is_pending) {
+    let input = json!({ "SubscriptionArn": arn });
+    let response =
+        calls.try_call(Sns.idempotent("GetSubscriptionAttributes"), input.clone(), &[NOT_FOUND_CODE])?;
+    let Some(response) = response else { return Ok(()) };
+    let is_pending =
+        |attribute: &Value| attribute["key"] == "PendingConfirmation" && attribute["value"] == "true";
+    if items(&response, "Attributes").iter().any(is_pending) {
         // SNS removes it after 48 hours, and not earlier (requirement P20).
         let message = format!("the subscription {arn} is pending confirmation");
         return Err(refused("InvalidRequest", &message));
     }
-    calls.call_tolerating(Sns.idempotent("Unsubscribe"), subscription, &[GONE])
+    calls.call_tolerating(Sns.idempotent("Unsubscribe"), input, &[NOT_FOUND_CODE])
 }
 
-const GONE: &str = "NotFound";
+const NOT_FOUND_CODE: &str = "NotFound";

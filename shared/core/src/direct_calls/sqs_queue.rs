@@ -39,41 +39,42 @@ pub(super) const TYPE: ServiceType = ServiceType {
 pub(super) const GONE: &[&str] = &["QueueDoesNotExist", "AWS.SimpleQueueService.NonExistentQueue"];
 
 /// Two ways in which SQS says that the name belongs to a queue which it is still deleting.
-const DELETED: &[&str] = &["QueueDeletedRecently", "AWS.SimpleQueueService.QueueDeletedRecently"];
+const DELETED_RECENTLY_CODES: &[&str] =
+    &["QueueDeletedRecently", "AWS.SimpleQueueService.QueueDeletedRecently"];
 
 fn create(calls: &mut Calls<'_>, queue: &Value) -> OrStop<Value> {
     let name = text(queue, "QueueName");
     let mut input = json!({ "QueueName": name, "Attributes": attributes(queue, |_| true) });
-    let own_tags = tag_map(&items(queue, "Tags"));
-    let attributes_of =
+    let desired_tags = tag_map(&items(queue, "Tags"));
+    let resource_attributes =
         |calls: &Calls<'_>, url: &Value| json!({ "Arn": calls.arn("sqs", name), "QueueUrl": url });
 
     // `CreateQueue` also succeeds if somebody else has made a queue with the same name and attributes.
-    let found = calls.try_call(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }), GONE)?;
-    if let Some(url) = found.as_ref().map(|output| &output["QueueUrl"])
-        && let Some(tags) = read_tags(calls, url)?
+    let url_response = calls.try_call(Sqs.idempotent("GetQueueUrl"), json!({ "QueueName": name }), GONE)?;
+    if let Some(url) = url_response.as_ref().map(|output| &output["QueueUrl"])
+        && let Some(existing_tags) = read_tags(calls, url)?
     {
         // The create is done if an earlier try of it has made the queue.
-        let Err(foreign) = calls.must_be_from_earlier_try(&tags) else {
-            return Ok(attributes_of(calls, url));
+        let Err(not_ours_error) = calls.must_be_from_earlier_try(&existing_tags) else {
+            return Ok(resource_attributes(calls, url));
         };
 
         // A deleted queue may seem to exist for a minute, and only a create tells the difference. This probe is sent
         // without tags, so that it leaves an existing queue unchanged.
         match calls.call_or_refusal(Sqs.action("CreateQueue"), input.clone())? {
-            Err(refusal) if DELETED.contains(&refusal.code.as_str()) => {}
-            Ok(_) if has_probe_made_queue(calls, url, &tags)? => {
-                calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": own_tags }))?;
-                return Ok(attributes_of(calls, url));
+            Err(refusal) if DELETED_RECENTLY_CODES.contains(&refusal.code.as_str()) => {}
+            Ok(_) if has_probe_made_queue(calls, url, &existing_tags)? => {
+                calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": desired_tags }))?;
+                return Ok(resource_attributes(calls, url));
             }
-            _ => return Err(foreign),
+            _ => return Err(not_ours_error),
         }
     }
 
-    input["tags"] = own_tags.into();
+    input["tags"] = desired_tags.into();
     // While SQS holds the name of a deleted queue, this is a conflict, and the whole call is repeated (requirement P17).
     let created = calls.call(Sqs.action("CreateQueue"), input)?;
-    Ok(attributes_of(calls, &created["QueueUrl"]))
+    Ok(resource_attributes(calls, &created["QueueUrl"]))
 }
 
 /// Returns the tags of a queue, unless it is gone.
@@ -103,25 +104,25 @@ fn update(calls: &mut Calls<'_>, change: &Change<'_>) -> OrStop<()> {
         calls.call(Sqs.idempotent("SetQueueAttributes"), input)?;
     }
 
-    let (tags, keys) = change.tags_to_set_and_remove();
-    if !tags.is_empty() {
-        calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": tag_map(&tags) }))?;
+    let (tags_to_set, keys_to_remove) = change.tags_to_set_and_remove();
+    if !tags_to_set.is_empty() {
+        calls.call(Sqs.idempotent("TagQueue"), json!({ "QueueUrl": url, "Tags": tag_map(&tags_to_set) }))?;
     }
-    if !keys.is_empty() {
-        calls.call(Sqs.idempotent("UntagQueue"), json!({ "QueueUrl": url, "TagKeys": keys }))?;
+    if !keys_to_remove.is_empty() {
+        calls.call(Sqs.idempotent("UntagQueue"), json!({ "QueueUrl": url, "TagKeys": keys_to_remove }))?;
     }
     Ok(())
 }
 
 /// Returns the wanted properties as attributes, whose values are all texts.
-fn attributes(queue: &Value, wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
+fn attributes(queue: &Value, is_wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
     let properties = queue.as_object().into_iter().flatten();
     let attributes = properties.filter(|(name, _)| {
         // SQS refuses these for a standard queue, even if they are false.
-        let only_fifo = ["FifoQueue", "ContentBasedDeduplication"].contains(&name.as_str());
+        let is_fifo_only = ["FifoQueue", "ContentBasedDeduplication"].contains(&name.as_str());
         let left_out =
-            ["QueueName", "Tags"].contains(&name.as_str()) || (only_fifo && !is_on(queue, "FifoQueue"));
-        !left_out && wanted(name)
+            ["QueueName", "Tags"].contains(&name.as_str()) || (is_fifo_only && !is_on(queue, "FifoQueue"));
+        !left_out && is_wanted(name)
     });
     attributes.map(|(name, value)| (name.clone(), document(value))).collect()
 }

@@ -20,7 +20,7 @@ use crate::state::ResourceState;
 pub const CODE: &str = "Code";
 
 /// No archive of inline code is larger, because CloudFormation limits that code to 4 MB.
-const LARGEST_INLINE_ARCHIVE: u64 = 5 << 20;
+const MAX_INLINE_ARCHIVE_BYTES: u64 = 5 << 20;
 
 /// The SHA-256 of a zip archive in Base64, as Lambda returns it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,20 +56,21 @@ impl LiveCode {
     }
 
     pub const fn may_be_inline(&self) -> bool {
-        self.size <= LARGEST_INLINE_ARCHIVE
+        self.size <= MAX_INLINE_ARCHIVE_BYTES
     }
 
     /// Compares the image of the function with the one that was deployed.
-    pub fn compare_image(&self, deployed: &str) -> CodeComparison {
-        let Some(image) = &self.image else {
+    pub fn compare_image(&self, deployed_image: &str) -> CodeComparison {
+        let Some(live_image) = &self.image else {
             return CodeComparison::Unknown("Lambda does not return the image of the function");
         };
-        if !Pattern::new(deployed).matches(image) {
+        if !Pattern::new(deployed_image).matches(live_image) {
             return CodeComparison::Differs;
         }
 
-        // The tag of an asset is a hash, as a digest is. Any other tag may have named another image at the time of the deploy.
-        let tag = deployed.rsplit(':').next().unwrap_or_default();
+        // `tag` is the tag or the digest of the image. A digest and the tag of an asset are hashes of the content.
+        // Any other tag may have named another image at the time of the deploy.
+        let tag = deployed_image.rsplit(':').next().unwrap_or_default();
         if is_content_addressed(tag) {
             CodeComparison::Same(None)
         } else {
@@ -78,28 +79,28 @@ impl LiveCode {
     }
 
     /// Compares the hash of the function with that of the asset which was deployed.
-    pub fn compare_hash(&self, deployed: CodeHash) -> CodeComparison {
+    pub fn compare_hash(&self, deployed_hash: CodeHash) -> CodeComparison {
         match &self.hash {
             None => CodeComparison::Unknown("Lambda returns no hash of the code"),
-            Some(hash) if *hash == deployed => CodeComparison::Same(Some(deployed)),
+            Some(live_hash) if *live_hash == deployed_hash => CodeComparison::Same(Some(deployed_hash)),
             Some(_) => CodeComparison::Differs,
         }
     }
 
     /// Compares the function's `archive` with the recorded inline code, in which a secret matches any text. Hashes
     /// cannot be compared, because CloudFormation builds a different archive from the same code each time.
-    pub fn compare_inline(&self, deployed: &str, archive: &[u8]) -> CodeComparison {
+    pub fn compare_inline(&self, deployed_code: &str, archive: &[u8]) -> CodeComparison {
         let Ok(archive) = Archive::from_zip(archive) else {
             return CodeComparison::Unknown("the zip of its code cannot be read");
         };
 
         // CloudFormation adds this module for custom resources (AWS CloudFormation User Guide, "cfn-response module").
-        let is_added = |name: &str| name.replace('-', "").contains("cfnresponse");
-        let files: Vec<_> = archive.files().filter(|(name, _)| !is_added(name)).collect();
+        let is_response_module = |name: &str| name.replace('-', "").contains("cfnresponse");
+        let files: Vec<_> = archive.files().filter(|(name, _)| !is_response_module(name)).collect();
         // Inline code is a single file.
         let [(_, content)] = files[..] else { return CodeComparison::Differs };
 
-        let pattern = Pattern::new(deployed.trim());
+        let pattern = Pattern::new(deployed_code.trim());
         if !pattern.matches(String::from_utf8_lossy(content).trim()) {
             return CodeComparison::Differs;
         }

@@ -32,13 +32,13 @@ pub fn folder(prefix: &str) -> String {
     format!("cdkd-drift/{prefix}/")
 }
 
-/// What AWS had for the resources of a stack and its nested stacks.
+/// The baseline of a stack, stored as `observed.json`: what AWS had for its resources and those of its nested stacks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Observations {
     resources: BTreeMap<String, Observed>,
 }
 
-/// What AWS had for a resource, without texts that may be secrets.
+/// The baseline of one resource: what AWS had for it, without texts that may be secrets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Observed {
     identifier: PhysicalId,
@@ -74,12 +74,14 @@ impl Observations {
     /// Returns what AWS had, unless the resource was deployed again since.
     pub fn observed(&self, resource: &Resource) -> Option<&Value> {
         let observed = self.resources.get(&resource.name())?;
-        let is_same = observed.identifier == resource.identifier && observed.deployed == digest(resource);
-        is_same.then_some(&observed.model)
+        let still_applies =
+            observed.identifier == resource.identifier && observed.deployed == deployment_digest(resource);
+        still_applies.then_some(&observed.model)
     }
 
     /// Returns the hash of a function's deployed code, if an earlier check has stored it.
     pub fn code_hash(&self, resource: &Resource) -> Option<&CodeHash> {
+        // The hash counts only while the baseline of the resource applies.
         self.observed(resource)?;
         self.resources.get(&resource.name())?.code_hash.as_ref()
     }
@@ -90,11 +92,11 @@ impl Observations {
         }
     }
 
-    /// Remembers what AWS has.
+    /// Makes `model`, which is what AWS has now, the baseline of the resource.
     pub fn set(&mut self, resource: &Resource, model: Value) {
         let observed = Observed {
             identifier: resource.identifier.clone(),
-            deployed: digest(resource),
+            deployed: deployment_digest(resource),
             model,
             code_hash: None,
         };
@@ -113,8 +115,9 @@ impl Observations {
     }
 }
 
-/// Returns the value for [`Observed::deployed`]. `accepted` are the properties whose drift the next deploy undoes.
-fn digest(resource: &Resource) -> Digest {
+/// Returns the value for [`Observed::deployed`]. `resource.accepted` names the drifted properties that a check has marked in the
+/// record, so that the next deploy reverts them. To *accept* drift means to record it, not to keep it.
+fn deployment_digest(resource: &Resource) -> Digest {
     Digest::compute(format!("{}{}", resource.deployed, resource.accepted.join(",")).as_bytes())
 }
 

@@ -185,40 +185,43 @@ impl Report {
         json!({ "execution": execution, "counts": self.counts(), "stacks": stacks, "warnings": self.warnings })
     }
 
-    /// Returns the response of the execution. `report` and `text` are the keys of the documents in the runs bucket.
+    /// Returns the response of the execution. `report_key` and `text_key` are the keys of the documents in the runs bucket.
     ///
     /// # Errors
-    /// Returns `DriftCheckIncomplete` if a stack could not be checked, and `DriftFound` if anything has changed and `fail` is
-    /// true. With `fail`, a busy stack or a resource that could not be read makes the check incomplete, too.
-    pub fn respond(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
-        let drifted: Vec<&CheckedStack> = self.stacks.iter().filter(|stack| stack.has_drifted()).collect();
-        let stacks = drifted.iter().take(MAX_LISTED_STACKS).map(|stack| {
+    /// Returns `DriftCheckIncomplete` if a stack could not be checked, and `DriftFound` if anything has drifted and `fail_on_drift` is
+    /// true. With `fail_on_drift`, a busy stack or a resource that could not be read makes the check incomplete, too.
+    pub fn respond(&self, fail_on_drift: bool, report_key: &str, text_key: &str) -> Result<Value> {
+        let drifted_stacks: Vec<&CheckedStack> =
+            self.stacks.iter().filter(|stack| stack.has_drifted()).collect();
+        let stacks = drifted_stacks.iter().take(MAX_LISTED_STACKS).map(|stack| {
             let count = stack.changed.iter().filter(|change| change.has_drifted()).count();
             json!({ "stack": stack.key.stack, "region": stack.key.region, "resources": count, "accepted": stack.accepted })
         });
 
-        let outcome = if drifted.is_empty() { "same" } else { "changed" };
+        let outcome = if drifted_stacks.is_empty() { "same" } else { "changed" };
         let response = json!({
-            "outcome": outcome, "counts": self.counts(), "stacks": stacks.collect::<Vec<_>>(), "report": report, "text": text,
+            "outcome": outcome, "counts": self.counts(), "stacks": stacks.collect::<Vec<_>>(), "report": report_key, "text": text_key,
         });
         let response = with_warnings(response, &first_items(&self.warnings));
 
-        let failed = self.stacks.iter().filter_map(|stack| Some((&stack.key, stack.error.as_ref()?)));
-        let failed: Vec<String> = failed.map(|(key, error)| format!("{key}: {}", error.message)).collect();
-        if !failed.is_empty() {
-            let stacks = several(failed.len(), "stack");
-            let message = format!("{stacks} could not be checked: {}", abridged(&failed, 5, "; "));
+        let stack_errors = self.stacks.iter().filter_map(|stack| Some((&stack.key, stack.error.as_ref()?)));
+        let stack_errors: Vec<String> =
+            stack_errors.map(|(key, error)| format!("{key}: {}", error.message)).collect();
+        if !stack_errors.is_empty() {
+            let stacks = several(stack_errors.len(), "stack");
+            let message = format!("{stacks} could not be checked: {}", abridged(&stack_errors, 5, "; "));
             return Err(Error::new(Code::DriftCheckIncomplete, message)
                 .hint("all other stacks were checked; resolve the cause, and run the check again")
                 .detail("answer", response));
         }
 
-        if fail && !drifted.is_empty() {
-            let names: Vec<String> = drifted.iter().map(|stack| stack.key.to_string()).collect();
+        if fail_on_drift && !drifted_stacks.is_empty() {
+            let names: Vec<String> = drifted_stacks.iter().map(|stack| stack.key.to_string()).collect();
             let resources = several(self.drifted(), "resource");
             let message = format!("drift was found in {resources} of {}", abridged(&names, 5, ", "));
-            let show = NextCommand::drift(drifted.iter().take(MAX_LISTED_STACKS).map(|stack| &stack.key));
-            let hint = format!("{show} shows the changes; add `--revert` to undo them");
+            let drift_command =
+                NextCommand::drift(drifted_stacks.iter().take(MAX_LISTED_STACKS).map(|stack| &stack.key));
+            let hint = format!("{drift_command} shows the changes; add `--revert` to undo them");
             return Err(Error::new(Code::DriftFound, message).hint(hint).detail("answer", response));
         }
 
@@ -227,7 +230,7 @@ impl Report {
             .filter(|(_, entry)| entry.unreadable)
             .map(|(key, entry)| format!("`{}` of {key}: {}", entry.resource, entry.reason))
             .collect();
-        if fail && !unreadable.is_empty() {
+        if fail_on_drift && !unreadable.is_empty() {
             let resources = several(unreadable.len(), "resource");
             let message = format!(
                 "{resources} could not be read, and may have drifted: {}",
@@ -242,7 +245,7 @@ impl Report {
 
         let busy: Vec<String> =
             self.stacks.iter().filter(|stack| stack.busy).map(|stack| stack.key.to_string()).collect();
-        if fail && !busy.is_empty() {
+        if fail_on_drift && !busy.is_empty() {
             let message = format!(
                 "{} could not be checked for drift, because a deploy or destroy was in progress",
                 abridged(&busy, 5, ", ")
@@ -259,11 +262,11 @@ impl Report {
     pub fn text(&self) -> String {
         let mut out = String::new();
         let compared = several(self.compared(), "resource");
-        let first = match self.drifted() {
+        let headline = match self.drifted() {
             0 => format!("No drift was found in {compared}."),
             drifted => format!("Drift was found in {drifted} of {compared}."),
         };
-        line(&mut out, 0, &first);
+        write_line(&mut out, 0, &headline);
         if self.drifted() == 0 || self.not_compared().next().is_some() {
             self.write_not_compared(&mut out);
         }
@@ -272,26 +275,30 @@ impl Report {
             stack.write_text(&mut out);
         }
         for warning in &self.warnings {
-            line(&mut out, 0, &format!("Warning: {warning}"));
+            write_line(&mut out, 0, &format!("Warning: {warning}"));
         }
 
         if out.contains(HIDDEN) {
-            paragraph(&mut out, &format!("{HIDDEN} stands for values that may be secrets."));
+            write_paragraph(&mut out, &format!("{HIDDEN} stands for values that may be secrets."));
         }
         out
     }
 
     fn write_not_compared(&self, out: &mut String) {
-        line(out, 0, &summary(self.resources_not_compared(), self.properties_not_compared()));
+        write_line(out, 0, &summary(self.resources_not_compared(), self.properties_not_compared()));
 
         // A failed read comes first, because somebody can do something about it.
-        let mut all: Vec<_> = self.not_compared().collect();
-        all.sort_by_key(|(_, entry)| !entry.unreadable);
-        for (key, entry) in all.iter().take(MAX_NOT_COMPARED_LINES) {
-            line(out, 2, &entry.describe(key));
+        let mut entries: Vec<_> = self.not_compared().collect();
+        entries.sort_by_key(|(_, entry)| !entry.unreadable);
+        for (key, entry) in entries.iter().take(MAX_NOT_COMPARED_LINES) {
+            write_line(out, 2, &entry.describe(key));
         }
-        if all.len() > MAX_NOT_COMPARED_LINES {
-            line(out, 2, &format!("and {} more, which `--json` lists", all.len() - MAX_NOT_COMPARED_LINES));
+        if entries.len() > MAX_NOT_COMPARED_LINES {
+            write_line(
+                out,
+                2,
+                &format!("and {} more, which `--json` lists", entries.len() - MAX_NOT_COMPARED_LINES),
+            );
         }
     }
 }
@@ -299,10 +306,10 @@ impl Report {
 impl CheckedStack {
     fn write_text(&self, out: &mut String) {
         if let Some(error) = &self.error {
-            paragraph(out, &format!("{} could not be checked: {}", self.key, error.message));
+            write_paragraph(out, &format!("{} could not be checked: {}", self.key, error.message));
         }
         if self.busy {
-            paragraph(
+            write_paragraph(
                 out,
                 &format!(
                     "{} was not compared, because a deploy or destroy was in progress; check it again afterwards",
@@ -313,7 +320,7 @@ impl CheckedStack {
         if self.accepted_earlier && !self.accepted {
             let note = "an earlier drift check found manual changes and saved them in cdkd's state, so the next \
              deploy undoes them; to keep one, write it into the app first";
-            paragraph(out, &format!("{}: {note}", self.key));
+            write_paragraph(out, &format!("{}: {note}", self.key));
         }
 
         if !self.changed.is_empty() {
@@ -324,12 +331,12 @@ impl CheckedStack {
             } else {
                 ""
             };
-            paragraph(out, &format!("{}{note}", self.key));
+            write_paragraph(out, &format!("{}{note}", self.key));
         }
 
         for resource in &self.changed {
             let deleted = if resource.deleted { " does not exist any more" } else { "" };
-            line(
+            write_line(
                 out,
                 2,
                 &format!(
@@ -339,27 +346,27 @@ impl CheckedStack {
                 ),
             );
             for difference in &resource.differences.deployed {
-                line(out, 4, &describe(difference));
+                write_line(out, 4, &describe(difference));
             }
 
             if !resource.undeliverable.is_empty() {
-                line(out, 4, "Undoing this would replace the resource, so `--revert` leaves it:");
+                write_line(out, 4, "Undoing this would replace the resource, so `--revert` leaves it:");
             }
             for difference in &resource.undeliverable {
-                line(out, 6, &describe(difference));
+                write_line(out, 6, &describe(difference));
             }
 
             if !resource.differences.others.is_empty() {
-                line(out, 4, "AWS or other resources may have changed this, so `--revert` leaves it:");
+                write_line(out, 4, "AWS or other resources may have changed this, so `--revert` leaves it:");
             }
             for difference in &resource.differences.others {
-                line(out, 6, &describe(difference));
+                write_line(out, 6, &describe(difference));
             }
         }
 
         if !self.consumers.is_empty() {
             let names: Vec<String> = self.consumers.iter().map(ToString::to_string).collect();
-            line(
+            write_line(
                 out,
                 2,
                 &format!("Stacks that import from this one: {}", abridged(&names, MAX_LISTED_STACKS, ", ")),
@@ -369,14 +376,14 @@ impl CheckedStack {
 }
 
 /// Writes a text without breaking it, so that a log can be searched.
-fn line(out: &mut String, indent: usize, text: &str) {
+fn write_line(out: &mut String, indent: usize, text: &str) {
     out.extend([" ".repeat(indent).as_str(), one_line(text).trim_end(), "\n"]);
 }
 
 /// Writes a text after an empty line.
-fn paragraph(out: &mut String, text: &str) {
-    line(out, 0, "");
-    line(out, 0, text);
+fn write_paragraph(out: &mut String, text: &str) {
+    write_line(out, 0, "");
+    write_line(out, 0, text);
 }
 
 /// Returns the line of the report for one difference.

@@ -24,7 +24,7 @@ use crate::state::ResourceState;
 use crate::value::{MASK, Node, Secret, Text};
 
 /// A text that no resource has. If filling it in causes no difference, AWS does not return that property.
-const PROBE: &str = "a value that no resource has";
+const PROBE_VALUE: &str = "a value that no resource has";
 
 /// What services write in the place of a value that they do not return, in lower case.
 const MASKS_OF_AWS: [&str; 3] = ["***", "redacted", "hidden_due_to_security_reasons"];
@@ -91,7 +91,7 @@ pub fn secret_texts(state: &ResourceState) -> Vec<SecretText> {
 /// Adds the texts with dynamic references in `node`, which is at the JSON pointer `pointer`.
 fn collect_texts(node: &Node, pointer: &str, texts: &mut Vec<SecretText>) {
     match node {
-        Node::Text(text) if text.secrets().any(|secret| !references(secret).is_empty()) => {
+        Node::Text(text) if text.secrets().any(|secret| !dynamic_references_of(secret).is_empty()) => {
             texts.push(SecretText { pointer: pointer.to_owned(), text: text.clone() });
         }
         Node::List(items) => {
@@ -110,10 +110,10 @@ fn collect_texts(node: &Node, pointer: &str, texts: &mut Vec<SecretText>) {
 
 /// Returns the dynamic references of the app behind a secret. There are none for a secret that AWS has generated (`minted`), or that
 /// the handler of a custom resource has returned (`is_kept`), because nobody rotates those.
-fn references(secret: &Secret) -> Vec<String> {
+fn dynamic_references_of(secret: &Secret) -> Vec<String> {
     // The secret may stand for the Base64 of a text, which has references itself.
     if let Some(encoded) = text_to_encode(secret) {
-        return encoded.secrets().flat_map(references).collect();
+        return encoded.secrets().flat_map(dynamic_references_of).collect();
     }
     if secret.minted.is_some() || is_kept(secret) || !secret.token.starts_with(HEAD) {
         return Vec::new();
@@ -161,43 +161,45 @@ impl<'c> SecretComparison<'c> {
         Self { state, resource, schema, masked: deployed(state), model }
     }
 
-    /// Whether AWS returns `text`, which is one of `texts`. This needs no plaintext, so a secret that AWS never
+    /// Whether AWS returns `candidate`, which is one of `all_texts`. This needs no plaintext, so a secret that AWS never
     /// returns, such as a database's password, is not read.
-    pub fn is_returned(&self, text: &SecretText, texts: &[SecretText]) -> bool {
+    pub fn is_returned(&self, candidate: &SecretText, all_texts: &[SecretText]) -> bool {
         let probes: Vec<Filling<'_>> =
-            texts.iter().map(|other| Filling { pointer: &other.pointer, value: PROBE }).collect();
-        self.makes_difference(Filling { pointer: &text.pointer, value: PROBE }, &probes)
+            all_texts.iter().map(|other| Filling { pointer: &other.pointer, value: PROBE_VALUE }).collect();
+        self.makes_difference(Filling { pointer: &candidate.pointer, value: PROBE_VALUE }, &probes)
     }
 
     /// Returns the texts for which AWS has other values.
-    pub fn outdated(&self, texts: &[CurrentText<'_>]) -> Vec<OutdatedText> {
-        let all: Vec<Filling<'_>> =
-            texts.iter().map(|text| Filling { pointer: &text.source.pointer, value: text.value }).collect();
-        if self.count_differences(&all) <= self.count_differences(&[]) {
+    pub fn outdated(&self, current_texts: &[CurrentText<'_>]) -> Vec<OutdatedText> {
+        let all_fillings: Vec<Filling<'_>> = current_texts
+            .iter()
+            .map(|current| Filling { pointer: &current.source.pointer, value: current.value })
+            .collect();
+        if self.count_differences(&all_fillings) <= self.count_differences(&[]) {
             return Vec::new();
         }
 
         let mut outdated = Vec::new();
-        for (text, filling) in texts.iter().zip(&all) {
-            if self.makes_difference(*filling, &all) {
-                let references = self.changed_references(text);
-                outdated.push(OutdatedText { source: text.source.clone(), references });
+        for (current, filling) in current_texts.iter().zip(&all_fillings) {
+            if self.makes_difference(*filling, &all_fillings) {
+                let references = self.changed_references(current);
+                outdated.push(OutdatedText { source: current.source.clone(), references });
             }
         }
         outdated
     }
 
-    /// Whether a value causes a difference, either alone or together with `all` others. Both tests are needed: one
+    /// Whether a value causes a difference, either alone or together with the rest of `all_fillings`. Both tests are needed: one
     /// remaining mask can hide a whole definition with substitutions, and one difference can cover a whole item of a
     /// list.
-    fn makes_difference(&self, filling: Filling<'_>, all: &[Filling<'_>]) -> bool {
+    fn makes_difference(&self, filling: Filling<'_>, all_fillings: &[Filling<'_>]) -> bool {
         if self.count_differences(&[filling]) > self.count_differences(&[]) {
             return true;
         }
 
-        let others: Vec<Filling<'_>> =
-            all.iter().copied().filter(|other| other.pointer != filling.pointer).collect();
-        self.count_differences(all) > self.count_differences(&others)
+        let other_fillings: Vec<Filling<'_>> =
+            all_fillings.iter().copied().filter(|other| other.pointer != filling.pointer).collect();
+        self.count_differences(all_fillings) > self.count_differences(&other_fillings)
     }
 
     /// Counts the differences from AWS after these values are filled into the masked properties.
@@ -219,12 +221,12 @@ impl<'c> SecretComparison<'c> {
 
     /// Returns the references in an outdated text whose values AWS lacks. In a URL, that may be the password but not
     /// the host.
-    fn changed_references(&self, text: &CurrentText<'_>) -> Vec<String> {
-        let property = &self.model[text.source.property()];
+    fn changed_references(&self, current: &CurrentText<'_>) -> Vec<String> {
+        let live_property = &self.model[current.source.property()];
         let mut changed = Vec::new();
-        for (secret, plain) in &text.secrets {
-            if !json::strings(property).any(|found| found.contains(plain)) {
-                changed.extend(references(secret));
+        for (secret, plaintext) in &current.secrets {
+            if !json::strings(live_property).any(|live_string| live_string.contains(plaintext)) {
+                changed.extend(dynamic_references_of(secret));
             }
         }
 
@@ -244,9 +246,9 @@ pub fn can_be_delivered(state: &ResourceState, text: &SecretText) -> bool {
     let properties = state.properties();
 
     // This is what the plan of the revert would compare.
-    let mut accepted = state.clone();
-    accepted.add_changed_by_hand([text.property().as_str()]);
-    let before = comparable(&accepted, &state.lifted());
+    let mut marked_as_drifted = state.clone();
+    marked_as_drifted.add_changed_by_hand([text.property().as_str()]);
+    let before = comparable(&marked_as_drifted, &state.lifted());
     if schema.may_replace(&before, properties) || !schema.mutable() {
         // The type has to allow the replacement. The resource must not be in a CloudFormation stack, and must have no fixed name
         // that its successor would need too.
@@ -256,7 +258,11 @@ pub fn can_be_delivered(state: &ResourceState, text: &SecretText) -> bool {
     }
 
     let path = PropertyPath::new(json::segments(&text.pointer));
-    !schema.create_only.iter().chain(&schema.conditional_create_only).any(|fixed| fixed.covers(&path))
+    !schema
+        .create_only
+        .iter()
+        .chain(&schema.conditional_create_only)
+        .any(|create_only_path| create_only_path.covers(&path))
 }
 
 #[cfg(test)]

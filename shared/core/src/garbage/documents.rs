@@ -46,14 +46,14 @@ impl StateObject {
             return Some(Self::Document);
         }
 
-        if let Some(position) = key.strip_prefix("cdkd-line/") {
-            return Run::from_execution(position.rsplit('/').next()?.strip_suffix(".json")?)
+        if let Some(queue_entry) = key.strip_prefix("cdkd-line/") {
+            return Run::from_execution(queue_entry.rsplit('/').next()?.strip_suffix(".json")?)
                 .map(Self::Waiting);
         }
 
-        let mut parts = key.strip_suffix("/lock.json")?.rsplit('/');
-        let region = parts.next()?;
-        let stack = parts.next()?;
+        let mut segments_from_end = key.strip_suffix("/lock.json")?.rsplit('/');
+        let region = segments_from_end.next()?;
+        let stack = segments_from_end.next()?;
         RecordKey::parse(stack, region).ok().map(Self::Lock)
     }
 }
@@ -100,7 +100,7 @@ struct ReadDocument {
 
 /// The JSON form of [`ReadDocuments`].
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredCache {
     /// The [`CACHE_VERSION`] with which the hashes were found.
     reader: u64,
     /// The `ETag` of each document, and its hashes in Base64.
@@ -111,15 +111,15 @@ impl ReadDocuments {
     /// Reads the cache. It is treated as empty if it is invalid or from another version, because it only saves time.
     pub fn parse(body: &[u8]) -> Self {
         let stored =
-            serde_json::from_slice::<Stored>(body).ok().filter(|stored| stored.reader == CACHE_VERSION);
+            serde_json::from_slice::<StoredCache>(body).ok().filter(|stored| stored.reader == CACHE_VERSION);
         let Some(stored) = stored else { return Self::default() };
 
         let mut documents = BTreeMap::new();
         for (key, (etag, encoded)) in stored.documents {
             let Ok(bytes) = STANDARD_NO_PAD.decode(encoded) else { continue };
-            let (chunks, rest) = bytes.as_chunks();
-            if rest.is_empty() {
-                let hashes = chunks.iter().copied().map(ShortHash).collect();
+            let (whole_hashes, excess_bytes) = bytes.as_chunks();
+            if excess_bytes.is_empty() {
+                let hashes = whole_hashes.iter().copied().map(ShortHash).collect();
                 documents.insert(key, ReadDocument { etag, hashes });
             }
         }
@@ -131,7 +131,7 @@ impl ReadDocuments {
             let bytes: Vec<u8> = document.hashes.iter().flat_map(|hash| hash.0).collect();
             (key.clone(), (document.etag.clone(), STANDARD_NO_PAD.encode(bytes)))
         });
-        serde_json::to_vec(&Stored { reader: CACHE_VERSION, documents: documents.collect() })
+        serde_json::to_vec(&StoredCache { reader: CACHE_VERSION, documents: documents.collect() })
             .unwrap_or_default()
     }
 

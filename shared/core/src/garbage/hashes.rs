@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use sha2::{Digest as _, Sha256};
 
 /// The number of digits of a hash.
-const DIGITS: usize = 64;
-/// How many characters of Base64 text contain a whole hash.
-const BASE64_DIGITS: usize = 86;
+const HASH_DIGITS: usize = 64;
+/// The fewest Base64 characters that can contain a whole hash: 64 bytes, at six bits per character.
+const MIN_BASE64_LENGTH: usize = 86;
 
 /// 16 bytes that stand for a hash.
 ///
@@ -22,8 +22,8 @@ pub struct ShortHash(pub [u8; 16]);
 impl ShortHash {
     fn from_digits(digits: &[u8]) -> Self {
         let mut short = [0; 16];
-        for (to, from) in short.iter_mut().zip(Sha256::digest(digits.to_ascii_lowercase())) {
-            *to = from;
+        for (short_byte, digest_byte) in short.iter_mut().zip(Sha256::digest(digits.to_ascii_lowercase())) {
+            *short_byte = digest_byte;
         }
         Self(short)
     }
@@ -32,7 +32,7 @@ impl ShortHash {
 /// Returns the hash in the name of an asset: the last segment of a key, a tag or a digest, up to the first dot.
 pub fn hash_of(name: &str) -> Option<ShortHash> {
     let digits = name.rsplit(['/', ':']).next()?.split('.').next()?;
-    let is_hash = digits.len() == DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let is_hash = digits.len() == HASH_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     is_hash.then(|| ShortHash::from_digits(digits.as_bytes()))
 }
 
@@ -48,7 +48,7 @@ pub fn hashes_in(document: &[u8]) -> BTreeSet<ShortHash> {
 /// or `\u002f`).
 fn add_plain_hashes(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
     for digits in text.split(|byte| !byte.is_ascii_hexdigit()) {
-        hashes.extend(digits.windows(DIGITS).map(ShortHash::from_digits));
+        hashes.extend(digits.windows(HASH_DIGITS).map(ShortHash::from_digits));
     }
 }
 
@@ -68,7 +68,7 @@ fn add_encoded_hashes(text: &[u8], hashes: &mut BTreeSet<ShortHash>) {
             b'n' | b'r' if is_escaped => {}
             _ => match sextet(*byte) {
                 Some(sextet) => sextets.push(sextet),
-                None => decode(&mut sextets, hashes),
+                None => flush_base64_run(&mut sextets, hashes),
             },
         }
         is_escaped = false;
@@ -89,10 +89,10 @@ fn sextet(character: u8) -> Option<u8> {
 
 /// Decodes a run of Base64 characters, adds the hashes in it, and clears `sextets`. Unrelated letters may precede the Base64 text, so
 /// all four alignments are tried.
-fn decode(sextets: &mut Vec<u8>, hashes: &mut BTreeSet<ShortHash>) {
-    if sextets.len() >= BASE64_DIGITS {
-        for start in 0..4 {
-            let groups = sextets.get(start..).unwrap_or_default().chunks(4);
+fn flush_base64_run(sextets: &mut Vec<u8>, hashes: &mut BTreeSet<ShortHash>) {
+    if sextets.len() >= MIN_BASE64_LENGTH {
+        for alignment in 0..4 {
+            let groups = sextets.get(alignment..).unwrap_or_default().chunks(4);
             let bytes = groups.flat_map(|group| {
                 // Four characters give 24 bits, which are the last three bytes of a `u32`.
                 let bits =

@@ -62,8 +62,9 @@ pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
     let mut assets = Vec::new();
     for image in images {
         // An image stays as long as any image of its group does: its indexes, its subject, and theirs.
-        let digests = with_ancestors(&image.digest, &parents);
-        let group: Vec<&Image> = digests.iter().filter_map(|digest| by_digest.get(digest).copied()).collect();
+        let group_digests = with_ancestors(&image.digest, &parents);
+        let group: Vec<&Image> =
+            group_digests.iter().filter_map(|digest| by_digest.get(digest).copied()).collect();
         let group_names: BTreeSet<String> =
             group.iter().flat_map(|member| names_of(repository, member)).collect();
         let published = group.iter().map(|member| member.pushed).max().unwrap_or(image.pushed);
@@ -72,10 +73,10 @@ pub fn assets(repository: &str, images: &[Image]) -> Vec<StoredAsset> {
             [] => vec![format!("{repository}@{}", image.digest)],
             tags => tags.iter().map(|tag| tagged_name(repository, tag)).collect(),
         };
-        for (number, name) in asset_names.into_iter().enumerate() {
+        for (position, name) in asset_names.into_iter().enumerate() {
             let related = group_names.iter().filter(|other| **other != name).cloned().collect();
             // An image with several tags is stored only once, so its size is counted only once.
-            let bytes = if number == 0 { image.bytes } else { 0 };
+            let bytes = if position == 0 { image.bytes } else { 0 };
             assets.push(StoredAsset { name, is_image: true, related, bytes, published });
         }
     }
@@ -99,10 +100,10 @@ fn parents_by_digest(images: &[Image]) -> BTreeMap<&str, Vec<&str>> {
 /// Returns a digest with its parents, their parents, and so on.
 fn with_ancestors<'i>(digest: &'i str, parents: &BTreeMap<&'i str, Vec<&'i str>>) -> BTreeSet<&'i str> {
     let mut group = BTreeSet::new();
-    let mut waiting = vec![digest];
-    while let Some(digest) = waiting.pop() {
+    let mut to_visit = vec![digest];
+    while let Some(digest) = to_visit.pop() {
         if group.insert(digest) {
-            waiting.extend(parents.get(digest).into_iter().flatten());
+            to_visit.extend(parents.get(digest).into_iter().flatten());
         }
     }
     group

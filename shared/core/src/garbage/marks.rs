@@ -23,10 +23,10 @@ use crate::timestamp::Timestamp;
 
 /// How long an unused asset is marked before it is deleted. By then the record or the lock of a run that
 /// relies on it can be found.
-const WAITS_FOR: Duration = Duration::from_hours(24);
+const GRACE_PERIOD: Duration = Duration::from_hours(24);
 /// How long a deletion is remembered. A run may see the asset just before it is deleted, and read the marks afterwards. Both
 /// happen in one Lambda invocation, so an hour is enough.
-const REMEMBERED_FOR: Duration = Duration::from_hours(1);
+const DELETION_REMEMBERED_FOR: Duration = Duration::from_hours(1);
 
 /// Returns the key of the marks of a region in the state bucket.
 pub fn object_key(region: &Region) -> String {
@@ -86,12 +86,13 @@ impl Marks {
     /// marked, due or deleted. `now` is the time before anything was read.
     pub fn update(&mut self, unused: &[&str], now: Timestamp) -> Vec<Reason> {
         let earlier = self.marks.clone();
-        self.marks.retain(|_, mark| mark.is_remembered(now));
+        // Only the marks of recent deletions stay. The loop marks the assets that are still unused again.
+        self.marks.retain(|_, mark| mark.is_recent_deletion(now));
 
         let mut reasons = Vec::new();
         for &name in unused {
             let (mark, reason) = match earlier.get(name) {
-                Some(Mark::Marked(since)) if now.since(*since) >= WAITS_FOR => {
+                Some(Mark::Marked(since)) if now.since(*since) >= GRACE_PERIOD => {
                     (Mark::Marked(*since), Reason::Due)
                 }
                 Some(Mark::Marked(since)) => (Mark::Marked(*since), Reason::Marked),
@@ -117,7 +118,7 @@ impl Marks {
         for name in assets {
             match self.marks.get(name) {
                 Some(Mark::Marked(_)) => drop(self.marks.remove(name)),
-                Some(mark @ Mark::Deleting(until)) if mark.is_remembered(now) => {
+                Some(mark @ Mark::Deleting(until)) if mark.is_recent_deletion(now) => {
                     again.assets.push(name.to_owned());
                     again.after = again.after.max(*until);
                 }
@@ -130,8 +131,8 @@ impl Marks {
 
 impl Mark {
     /// Whether this is the mark of a current or recent deletion.
-    fn is_remembered(self, now: Timestamp) -> bool {
-        matches!(self, Self::Deleting(until) if until + REMEMBERED_FOR > now)
+    fn is_recent_deletion(self, now: Timestamp) -> bool {
+        matches!(self, Self::Deleting(until) if until + DELETION_REMEMBERED_FOR > now)
     }
 }
 

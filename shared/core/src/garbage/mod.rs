@@ -72,12 +72,12 @@ impl Protection<'_> {
     /// Returns why an asset stays, or `None` if nobody uses it.
     pub fn reason(&self, asset: &StoredAsset) -> Option<Reason> {
         let names = || std::iter::once(&asset.name).chain(&asset.related);
-        let is_kept = |name: &String| {
+        let has_kept_prefix = |name: &String| {
             let tag = name.rsplit_once(':').map_or("", |(_, tag)| tag);
-            self.keep.iter().any(|kept| name.starts_with(kept) || tag.starts_with(kept))
+            self.keep.iter().any(|prefix| name.starts_with(prefix) || tag.starts_with(prefix))
         };
 
-        if names().any(is_kept) {
+        if names().any(has_kept_prefix) {
             Some(Reason::Kept)
         } else if names().any(|name| hash_of(name).is_none()) {
             Some(Reason::NoHash)

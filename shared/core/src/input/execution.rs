@@ -38,25 +38,28 @@ pub fn read<T: DeserializeOwned>(input: &Value, form: &Form) -> Result<(T, Vec<S
     let warnings = check_fields(input, form)?;
 
     // The fields are copied one by one, and the copy is parsed after each, so that the first wrong field is known.
-    let mut given = Value::Object(Map::new());
+    let mut copied_input = Value::Object(Map::new());
     let mut parsed = None;
     let fields = (form.fields)();
     for Field { path, expected } in &fields {
         let (parent, name) = super::split_path(path);
-        let object = if parent.is_empty() { input } else { &input[parent] };
-        let Some((_, value)) = present(object).find(|(found, _)| *found == name) else { continue };
+        let input_parent = if parent.is_empty() { input } else { &input[parent] };
+        let Some((_, value)) = present(input_parent).find(|(field_name, _)| *field_name == name) else {
+            continue;
+        };
 
         // An object such as `options` begins empty, because its fields follow in later rounds.
-        let has_fields =
+        let has_known_subfields =
             value.is_object() && fields.iter().any(|other| super::split_path(&other.path).0 == path);
-        let target = if parent.is_empty() { &mut given } else { &mut given[parent] };
-        target[name] = if has_fields { Value::Object(Map::new()) } else { value.clone() };
-        parsed = Some(T::deserialize(&given).map_err(|_| form.wrong_field(path, expected))?);
+        let copied_parent = if parent.is_empty() { &mut copied_input } else { &mut copied_input[parent] };
+        copied_parent[name] = if has_known_subfields { Value::Object(Map::new()) } else { value.clone() };
+        parsed = Some(T::deserialize(&copied_input).map_err(|_| form.wrong_field(path, expected))?);
     }
 
     let parsed = match parsed {
         Some(parsed) => parsed,
-        None => T::deserialize(&given).map_err(|error| Error::new(Code::InternalError, error.to_string()))?,
+        None => T::deserialize(&copied_input)
+            .map_err(|error| Error::new(Code::InternalError, error.to_string()))?,
     };
     Ok((parsed, warnings))
 }

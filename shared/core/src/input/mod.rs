@@ -56,9 +56,9 @@ pub fn check_fields(input: &Value, form: &Form) -> Result<Vec<String>> {
     check.refused.truncate(MAX_NAMED_FIELDS);
     Error::all(check.refused)?;
 
-    let named = check.ignored.iter().take(MAX_NAMED_FIELDS);
+    let listed_paths = check.ignored.iter().take(MAX_NAMED_FIELDS);
     let mut warnings: Vec<String> =
-        named.map(|path| format!("{}, which is ignored", form.unknown_field_message(path))).collect();
+        listed_paths.map(|path| format!("{}, which is ignored", form.unknown_field_message(path))).collect();
     if check.ignored.len() > MAX_NAMED_FIELDS {
         warnings.push(format!(
             "{} has {} unknown fields in all, which are ignored",
@@ -75,8 +75,8 @@ pub fn with_warnings(mut response: Value, warnings: &[String]) -> Value {
         && let Some(fields) = response.as_object_mut()
     {
         let existing = fields.get("warnings").and_then(Value::as_array).cloned().unwrap_or_default();
-        let all = warnings.iter().map(|warning| Value::from(warning.as_str())).chain(existing);
-        fields.insert("warnings".to_owned(), all.collect());
+        let all_warnings = warnings.iter().map(|warning| Value::from(warning.as_str())).chain(existing);
+        fields.insert("warnings".to_owned(), all_warnings.collect());
     }
     response
 }
@@ -96,9 +96,9 @@ impl Form {
 
     /// Returns the beginning of a message about an unknown field.
     fn unknown_field_message(&self, path: &str) -> String {
-        let shown: String =
-            path.chars().filter(|letter| !letter.is_control()).take(MAX_SHOWN_CHARACTERS).collect();
-        format!("{} has the unknown field `{shown}`", self.name)
+        let shown_path: String =
+            path.chars().filter(|character| !character.is_control()).take(MAX_SHOWN_CHARACTERS).collect();
+        format!("{} has the unknown field `{shown_path}`", self.name)
     }
 }
 
@@ -141,16 +141,16 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Applies the three rules to an unknown field. `meant` is the known field that it resembles, if any.
-    fn check_unknown_field(&mut self, path: &str, name: &str, value: &Value, meant: Option<&str>) {
+    /// Applies the three rules to an unknown field. `similar_field` is the known field that it resembles, if any.
+    fn check_unknown_field(&mut self, path: &str, name: &str, value: &Value, similar_field: Option<&str>) {
         let wants_dry_run = typos(name, "dryRun").is_some() && *value != false;
         let refusal = |why: &str| {
             Error::new(Code::InvalidInput, format!("{}{why}", self.form.unknown_field_message(path)))
         };
-        if let Some(meant) = meant {
-            let is_nested = path.contains('.') && !meant.contains('.');
-            let level = if is_nested { " It belongs at the top of the input" } else { "" };
-            self.refused.push(refusal("").hint(format!("did you mean `{meant}`?{level}")));
+        if let Some(similar_field) = similar_field {
+            let belongs_at_top = path.contains('.') && !similar_field.contains('.');
+            let level_advice = if belongs_at_top { " It belongs at the top of the input" } else { "" };
+            self.refused.push(refusal("").hint(format!("did you mean `{similar_field}`?{level_advice}")));
         } else if wants_dry_run && !self.form.only_reads && self.most_similar_field("dryRun").is_none() {
             self.refused.push(
                 refusal(": this action has no dry run, so nothing was done")
@@ -168,12 +168,13 @@ impl<'a> Check<'a> {
         }
         for (name, value) in present(unknown) {
             // The caller's own data may have a `startedBy`, and may repeat a value that the input also has in the right field.
-            let is_misplaced = |meant: &&str| {
-                *meant != STARTED_BY
-                    && meant.split('.').fold(self.input, |object, name| &object[name]) != value
+            // The `fold` looks up the value of that right field in the input.
+            let is_misplaced = |similar_field: &&str| {
+                *similar_field != STARTED_BY
+                    && similar_field.split('.').fold(self.input, |object, name| &object[name]) != value
             };
-            let meant = self.most_similar_field(name).filter(is_misplaced);
-            self.check_unknown_field(&format!("{parent}.{name}"), name, value, meant);
+            let similar_field = self.most_similar_field(name).filter(is_misplaced);
+            self.check_unknown_field(&format!("{parent}.{name}"), name, value, similar_field);
         }
     }
 }

@@ -159,20 +159,22 @@ impl<'d> Deploy<'d> {
         }
 
         // An EC2 instance that boots before IAM knows its permissions does not try again, so the step waits first.
-        let is_changed = matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
-        if facts(target.type_name()).timing.starts_instances && is_changed && target.has_new_permissions {
+        let changes_resource =
+            matches!(step.operation, Operation::Create | Operation::Replace | Operation::Update);
+        if facts(target.type_name()).timing.starts_instances && changes_resource && target.has_new_permissions
+        {
             engine.wait_for_permissions().await;
         }
 
         // Two logical ids can stand for one physical resource. Locking the identities (type and name) of the current
         // and the desired resource keeps their steps from running at the same time. `embedded` adds the list items that another
         // resource could write too, such as the `Policies` of a role.
-        let mut wanted = identity::described(target.type_name(), &target.desired);
+        let mut desired_resources = identity::described(target.type_name(), &target.desired);
         if let Some(state) = engine.resource(address) {
-            wanted.extend(identity::embedded(&state, &target.desired));
+            desired_resources.extend(identity::embedded(&state, &target.desired));
         }
-        let wanted_identities = wanted.into_iter().map(|physical| physical.identity);
-        let identities = wanted_identities.chain(engine.identities_of(address)).collect();
+        let desired_identities = desired_resources.into_iter().map(|physical| physical.identity);
+        let identities = desired_identities.chain(engine.identities_of(address)).collect();
         let Some(_locked) = engine.lock_and_recover(&identities).await? else {
             return Ok(StepEnd::Unfinished);
         };
@@ -326,11 +328,11 @@ impl<'d> Deploy<'d> {
 
         // AWS also says `NotUpdatable` if it does not like a patch. So the refusal leads to a replacement only if the
         // schema agrees that the change may need one, or if cdkd has no schema of the type (requirement P32).
-        let is_explained = !schema::is_listed(target.type_name())
+        let is_replacement_plausible = !schema::is_listed(target.type_name())
             || target.schema.may_replace(&target.comparable_properties(state), &target.desired)
             || !Safeguard::ReplaceAsPlanned.is_on();
         if Fault::from_error(&error) != Fault::NotUpdatable
-            || !is_explained
+            || !is_replacement_plausible
             || is_only_rollback(state, target)
         {
             return self.fail_update(target, state, error).await;
@@ -354,10 +356,11 @@ impl<'d> Deploy<'d> {
     /// run imports an export that names the resource.
     async fn allow_replacement(&self, step: &Step) -> Result<()> {
         // If an early create has failed, the resources that were built on it are created again for its second try.
-        let is_made_again = step.operation == Operation::Create
+        let is_redone_after_early_failure = step.operation == Operation::Create
             && self.plan.coordination.turn_started_at.is_some()
             && !holds_data(&step.type_name);
-        let is_planned = step.operation == Operation::Replace || step.may_replace || is_made_again;
+        let is_planned =
+            step.operation == Operation::Replace || step.may_replace || is_redone_after_early_failure;
         if !is_planned && Safeguard::ReplaceAsPlanned.is_on() {
             let message = format!(
                 "during the deploy, it turned out that `{}` ({}) would have to be replaced, which the plan \
@@ -372,13 +375,13 @@ impl<'d> Deploy<'d> {
         }
 
         if step.refuses_replacement {
-            let name = format!("{}.{}", self.engine.key().stack, step.address);
+            let qualified_id = format!("{}.{}", self.engine.key().stack, step.address);
             let message = format!(
-                "AWS can make this change of `{name}` ({}) only with a new resource, which would lose its data",
+                "AWS can make this change of `{qualified_id}` ({}) only with a new resource, which would lose its data",
                 step.type_name
             );
             return Err(Error::new(Code::DataLossRefused, message)
-                .hint(format!("undo the change, or allow the loss with `--allow-data-loss {name}`"))
+                .hint(format!("undo the change, or allow the loss with `--allow-data-loss {qualified_id}`"))
                 .detail("logicalId", &step.address));
         }
 
@@ -463,13 +466,16 @@ impl<'d> Deploy<'d> {
             .await?;
 
         let location = TemplateLocation::stack(self.engine.key().stack.as_str()).at(path);
-        let stored = |node: Node| node.stored().map_err(|reason| not_known(&reason).location(&location));
-        let desired = stored(properties)?;
+        let stored_form = |node: Node| node.stored().map_err(|reason| not_known(&reason).location(&location));
+        let desired = stored_form(properties)?;
         if desired != *state.properties() {
             state.set_properties(desired);
         }
         state.set_attributes(
-            outputs.into_iter().map(|(name, value)| Ok((name, stored(value)?))).collect::<Result<_>>()?,
+            outputs
+                .into_iter()
+                .map(|(name, value)| Ok((name, stored_form(value)?)))
+                .collect::<Result<_>>()?,
         );
 
         state.set_dependencies(self.needs.get(path).map(Vec::as_slice).unwrap_or_default());
@@ -498,7 +504,7 @@ impl<'d> Deploy<'d> {
         let (path, id_in_template) = address.parts();
         let location = TemplateLocation::stack(self.tree.stack(&path)?.key.stack.as_str()).at(id_in_template);
 
-        let (node, tags) = self
+        let (evaluated_properties, tags) = self
             .evaluate(|sources| {
                 Ok((self.tree.properties(address, sources)?, self.tree.tags(&path, sources)?))
             })
@@ -510,13 +516,13 @@ impl<'d> Deploy<'d> {
             step.before.as_ref().is_some_and(|state| Address::from_state(state).is_some());
         let is_unadopted =
             self.adoption.is_some() || was_left_unadopted && step.operation != Operation::Replace;
-        stack_plan::check_service_only(&resource.type_name, &node, is_unadopted)
+        stack_plan::check_service_only(&resource.type_name, &evaluated_properties, is_unadopted)
             .map_err(|error| error.location(&location))?;
 
         let dependencies = self.needs.get(address).cloned().unwrap_or_default();
         let is_unfinished =
             |id: &ResourceAddress| self.engine.resource(id).is_some_and(|state| state.is_unfinished());
-        let (body, placeholders) = match SecretPlaceholders::substitute(&node) {
+        let (body, placeholders) = match SecretPlaceholders::substitute(&evaluated_properties) {
             Ok(substituted) => substituted,
             Err(_) if dependencies.iter().any(is_unfinished) => return Ok(None),
             Err(reason) => return Err(not_known(&reason).location(&location)),
@@ -540,6 +546,7 @@ impl<'d> Deploy<'d> {
             permission_interval: permission_interval(self.count_with_new_permissions(step)),
             has_new_dependencies: self.new_dependencies.contains(address),
             wait: if self.stabilize_later.contains(address) { Wait::Usable } else { Wait::Settled },
+            // Despite its name, this says that a replacement needs the consent of `allow_replacement`.
             may_be_imported: step.may_be_held() || step.refuses_replacement,
             restores: None,
             keeps_old: self.rollback_resources.is_some() && step.retains(),
@@ -559,6 +566,7 @@ impl<'d> Deploy<'d> {
 
     /// Returns the physical id of a resource if this run has created the resource, and the id was generated for it.
     fn new_id(&self, address: &ResourceAddress) -> Option<PhysicalId> {
+        // The create has to be the only step of the plan for this address.
         let mut steps = self.plan.steps().filter(|step| step.address == address);
         let is_new = steps.next()?.operation == Operation::Create && steps.next().is_none();
         let state = self.engine.resource(address)?;

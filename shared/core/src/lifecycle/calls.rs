@@ -35,7 +35,7 @@ use crate::stack_plan;
 use crate::stack_plan::identity::ResourceIdentity;
 use crate::state::{Change, ResourceState};
 
-/// How often a read is repeated if it is throttled or not answered.
+/// How often a read is tried in all if it is throttled or not answered.
 const MAX_READ_TRIES: u32 = 8;
 /// The time between two polls of whether AWS has finished a resource.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -109,8 +109,8 @@ impl Engine<'_> {
         Box::pin(async move {
             // A resource is `stabilizing` if it was recorded while AWS still worked on it. AWS refuses calls until it has finished.
             // If the status is unknown, the call is sent, and reports any problem.
-            if let Some(token) = state.and_then(ResourceState::stabilizing)
-                && self.wait_for_stabilization(token).await? == Stabilization::No
+            if let Some(request_token) = state.and_then(ResourceState::stabilizing)
+                && self.wait_for_stabilization(request_token).await? == Stabilization::No
             {
                 return Ok(End::Unfinished);
             }
@@ -196,37 +196,37 @@ impl Engine<'_> {
             locked = self.lock(&identities).await;
 
             // An open call may also change other physical resources, and its recovery needs the locks on all of them.
-            let mut needed = identities.clone();
+            let mut needed_identities = identities.clone();
             for open in self.open.borrow().iter() {
-                let changed = self.identities_changed_by(&open.intent);
-                if !changed.is_disjoint(&identities) {
-                    needed.extend(changed);
+                let changed_by_call = self.identities_changed_by(&open.intent);
+                if !changed_by_call.is_disjoint(&identities) {
+                    needed_identities.extend(changed_by_call);
                 }
             }
-            if needed.len() == identities.len() {
+            if needed_identities.len() == identities.len() {
                 break;
             }
 
             // The next round locks the larger set. It would wait for itself if these locks were still held.
-            identities = needed;
+            identities = needed_identities;
             locked.clear();
         }
 
-        let concerns = |intent: &Intent| {
+        let affects_locked_resources = |intent: &Intent| {
             !identities.is_empty() && !self.identities_changed_by(intent).is_disjoint(&identities)
         };
         let may_fail = false;
-        let end = self.recover_calls_where(&concerns, may_fail).await?;
+        let end = self.recover_calls_where(&affects_locked_resources, may_fail).await?;
         Ok((end == End::Done).then_some(locked))
     }
 
     /// Whether no open call is for an address, or may change one of its physical resources.
     pub(super) fn is_idle(&self, address: &ResourceAddress) -> bool {
         let identities = self.identities_of(address);
-        let concerns = |intent: &Intent| {
+        let affects_address = |intent: &Intent| {
             intent.address == address || !self.identities_changed_by(intent).is_disjoint(&identities)
         };
-        !self.open.borrow().iter().any(|open| concerns(&open.intent))
+        !self.open.borrow().iter().any(|open| affects_address(&open.intent))
     }
 
     /// Returns the physical resources that a call may change.
@@ -272,8 +272,10 @@ impl Engine<'_> {
                 parent_lock: Locked::new(),
             };
 
-            let recover = if may_fail { Recover::within_same_run } else { Recover::new };
-            return_if_unfinished!(Box::pin(self.drive(recover(self.budget(), open), running)).await?);
+            let recovery_machine = if may_fail { Recover::within_same_run } else { Recover::new };
+            return_if_unfinished!(
+                Box::pin(self.drive(recovery_machine(self.budget(), open), running)).await?
+            );
         }
     }
 
@@ -282,12 +284,12 @@ impl Engine<'_> {
     fn state_of_call(&self, intent: &Intent) -> Option<ResourceState> {
         // `then` has the changes of the record after a success. The state of a new resource (`Put`) or of a pending delete
         // (`Forget`) is only found there.
-        let named = intent.then.iter().find_map(|change| match change {
+        let state_in_intent = intent.then.iter().find_map(|change| match change {
             Change::Put { state, .. } if intent.operation == Operation::Create => Some(state.clone()),
             Change::Forget(pending) => Some(pending.state.clone()),
             _ => None,
         });
-        let state = named.or_else(|| self.resource(&intent.address));
+        let state = state_in_intent.or_else(|| self.resource(&intent.address));
         state.filter(|state| intent.part.is_empty() && state.type_name() == intent.type_name)
     }
 
@@ -390,9 +392,10 @@ impl Engine<'_> {
             // The remains of a cancelled create stay in the record for the clean-up, so that the rollback does not wait
             // for their delete.
             Effect::Discard(_) if running.is_cancelled => return Ok(Reply::Discarded(true)),
-            Effect::Discard(left) => {
+            Effect::Discard(remains) => {
                 let end =
-                    Box::pin(self.discard(&RecordedResource::pending(left.address(), &left.state))).await?;
+                    Box::pin(self.discard(&RecordedResource::pending(remains.address(), &remains.state)))
+                        .await?;
                 return Ok(Reply::Discarded(end.is_some()));
             }
             Effect::Append(entries) => self.write_entries(entries, running).await?,
@@ -429,11 +432,11 @@ impl Engine<'_> {
         self.note_denial(provider, call.intent, &refused);
 
         // Only a repeated create without a client token and without a known identifier can have left something unnoticed.
-        let is_blind_repeat = call.again
+        let may_have_left_a_copy = call.again
             && *operation == Operation::Create
             && !provider.has_client_tokens()
             && identifier.is_none();
-        if !is_blind_repeat
+        if !may_have_left_a_copy
             || refused.is_retryable()
             || Fault::from_code(&refused.code) == Fault::AlreadyExists
         {
@@ -442,7 +445,7 @@ impl Engine<'_> {
 
         if !direct_calls::has_existence_check(type_name) {
             let mark = mark(&call.intent.client_token);
-            let sign = if direct_calls::children::is_child(type_name) {
+            let where_to_look = if direct_calls::children::is_child(type_name) {
                 "in the API Gateway API or Lambda function that it belongs to".to_owned()
             } else {
                 format!("with the tag `cdkd:token={mark}`")
@@ -451,7 +454,7 @@ impl Engine<'_> {
                 address,
                 format!(
                     "cdkd could not confirm whether `{address}` was created, so AWS may have a copy \
-                     that belongs to no stack. Look for an extra {type_name} {sign}, and delete it if \
+                     that belongs to no stack. Look for an extra {type_name} {where_to_look}, and delete it if \
                      the stack does not list it"
                 ),
             );

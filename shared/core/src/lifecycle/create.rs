@@ -3,7 +3,7 @@
 //! [`Deploy::create`] chooses between a new resource and the reuse of an earlier one, and generates the name.
 //! [`Engine::create`] builds the request. [`Engine::send_create`] checks that the name is free, and sends the request.
 //!
-//! In this file, `old` is the resource that the new one replaces. `later` are changes of the record that are stored
+//! In this file, `old` is the resource that the new one replaces. `changes_on_success` are changes of the record that are stored
 //! together with the new resource. They turn `old` into a *pending delete*, which stays in the record until the
 //! clean-up.
 //!
@@ -99,8 +99,9 @@ impl Deploy<'_> {
         let (mut state, name) = self.new_resource(step, target, old)?;
         // An API deployment that takes over a stage remembers which deployment that stage has served so far.
         Box::pin(engine.note_served_deployment(&mut state)).await?;
-        let later: Vec<Change> = old.map(|old| schedule_delete_of_old(target, old)).into_iter().collect();
-        let refusal = match engine.create(target, state, name, later).await {
+        let changes_on_success: Vec<Change> =
+            old.map(|old| schedule_delete_of_old(target, old)).into_iter().collect();
+        let refusal = match engine.create(target, state, name, changes_on_success).await {
             Ok(end) => return Ok(end),
             Err(refusal) => refusal,
         };
@@ -133,9 +134,10 @@ impl Deploy<'_> {
             logical_id: &logical_id.parse()?,
             generation,
         };
-        let is_first = generation == 0;
-        let former_name = self.former_name(step, target, old, is_first);
+        let is_first_generation = generation == 0;
+        let former_name = self.former_name(step, target, old, is_first_generation);
         let name = schema::physical_name(&target.schema, &seed, &target.desired)
+            // A former name is preferred to the newly generated one.
             .map(|(_, new_name)| former_name.map_or(Name::New(new_name), Name::Former));
 
         let no_id_yet = "";
@@ -166,33 +168,33 @@ impl Deploy<'_> {
 
     /// Returns the generation of the next resource of a logical id. The first one has 0, and each successor one more.
     fn next_generation(&self, target: &Target<'_>) -> u64 {
-        let mut next = 0;
+        let mut lowest_unused = 0;
 
         for recorded in self.engine.resources_of(target.address) {
             // A failed create of a part (such as an inline policy) leaves an entry of another type, which is no
             // generation of this logical id.
             if recorded.taint().is_none() || recorded.state.type_name() == target.type_name() {
-                next = next.max(recorded.state.generation() + 1);
+                lowest_unused = lowest_unused.max(recorded.state.generation() + 1);
             }
         }
 
         // The plan counts too, because an old resource that was deleted first is no longer on record.
         for step in self.plan.steps().filter(|step| step.address == target.address) {
             if let Some(before) = &step.before {
-                next = next.max(before.generation() + 1);
+                lowest_unused = lowest_unused.max(before.generation() + 1);
             }
         }
-        next
+        lowest_unused
     }
 
-    /// Returns the generated name of the previous resource of a logical id, if that resource is gone. `is_first` says
+    /// Returns the generated name of the previous resource of a logical id, if that resource is gone. `is_first_generation` says
     /// that the new resource has generation 0.
     fn former_name(
         &self,
         step: &Step,
         target: &Target<'_>,
         old: Option<&ResourceState>,
-        is_first: bool,
+        is_first_generation: bool,
     ) -> Option<String> {
         // This run has deleted it, or has found that it is gone.
         if old.is_none()
@@ -204,7 +206,7 @@ impl Deploy<'_> {
         }
 
         // An earlier run has taken it off the record, and has noted its name.
-        if !is_first {
+        if !is_first_generation {
             return None;
         }
         let deploy = self.engine.record().deploy()?;
@@ -213,21 +215,21 @@ impl Deploy<'_> {
 }
 
 impl Engine<'_> {
-    /// Creates a resource. The changes `later` are made when its state goes on record.
+    /// Creates a resource. `changes_on_success` are made when its state goes on record.
     pub(super) async fn create(
         &self,
         target: &Target<'_>,
         mut state: ResourceState,
         name: Option<Name>,
-        later: Vec<Change>,
+        changes_on_success: Vec<Change>,
     ) -> Result<End> {
         // Some types are made of several parts in AWS, and others are a setting that several resources share.
         if target.provider_of_type.has_parts() {
             state.set_parts(Vec::new());
-            return self.write_parts(target, &state, later).await;
+            return self.write_parts(target, &state, changes_on_success).await;
         }
         if let Some(shared) = self.shared_attachment(target, &state) {
-            return self.write_shared_attachment(target, &state, &shared, later).await;
+            return self.write_shared_attachment(target, &state, &shared, changes_on_success).await;
         }
 
         let mut request = Request {
@@ -246,7 +248,7 @@ impl Engine<'_> {
         });
         // A custom resource is created by its handler.
         if provider.takes_all_properties() {
-            return self.ask_handler(target, None, state, later).await;
+            return self.ask_handler(target, None, state, changes_on_success).await;
         }
 
         // CloudFormation names a resource itself, and replaces it if its template has another name later.
@@ -263,7 +265,7 @@ impl Engine<'_> {
             }
         }
 
-        request.then = [vec![put(target.address, state.clone())], later].concat();
+        request.then = [vec![put(target.address, state.clone())], changes_on_success].concat();
         self.send_create(request, &new_ids, &state).await
     }
 
@@ -277,7 +279,7 @@ impl Engine<'_> {
     ) -> Result<End> {
         let wanted =
             Described::from_properties(&request.type_name, request.placeholders.stored(&request.body));
-        return_if_unfinished!(Box::pin(self.make_room(&request, wanted.as_ref())).await?);
+        return_if_unfinished!(Box::pin(self.delete_colliding_tainted(&request, wanted.as_ref())).await?);
         let mut provider = Box::pin(self.provider_for_create(&request, new_ids)).await?;
 
         // A create must not overwrite a resource, or collide with one. `unused_name` notes that none has existed, so
@@ -361,25 +363,25 @@ impl Engine<'_> {
     /// Deletes the *tainted* resources (the remains of failed creates) that may have the name which a create needs. `wanted` is
     /// `None` if the identity is known only after the create. Then those of the same logical id and type are deleted, unless
     /// another try of their delete needs the user's consent.
-    async fn make_room(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
-        let is_in_the_way = |remnant: &RecordedResource| match wanted {
-            Some(wanted) => identity::identities(&remnant.address, &remnant.state).contains(&wanted.identity),
+    async fn delete_colliding_tainted(&self, request: &Request, wanted: Option<&Described>) -> Result<End> {
+        let is_in_the_way = |entry: &RecordedResource| match wanted {
+            Some(wanted) => identity::identities(&entry.address, &entry.state).contains(&wanted.identity),
             None => {
-                remnant.address == request.address
-                    && remnant.state.type_name() == request.type_name
-                    && !needs_consent(&remnant.state)
+                entry.address == request.address
+                    && entry.state.type_name() == request.type_name
+                    && !needs_consent(&entry.state)
             }
         };
 
         let mut tainted = self.pending_deletes();
-        tainted.retain(|remnant| {
-            remnant.taint().is_some() && stack_plan::is_deleted(&remnant.state) && is_in_the_way(remnant)
+        tainted.retain(|entry| {
+            entry.taint().is_some() && stack_plan::is_deleted(&entry.state) && is_in_the_way(entry)
         });
 
-        for remnant in tainted {
-            match self.delete_if_owned(&remnant).await {
+        for entry in tainted {
+            match self.delete_if_owned(&entry).await {
                 Err(error)
-                    if error.code() == Code::ProvisioningFailed && !self.has_open_call(&remnant.address) =>
+                    if error.code() == Code::ProvisioningFailed && !self.has_open_call(&entry.address) =>
                 {
                     // If no name collides, the delete can wait for the clean-up.
                     if wanted.is_some() {
@@ -406,11 +408,11 @@ impl Engine<'_> {
         }
 
         let mut ids = Vec::new();
-        for parent in state.depends_on().filter_map(|address| record.view(address)) {
-            let is_created_here =
-                matches!(parent.origin(), Some(Origin::Create { .. })) && parent.former_stack().is_none();
-            if is_created_here && has_generated_id(parent) {
-                ids.push(parent.id().clone());
+        for dependency in state.depends_on().filter_map(|address| record.view(address)) {
+            let is_created_here = matches!(dependency.origin(), Some(Origin::Create { .. }))
+                && dependency.former_stack().is_none();
+            if is_created_here && has_generated_id(dependency) {
+                ids.push(dependency.id().clone());
             }
         }
         ids
@@ -427,7 +429,7 @@ impl Engine<'_> {
     ) -> Result<bool> {
         let Described { identity, type_name, identifier, properties } = wanted;
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let overwrites = direct_calls::has_existence_check(type_name);
+        let create_would_overwrite = direct_calls::has_existence_check(type_name);
 
         if !Safeguard::CheckBeforeCreate.is_on() {
             return Ok(false);
@@ -435,13 +437,13 @@ impl Engine<'_> {
 
         // Two stacks could both find the name free, and no tag would tell later which of them owns the resource. So the
         // name is reserved first.
-        if (overwrites || !can_be_marked(&schema, properties))
-            && !self.host.claim(identity, overwrites).await?
+        if (create_would_overwrite || !can_be_marked(&schema, properties))
+            && !self.host.claim(identity, create_would_overwrite).await?
         {
             return Err(self.name_is_taken(address, identity, "another stack is creating it"));
         }
 
-        let exists = if overwrites {
+        let exists = if create_would_overwrite {
             self.find_existing(type_name, properties).await?.is_some()
         } else if provider.refuses_duplicates()
             && let Some(identifier) = identifier
@@ -455,7 +457,7 @@ impl Engine<'_> {
 
         // A type without a name may be a setting of an account or of another resource, which can be read even if nobody has set it.
         // So a successful read proves nothing, and Cloud Control decides whether the setting is taken.
-        if exists && (overwrites || schema.name.is_some()) {
+        if exists && (create_would_overwrite || schema.name.is_some()) {
             return Err(self.name_is_taken(address, identity, "it already exists"));
         }
         Ok(!exists)

@@ -210,8 +210,8 @@ impl Engine<'_> {
         physical_resources
             .sort_by_cached_key(|physical| self.other_entries_for(&physical.identity, &recorded).is_empty());
 
-        let last = if recorded.state.type_name() == NESTED { None } else { physical_resources.pop() };
-        let Some(last) = last else {
+        let last_part = if recorded.state.type_name() == NESTED { None } else { physical_resources.pop() };
+        let Some(last_part) = last_part else {
             let work = if is_deleted { Work::Delete } else { Work::Retain };
             return Ok(self.change_record(recorded.changes_to_remove()).await?.did(work));
         };
@@ -219,20 +219,25 @@ impl Engine<'_> {
         // The state loses its parts one by one and leaves the record with the last, so another invocation can
         // go on with the rest.
         for physical in physical_resources {
-            let mut rest = recorded.state.clone();
-            if schema::is_expanded(rest.type_name()) {
-                rest.remove_part(&physical.identifier, &physical.type_name);
-                rest.set_incomplete(true);
+            let mut remaining_state = recorded.state.clone();
+            if schema::is_expanded(remaining_state.type_name()) {
+                remaining_state.remove_part(&physical.identifier, &physical.type_name);
+                remaining_state.set_incomplete(true);
             }
 
             return_if_unfinished!(
-                self.dispose_physical(&recorded, &physical, policy, recorded.changes_to_store(rest.clone()))
-                    .await?
-                    .end()
+                self.dispose_physical(
+                    &recorded,
+                    &physical,
+                    policy,
+                    recorded.changes_to_store(remaining_state.clone())
+                )
+                .await?
+                .end()
             );
-            recorded.state = rest;
+            recorded.state = remaining_state;
         }
-        self.dispose_physical(&recorded, &last, policy, recorded.changes_to_remove()).await
+        self.dispose_physical(&recorded, &last_part, policy, recorded.changes_to_remove()).await
     }
 
     /// Ends the claim of a recorded resource to one physical resource, and then applies the changes `then` to the
@@ -309,14 +314,15 @@ impl Engine<'_> {
         // Nobody else can get an id that was generated. A name from a template may have been freed and taken again. So
         // the record alone does not prove that a tainted resource, or a *doubtful* one (which may be gone), is this
         // stack's.
-        let is_unique = has_generated_id(state);
-        let is_unproven = taint == Some(Taint::Unproven);
-        let is_unsure = is_unproven || !is_unique && (taint.is_some() || state.is_doubtful());
+        let is_id_generated = has_generated_id(state);
+        let is_unproven_taint = taint == Some(Taint::Unproven);
+        let needs_more_than_record =
+            is_unproven_taint || !is_id_generated && (taint.is_some() || state.is_doubtful());
 
         let schema = schema::lookup(&physical.type_name).unwrap_or_default();
         let has_marks = can_be_marked(&schema, state.properties()) && state.token().is_some();
 
-        if schema.provisionable() && (is_unsure || has_marks && !is_unique) {
+        if schema.provisionable() && (needs_more_than_record || has_marks && !is_id_generated) {
             match self.read(state, &physical.type_name, &physical.identifier).await {
                 Ok(Some(live)) => {
                     if let Some(ownership) =
@@ -325,19 +331,19 @@ impl Engine<'_> {
                         return Ok(ownership);
                     }
                 }
-                Ok(None) if is_unproven => return Ok(Ownership::Gone),
+                Ok(None) if is_unproven_taint => return Ok(Ownership::Gone),
                 // A read may miss a resource that was just created, so the delete is sent anyway.
                 Ok(None) => return Ok(Ownership::Own),
-                Err(error) if is_unsure => return Err(error),
+                Err(error) if needs_more_than_record => return Err(error),
                 // The role may be allowed to delete, but not to read. Then the record is proof enough.
                 Err(_) => {}
             }
         }
 
-        if is_unproven {
+        if is_unproven_taint {
             return Ok(Ownership::Foreign("there is no proof that this stack created it".to_owned()));
         }
-        if !is_unsure && (is_unique || has_marks) {
+        if !needs_more_than_record && (is_id_generated || has_marks) {
             return Ok(Ownership::Own);
         }
         self.ownership_by_records(state, physical).await
@@ -355,10 +361,14 @@ impl Engine<'_> {
 
         // Two concurrent runs may both have written a setting of a resource that belongs to neither stack, such as the
         // policy of an external bucket. For that, and for a doubtful resource, all stacks are searched, not only those of this run.
-        let is_setting_outside = physical.identity.is_attachment()
+        let is_setting_of_external_resource = physical.identity.is_attachment()
             && direct_calls::has_existence_check(&physical.type_name)
             && !state.depends_on().any(is_parent);
-        let reach = if is_setting_outside || state.is_doubtful() { Reach::StackCatalog } else { Reach::Run };
+        let reach = if is_setting_of_external_resource || state.is_doubtful() {
+            Reach::StackCatalog
+        } else {
+            Reach::Run
+        };
 
         match self.other_owner(&physical.identity, reach).await? {
             Some(owner) => Ok(Ownership::Foreign(format!("{owner} manages it"))),
@@ -409,16 +419,16 @@ impl Engine<'_> {
 
         // Some options of a delete work only through CloudFormation. If the delete would go to Cloud Control (`patches_live_model`),
         // the resource is then deleted in a temporary stack. The request has another type than the state if it is for one part.
-        let is_whole = request.type_name == state.type_name();
+        let is_for_whole_resource = request.type_name == state.type_name();
         let request = Request { body, ..request };
-        if is_whole
+        if is_for_whole_resource
             && self.provider_for(&request, Some(state)).patches_live_model()
             && let Some(delete) = DeleteWithTemplate::find(state, takes_snapshot)
         {
             return Box::pin(self.delete_in_stack(state, request, &delete)).await;
         }
 
-        match self.call(request.clone(), is_whole.then_some(state)).await {
+        match self.call(request.clone(), is_for_whole_resource.then_some(state)).await {
             Err(error) => match DeleteWithTemplate::after_refusal(state, error.message()) {
                 Some(delete) => Box::pin(self.delete_in_stack(state, request, &delete)).await,
                 None => Err(error),

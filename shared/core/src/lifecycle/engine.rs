@@ -76,7 +76,7 @@ pub struct Engine<'h> {
     /// One lock for each physical resource that a step has worked on.
     locks: RefCell<HashMap<ResourceIdentity, Arc<Mutex<()>>>>,
     /// A cache of the physical resources of other stacks, each with its stack.
-    elsewhere: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
+    owners_in_other_stacks: Mutex<HashMap<Reach, BTreeMap<ResourceIdentity, RecordKey>>>,
 }
 
 /// Returns the physical resources that a resource state has, or is about to have.
@@ -121,7 +121,7 @@ impl<'h> Engine<'h> {
             to_delete: RefCell::default(),
             index: RefCell::default(),
             locks: RefCell::default(),
-            elsewhere: Mutex::default(),
+            owners_in_other_stacks: Mutex::default(),
         }
     }
 
@@ -155,9 +155,10 @@ impl<'h> Engine<'h> {
 
     /// Returns the resource state of a logical id and its pending deletes.
     pub(super) fn resources_of(&self, address: &ResourceAddress) -> Vec<RecordedResource> {
-        let waiting = self.pending_deletes().into_iter().filter(|recorded| recorded.address == address);
+        let pending_entries =
+            self.pending_deletes().into_iter().filter(|recorded| recorded.address == address);
         let live = self.resource(address).map(|state| RecordedResource::live(address, &state));
-        live.into_iter().chain(waiting).collect()
+        live.into_iter().chain(pending_entries).collect()
     }
 
     /// Looks a resource up in the record again, to get its latest state.
@@ -205,8 +206,9 @@ impl<'h> Engine<'h> {
 
     /// Waits like [`Self::pause`]. With `jitter`, it waits only for a random part of the time.
     pub(super) async fn sleep_within_budget(&self, duration: Duration, jitter: bool) {
-        let left = self.waits_until.get().since(self.host.now());
-        self.host.sleep(duration.min(left), jitter && duration <= left).await;
+        let time_left = self.waits_until.get().since(self.host.now());
+        // A pause that the budget cuts short gets no jitter, so it lasts until the budget ends.
+        self.host.sleep(duration.min(time_left), jitter && duration <= time_left).await;
     }
 
     /// Stores changes of the record that need no call. A success is always [`End::Done`], so that a step can return it
@@ -265,7 +267,7 @@ impl<'h> Engine<'h> {
         excluded: &RecordedResource,
     ) -> Vec<RecordedResource> {
         let index = self.index();
-        let is_user = |recorded: &RecordedResource| {
+        let is_other_entry = |recorded: &RecordedResource| {
             !recorded.is(excluded)
                 && recorded.taint().is_none()
                 && recorded.state.destination().is_none()
@@ -277,7 +279,7 @@ impl<'h> Engine<'h> {
             .into_iter()
             .flatten()
             .flat_map(|id| self.resources_of(id))
-            .filter(is_user)
+            .filter(is_other_entry)
             .collect()
     }
 
@@ -287,19 +289,19 @@ impl<'h> Engine<'h> {
         identity: &ResourceIdentity,
         reach: Reach,
     ) -> Result<Option<RecordKey>> {
-        let mut cache = self.elsewhere.lock().await;
-        if let Some(identities) = cache.get(&reach) {
-            return Ok(identities.get(identity).cloned());
+        let mut cache = self.owners_in_other_stacks.lock().await;
+        if let Some(owner_by_identity) = cache.get(&reach) {
+            return Ok(owner_by_identity.get(identity).cloned());
         }
 
-        let mut identities = BTreeMap::new();
+        let mut owner_by_identity = BTreeMap::new();
         let mut visit = |key: &RecordKey, record: &Record| {
             let certain_entries = all_recorded(record)
                 .into_iter()
                 .filter(|recorded| !recorded.state.is_doubtful() && recorded.taint().is_none());
             let owned =
                 certain_entries.flat_map(|recorded| identity::identities(&recorded.address, &recorded.state));
-            identities.extend(
+            owner_by_identity.extend(
                 owned
                     .filter(|identity| identity.is_global() || key.region == self.key().region)
                     .map(|identity| (identity, key.clone())),
@@ -307,7 +309,7 @@ impl<'h> Engine<'h> {
         };
 
         self.host.other_stacks(reach, &mut visit).await?;
-        Ok(cache.entry(reach).or_insert(identities).get(identity).cloned())
+        Ok(cache.entry(reach).or_insert(owner_by_identity).get(identity).cloned())
     }
 
     /// Waits until no other step works on these physical resources. The locks are taken in sorted order, which prevents

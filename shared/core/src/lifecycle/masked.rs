@@ -38,49 +38,52 @@ impl Deploy<'_> {
         {
             return Ok(());
         }
-        let values = undecided_values(&state, target);
-        if values.is_empty() {
+        let undecided = undecided_values(&state, target);
+        if undecided.is_empty() {
             return Ok(());
         }
 
         let identifier = engine.identifier(&state);
-        let address = Address {
+        let live_address = Address {
             type_name: target.type_name(),
             identifier: &identifier,
             state: Some(&state),
             call: None,
         };
+        // A provider that `can_import` is Cloud Control or direct calls. Only with these is the value in AWS compared too.
         let can_read = choose(Subject::Existing(&state)).can_import();
-        let comparisons =
-            engine.host.compare_live_forms(can_read.then_some(address), &target.desired, &values).await?;
+        let comparisons = engine
+            .host
+            .compare_live_forms(can_read.then_some(live_address), &target.desired, &undecided)
+            .await?;
 
         // The JSON pointers of the values, by the result of their comparison. `SameToday` means that a reference
         // resolves to the same value now, which says nothing about the time of the last deploy.
-        let mut same = Vec::new();
-        let mut different = Vec::new();
-        let mut unknown = Vec::new();
-        for (value, comparison) in values.into_iter().zip(comparisons) {
+        let mut same_pointers = Vec::new();
+        let mut different_pointers = Vec::new();
+        let mut unknown_pointers = Vec::new();
+        for (value, comparison) in undecided.into_iter().zip(comparisons) {
             match comparison {
                 // The template no longer has a reference that the record has (`drops_reference`), and the last deploy has sent that
                 // reference. A handler got it as text, and any other resource got a possibly older value of the secret.
                 Comparison::SameToday
                     if value.drops_reference() && !state.cdkd_metadata().references_are_sent.is_absent() =>
                 {
-                    unknown.push(value.pointer);
+                    unknown_pointers.push(value.pointer);
                 }
                 // Here a scrub may have written the reference in place of a plaintext, so the value is assumed to be unchanged.
                 Comparison::SameToday if value.drops_reference() => {
                     engine.log.warn(target.address, warning_of_assumption(target.address, &value.pointer));
-                    same.push(value.pointer);
+                    same_pointers.push(value.pointer);
                 }
-                Comparison::Same | Comparison::SameToday => same.push(value.pointer),
-                Comparison::Different => different.push(value.pointer),
-                Comparison::Unknown => unknown.push(value.pointer),
+                Comparison::Same | Comparison::SameToday => same_pointers.push(value.pointer),
+                Comparison::Different => different_pointers.push(value.pointer),
+                Comparison::Unknown => unknown_pointers.push(value.pointer),
             }
         }
 
-        if !same.is_empty() {
-            state.respell(&target.desired_node(), &same, engine.nonce_of_run());
+        if !same_pointers.is_empty() {
+            state.respell(&target.desired_node(), &same_pointers, engine.nonce_of_run());
             let is_wanted = |address: &ResourceAddress| stack_plan::is_wanted_in(self.tree, address);
             engine.change_record(engine.put_with_snapshots(target.address, &state, &is_wanted)).await?;
             engine.repair_attributes_from_aws(target.address).await?;
@@ -90,9 +93,21 @@ impl Deploy<'_> {
         if step.operation == Operation::Replace {
             return Ok(());
         }
-        refuse_loss(step, target, &state, &unknown, "cdkd cannot determine whether it has changed")?;
+        refuse_if_only_cause_of_loss(
+            step,
+            target,
+            &state,
+            &unknown_pointers,
+            "cdkd cannot determine whether it has changed",
+        )?;
         if !step.may_replace {
-            refuse_loss(step, target, &state, &different, "it has changed, which the plan could not show")?;
+            refuse_if_only_cause_of_loss(
+                step,
+                target,
+                &state,
+                &different_pointers,
+                "it has changed, which the plan could not show",
+            )?;
         }
         Ok(())
     }
@@ -103,10 +118,10 @@ impl Engine<'_> {
     /// a replacement shares it.
     pub(super) async fn delete_attribute_store(&self, state: &ResourceState) -> Result<()> {
         let Some(store) = state.attribute_store() else { return Ok(()) };
-        let owners = all_recorded(&self.record())
+        let entries_with_store = all_recorded(&self.record())
             .into_iter()
             .filter(|other| other.state.attribute_store() == Some(store));
-        if owners.count() > 1 {
+        if entries_with_store.count() > 1 {
             return Ok(());
         }
         self.host.delete_attribute_store(store).await
@@ -130,8 +145,8 @@ impl Engine<'_> {
             let (Some(before), Some(respelled)) = (&step.before, respelled_step.before) else { continue };
             let mut after_rollback = respelled.clone();
 
-            let present = self.resource(&step.id);
-            if let Some(state) = present.and_then(|state| state.with_plain_texts_from(before, nonce)) {
+            let current_state = self.resource(&step.id);
+            if let Some(state) = current_state.and_then(|state| state.with_plain_texts_from(before, nonce)) {
                 changes.push(put(&step.id, state));
                 after_rollback = respelled.with_plain_texts_from(before, nonce).unwrap_or(after_rollback);
             }
@@ -239,7 +254,7 @@ fn undecided_values(state: &ResourceState, target: &Target<'_>) -> Vec<Undecided
 }
 
 /// Fails if the values at these pointers are the only reason for a replacement or for a newly generated secret.
-fn refuse_loss(
+fn refuse_if_only_cause_of_loss(
     step: &Step,
     target: &Target<'_>,
     state: &ResourceState,
@@ -247,7 +262,7 @@ fn refuse_loss(
     why: &str,
 ) -> Result<()> {
     let desired = &target.desired;
-    let loss_from = |before: &Value| {
+    let loss_when_changed_from = |before: &Value| {
         let change = PropertyChange { provider: step.provisioner, schema: &target.schema, before, desired };
         if matches!(change.required(), RequiredChange::Replace { .. }) {
             return Some("replace the resource");
@@ -256,8 +271,8 @@ fn refuse_loss(
     };
 
     let before = target.comparable_properties(state);
-    let Some(loss) = loss_from(&before) else { return Ok(()) };
-    if loss_from(&assume_same(&before, desired, pointers)).is_some() {
+    let Some(loss) = loss_when_changed_from(&before) else { return Ok(()) };
+    if loss_when_changed_from(&assume_same(&before, desired, pointers)).is_some() {
         return Ok(());
     }
 

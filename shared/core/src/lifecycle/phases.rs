@@ -88,9 +88,7 @@ pub struct DeployOptions<'a> {
 impl DeployOptions<'_> {
     /// Returns the error for which an earlier invocation of this run has begun to roll the stack back.
     fn cause_of_rollback(&self) -> Option<&Value> {
-        self.run_in_rollback
-            .filter(|rolled_back| rolled_back.execution == self.execution)
-            .map(|rolled_back| &rolled_back.cause)
+        self.run_in_rollback.filter(|run| run.execution == self.execution).map(|run| &run.cause)
     }
 }
 
@@ -150,8 +148,8 @@ impl Engine<'_> {
         }
 
         // Nested stacks are put on record before anything is created in them.
-        let nested = begin_nested(plan, &self.record());
-        self.change_record(nested).await?;
+        let nested_stack_changes = begin_nested(plan, &self.record());
+        self.change_record(nested_stack_changes).await?;
 
         // After a failure, the earlier version is restored without waiting for slow creates.
         let has_earlier_version = plan.applies.iter().any(|step| step.before.is_some());
@@ -252,8 +250,8 @@ impl Engine<'_> {
         // The run may have changed only the stored form of masked values (see `masked`). The rollback needs the forms
         // that it can send, and puts the earlier ones back at its end.
         Box::pin(self.restore_plain_texts(plan)).await?;
-        let respelled = self.with_respelled_values(plan);
-        let rollback = Rollback::new(self, &respelled, options.rollback_resources, extent);
+        let respelled_plan = self.with_respelled_values(plan);
+        let rollback = Rollback::new(self, &respelled_plan, options.rollback_resources, extent);
         let rollback_error = match Box::pin(rollback.run(is_resumed)).await {
             Ok(End::Unfinished) => return Ok(Worked::Unfinished { deletes: 0 }),
             Err(rollback_error) if ends_invocation(&rollback_error) => return Err(rollback_error),

@@ -54,8 +54,8 @@ impl<'a> Adoption<'a> {
     fn probed(self, address: &ResourceAddress, state: &ResourceState) -> Option<ProbedResource<'a>> {
         let (path, logical_id) = address.parts();
         let stack_id = self.stack.stack_id_at(&path);
-        let probing = self.probed?.stacks.get(stack_id)?;
-        let attributes = probing.attributes(&logical_id);
+        let probes_of_stack = self.probed?.stacks.get(stack_id)?;
+        let attributes = probes_of_stack.attributes(&logical_id);
         if attributes.is_empty() {
             return None;
         }
@@ -64,7 +64,7 @@ impl<'a> Adoption<'a> {
         let mut visible = KnownTexts::default();
         visible.add_all(&json!([stack_id, self.stack.resources, state.properties(), true, false]));
         let stacks = [stack_id, self.stack.stack_id.as_str()].into();
-        Some(ProbedResource { secret: &probing.secret, attributes, stacks, visible })
+        Some(ProbedResource { secret: &probes_of_stack.secret, attributes, stacks, visible })
     }
 
     /// Returns the name of the CloudFormation stack and the logical id of a resource, in the form that the record
@@ -127,26 +127,31 @@ impl Engine<'_> {
     /// Records the properties in which an imported resource (`model`) differs from the template, and warns that the
     /// next deploy sets them. Fails if that deploy would replace the resource.
     fn note_differences(&self, target: &Target<'_>, state: &mut ResourceState, model: &Value) -> Result<()> {
-        let id = target.address;
-        let wanted = deployed(state);
+        let address = target.address;
+        let template_properties = deployed(state);
         // A difference in the billing mode concerns two properties: the mode and the capacity.
-        let on_demand = OnDemand::find(target.type_name(), &wanted, model);
+        let on_demand = OnDemand::find(target.type_name(), &template_properties, model);
 
-        let mut names = unconfirmed_properties(&target.schema, &wanted, model);
+        let mut differing_properties = unconfirmed_properties(&target.schema, &template_properties, model);
         if let Some(on_demand) = &on_demand {
-            names.extend([on_demand.mode_property, on_demand.capacity_property].map(str::to_owned));
+            differing_properties
+                .extend([on_demand.mode_property, on_demand.capacity_property].map(str::to_owned));
         }
-        let names = Vec::from_iter(names);
-        if names.is_empty() {
+        let differing_properties = Vec::from_iter(differing_properties);
+        if differing_properties.is_empty() {
             return Ok(());
         }
 
         // The property, if any, whose difference only a replacement can remove.
-        let fixed =
-            facts(target.type_name()).update.replaced_because.and_then(|because| because(model, &wanted));
-        if let Some(fixed) = fixed.filter(|fixed| names.iter().any(|name| name == fixed)) {
+        let replacing_property = facts(target.type_name())
+            .update
+            .replaced_because
+            .and_then(|find_property| find_property(model, &template_properties));
+        if let Some(replacing_property) = replacing_property
+            .filter(|replacing_property| differing_properties.iter().any(|name| name == replacing_property))
+        {
             let message = format!(
-                "`{}` has a different {fixed} than `{id}` has in the app, so the next deploy would replace it",
+                "`{}` has a different {replacing_property} than `{address}` has in the app, so the next deploy would replace it",
                 state.id()
             );
             return Err(Error::new(Code::CannotAdopt, message)
@@ -155,24 +160,24 @@ impl Engine<'_> {
 
         // The record gets the values that AWS has, so that a failed deploy can roll back to them. A required property that AWS does
         // not return, such as code, keeps the template's value.
-        let recordable: Vec<&String> = names
+        let properties_to_record: Vec<&String> = differing_properties
             .iter()
             .filter(|name| model.get(name).is_some() || !target.schema.required.contains(name))
             .collect();
-        let mut properties = with_found_values(&target.body, model, &recordable);
+        let mut properties = with_found_values(&target.body, model, &properties_to_record);
         if let Some(on_demand) = on_demand {
             on_demand.record_in(&mut properties);
         }
 
         // `set_marked` stores properties that have placeholders for their secrets. The next deploy sets those "changed by hand".
         state.set_marked(&properties, &target.placeholders);
-        state.add_changed_by_hand(names.iter().map(String::as_str));
+        state.add_changed_by_hand(differing_properties.iter().map(String::as_str));
         let warning = format!(
-            "the imported `{id}` differs from the app, and the import does not change it. The next \
+            "the imported `{address}` differs from the app, and the import does not change it. The next \
              deploy sets its {}, and a rollback does not undo that; check these values first",
-            names.join(", ")
+            differing_properties.join(", ")
         );
-        self.log.warn(id, warning);
+        self.log.warn(address, warning);
         Ok(())
     }
 
@@ -320,10 +325,10 @@ impl Engine<'_> {
 
         // CDK's `CfnJson` only returns its property `Value`, parsed as JSON. So cdkd can compute the attribute.
         if state.type_name() == CFN_JSON {
-            let parsed = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
+            let parsed_value = state.properties()["Value"].as_str().and_then(|text| text.parse().ok());
             state.set_attributes(Map::from_iter([(
                 "Value".to_owned(),
-                parsed.unwrap_or_else(|| json!(MASK)),
+                parsed_value.unwrap_or_else(|| json!(MASK)),
             )]));
             self.reveal_keys(state).await?;
         }
@@ -333,13 +338,14 @@ impl Engine<'_> {
     /// Replaces the JSON keys in the attributes that were hidden as possible secrets by their plain texts. AWS shows
     /// keys to everybody.
     pub(in crate::lifecycle) async fn reveal_keys(&self, state: &mut ResourceState) -> Result<()> {
-        for key in hidden_keys(state) {
-            let text = pieces(&key);
-            let revealed = self.read_new_secret(|| self.host.reveal(&text)).await?;
+        for hidden_key in hidden_keys(state) {
+            let text = pieces(&hidden_key);
+            let plain_key = self.read_new_secret(|| self.host.reveal(&text)).await?;
             // The key is replaced in the JSON text. The quotes and the colon make it match only as a key.
-            let [key, revealed] = [key, revealed].map(|text| format!("{}:", Value::from(text)));
+            let [hidden_key, plain_key] =
+                [hidden_key, plain_key].map(|text| format!("{}:", Value::from(text)));
 
-            let attributes = Value::from(state.attributes()).to_string().replace(&key, &revealed);
+            let attributes = Value::from(state.attributes()).to_string().replace(&hidden_key, &plain_key);
             state.set_attributes(serde_json::from_str(&attributes).unwrap_or_else(|_| state.attributes()));
         }
         Ok(())

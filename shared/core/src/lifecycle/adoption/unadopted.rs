@@ -41,13 +41,17 @@ impl Engine<'_> {
         state: &ResourceState,
         operation: Operation,
     ) -> Result<Option<ResourceState>> {
-        let Some(address) = Address::from_state(state) else { return Ok(None) };
-        if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
+        let Some(stack_address) = Address::from_state(state) else { return Ok(None) };
+        if self
+            .read(state, state.type_name(), PhysicalId::borrowed(&stack_address.to_string()))
+            .await?
+            .is_some()
+        {
             return Ok(None);
         }
 
         if needs_cloudformation(state, operation) {
-            return Err(out_of_reach(self.key(), address, state));
+            return Err(needs_cloudformation_error(self.key(), stack_address, state));
         }
 
         // The resource has left the stack already, so this only deletes a stack that is empty now.
@@ -63,14 +67,14 @@ impl Engine<'_> {
         target: &Target<'_>,
         state: &ResourceState,
     ) -> Result<End> {
-        let Some(address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
+        let Some(stack_address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
         else {
             return Ok(End::Done);
         };
 
         let why = if state.properties()["ServiceToken"] != target.desired["ServiceToken"] {
             "its `ServiceToken` changes"
-        } else if handler_properties(&target.desired_node(), address.stack, &self.record()).is_none() {
+        } else if handler_properties(&target.desired_node(), stack_address.stack, &self.record()).is_none() {
             "its properties contain a secret"
         } else if state.attributes().values().any(|value| value == MASK) {
             "it has an attribute that CloudFormation cannot return"
@@ -123,7 +127,7 @@ impl Engine<'_> {
 
     /// Takes a custom resource out of its stack, so that cdkd calls its handler.
     pub(crate) async fn take_out_of_stack(&self, state: &ResourceState) -> Result<End> {
-        let Some(address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
+        let Some(stack_address) = Address::from_state(state).filter(|_| schema::is_custom(state.type_name()))
         else {
             return Ok(End::Done);
         };
@@ -131,8 +135,12 @@ impl Engine<'_> {
             return Ok(End::Unfinished);
         }
 
-        if self.read(state, state.type_name(), PhysicalId::borrowed(&address.to_string())).await?.is_some() {
-            let Address { stack, logical_id } = address;
+        if self
+            .read(state, state.type_name(), PhysicalId::borrowed(&stack_address.to_string()))
+            .await?
+            .is_some()
+        {
+            let Address { stack, logical_id } = stack_address;
             let message = format!(
                 "cdkd needs to take the custom resource `{logical_id}` out of the CloudFormation stack \
                  `{stack}`, where it has stayed since the adoption. The resource could not be removed from \
@@ -164,7 +172,11 @@ fn needs_cloudformation(state: &ResourceState, operation: Operation) -> bool {
 }
 
 /// Returns the error for a resource that only CloudFormation can change, and that has left its stack.
-fn out_of_reach(key: &RecordKey, Address { stack, logical_id }: Address<'_>, state: &ResourceState) -> Error {
+fn needs_cloudformation_error(
+    key: &RecordKey,
+    Address { stack, logical_id }: Address<'_>,
+    state: &ResourceState,
+) -> Error {
     let message = format!(
         "cdkd cannot change or delete `{logical_id}` (physical id `{}`). It needs CloudFormation for \
          that, but the resource is no longer in the CloudFormation stack `{stack}`",

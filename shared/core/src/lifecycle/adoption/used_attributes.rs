@@ -22,12 +22,12 @@ use crate::value::{Node, Reason};
 
 /// Stands in for all resources during an evaluation, and collects the names of the attributes that are read from
 /// `address`.
-struct Listener<'l> {
+struct AttributeCollector<'l> {
     address: &'l ResourceAddress,
     names: RefCell<BTreeSet<String>>,
 }
 
-impl Resources for Listener<'_> {
+impl Resources for AttributeCollector<'_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         Node::Unknown(Reason::Pending { address: address.clone(), attribute: None })
     }
@@ -44,28 +44,29 @@ impl Deploy<'_> {
     /// Returns the attributes that other resources and outputs read, if the step may call the handler of a custom
     /// resource.
     pub(crate) fn used_attributes(&self, step: &Step) -> Vec<UsedAttribute> {
-        let is_called = matches!(
+        let may_call_handler = matches!(
             step.operation,
             Operation::Check | Operation::Create | Operation::Update | Operation::Replace
         );
-        if !is_called || !schema::is_custom(&step.type_name) {
+        if !may_call_handler || !schema::is_custom(&step.type_name) {
             return Vec::new();
         }
 
         // Errors of the evaluations are ignored here, because the step of each user reports them.
         let address = &step.address;
-        let listener = Listener { address, names: RefCell::default() };
-        let sources = || ValueSources { resources: &listener, imports: &self.plan.imports };
+        let collector = AttributeCollector { address, names: RefCell::default() };
+        let sources = || ValueSources { resources: &collector, imports: &self.plan.imports };
 
         // The unknown values that become part of a resource's name.
         let mut used_in_names = Vec::new();
-        for (user, _) in self.needs.iter().filter(|(_, needs)| needs.contains(address)) {
-            if let (Ok(properties), Ok(step)) = (self.tree.properties(user, sources()), self.plan.step(user))
+        for (dependent, _) in self.needs.iter().filter(|(_, needs)| needs.contains(address)) {
+            if let (Ok(properties), Ok(step)) =
+                (self.tree.properties(dependent, sources()), self.plan.step(dependent))
             {
                 used_in_names.extend(unknowns(&names_in(&step.type_name, &properties.into_preview())));
             }
         }
-        // The outputs are evaluated only so that the listener sees the attributes that they read.
+        // The outputs are evaluated only so that the collector sees the attributes that they read.
         let _outputs = self.tree.outputs(&address.parts().0, sources());
 
         // The earlier attributes and the new properties decide which attributes are secrets. A new resource has no
@@ -73,7 +74,7 @@ impl Deploy<'_> {
         let mut state =
             self.engine.resource(address).unwrap_or_else(|| ResourceState::new(&step.type_name, ""));
         state.set_properties(step.desired.clone());
-        let describe = |name: String| {
+        let to_used_attribute = |name: String| {
             let analysis = AttributeUses::find(self.tree, address, &name);
             let mut used = UsedAttribute {
                 delimiters: analysis.delimiters,
@@ -89,7 +90,7 @@ impl Deploy<'_> {
             }
             used
         };
-        listener.names.take().into_iter().map(describe).collect()
+        collector.names.take().into_iter().map(to_used_attribute).collect()
     }
 }
 

@@ -62,8 +62,8 @@ impl Engine<'_> {
         ready: &BTreeSet<ResourceAddress>,
         options: &DeployOptions<'_>,
     ) -> Result<End> {
-        let steps = || plan.applies.iter().filter(|step| ready.contains(&step.id));
-        self.log.plan(steps().map(|step| (step.id.clone(), step)));
+        let ready_steps = || plan.applies.iter().filter(|step| ready.contains(&step.id));
+        self.log.plan(ready_steps().map(|step| (step.id.clone(), step)));
 
         let deploy = Deploy::new(self, tree, plan, options)?;
         return_if_unfinished!(self.wait_for_imports(&plan.imports).await?);
@@ -86,7 +86,7 @@ impl Engine<'_> {
         };
 
         // Nothing builds on an unfinished resource here, because its create may fail and be repeated.
-        let schedule = steps().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
+        let schedule = ready_steps().map(|step| (step.id.clone(), step.needs.clone(), step.weight));
         let end = self.run_steps(OtherSteps::GoOn, schedule, create).await?;
         // Unless the time is up, the early phase is over, and the stack's turn does whatever is left.
         Ok(if self.is_out_of_time() { end } else { End::Done })
@@ -115,8 +115,9 @@ impl Deploy<'_> {
 
         let dependencies: Vec<_> = step.needs.iter().filter_map(|id| self.engine.resource(id)).collect();
         let is_secret_of_this_stack = |token: &str| {
-            let id = token.trim_start_matches("{{resolve:secretsmanager:");
-            id.starts_with("arn:") && dependencies.iter().any(|state| id.starts_with(state.id().as_str()))
+            let secret_id = token.trim_start_matches("{{resolve:secretsmanager:");
+            secret_id.starts_with("arn:")
+                && dependencies.iter().any(|state| secret_id.starts_with(state.id().as_str()))
         };
 
         properties.unknown().is_none()
@@ -126,9 +127,9 @@ impl Deploy<'_> {
 
     /// Whether a call is open that was made before the turn of the stack.
     pub(crate) fn has_early_call(&self, address: &ResourceAddress) -> bool {
-        let Some(turn) = self.plan.coordination.turn_started_at else { return false };
-        let open = self.engine.open.borrow();
-        open.iter().any(|open| open.intent.address == address && open.intent.at < turn)
+        let Some(turn_started_at) = self.plan.coordination.turn_started_at else { return false };
+        let open_calls = self.engine.open.borrow();
+        open_calls.iter().any(|call| call.intent.address == address && call.intent.at < turn_started_at)
     }
 
     /// Whether a create has certainly failed, so that a second try cannot make a duplicate.

@@ -21,16 +21,18 @@ impl Engine<'_> {
     pub(crate) async fn forget_moved_resource(
         &self,
         moved: &RecordedResource,
-        to: &ResourceLocation,
+        new_location: &ResourceLocation,
     ) -> Result<StepEnd> {
         let RecordedResource { address: logical_id, state, .. } = moved;
-        let Some(destination) =
-            self.record_of_stack(&to.stack).await?.filter(|destination| destination.owns(state))
+        let Some(destination_record) = self
+            .record_of_stack(&new_location.stack)
+            .await?
+            .filter(|destination_record| destination_record.owns(state))
         else {
             let type_name = state.type_name();
             let id = state.id();
             let warning = format!(
-                "an earlier deploy was interrupted while it moved `{logical_id}` to `{to}`, and that \
+                "an earlier deploy was interrupted while it moved `{logical_id}` to `{new_location}`, and that \
                  stack does not have the resource. The {type_name} `{id}` now leaves this stack too, \
                  but is not deleted. Delete it yourself if no stack needs it"
             );
@@ -41,17 +43,17 @@ impl Engine<'_> {
         let is_move_unfinished = |arrived: &ResourceState| {
             arrived.has_same_id(state) && arrived.arrival().is_some_and(|arrival| !arrival.published)
         };
-        if destination.resource_states().any(|(_, arrived)| is_move_unfinished(arrived)) {
+        if destination_record.resource_states().any(|(_, arrived)| is_move_unfinished(arrived)) {
             let message = format!(
                 "an earlier deploy began to move the resource `{logical_id}` to the stack `{}`, as \
-                 `{to}`, but did not finish deploying that stack",
-                to.stack
+                 `{new_location}`, but did not finish deploying that stack",
+                new_location.stack
             );
             let hint = format!(
                 "deploy `{}` and `{}` in one command, which finishes the move. If the app no longer has one \
                  of these stacks, deploy only the other",
                 self.key().stack,
-                to.stack
+                new_location.stack
             );
             return Err(Error::new(Code::CannotMove, message)
                 .hint(hint)
@@ -69,13 +71,17 @@ impl Engine<'_> {
         is_exempt: &dyn Fn(&ResourceState) -> bool,
     ) -> Result<()> {
         for RecordedResource { state, .. } in self.resources_of(address) {
-            let Some(to) = state.destination() else { continue };
+            let Some(new_location) = state.destination() else { continue };
             if is_exempt(&state) {
                 continue;
             }
-            if self.record_of_stack(&to.stack).await?.is_some_and(|destination| destination.owns(&state)) {
-                let from = ResourceLocation::new(&self.key().stack, address);
-                return Err(old_id_in_use(&from, &to).detail("logicalId", address));
+            if self
+                .record_of_stack(&new_location.stack)
+                .await?
+                .is_some_and(|destination_record| destination_record.owns(&state))
+            {
+                let old_location = ResourceLocation::new(&self.key().stack, address);
+                return Err(old_id_in_use(&old_location, &new_location).detail("logicalId", address));
             }
         }
         Ok(())
@@ -87,21 +93,21 @@ impl Engine<'_> {
         &self,
         RecordedResource { address: logical_id, state, .. }: &RecordedResource,
     ) -> Result<()> {
-        let former =
+        let former_stack =
             if facts(state.type_name()).identity.is_attachment { None } else { state.former_stack() };
-        let Some(former) = former else { return Ok(()) };
+        let Some(former_stack) = former_stack else { return Ok(()) };
 
         if self
-            .record_of_stack(&former)
+            .record_of_stack(&former_stack)
             .await?
             .is_some_and(|former_record| former_record.has_departure_of(state))
         {
             let message = format!(
-                "`{logical_id}` cannot be deleted yet: it was moved from the stack `{former}`, which may \
+                "`{logical_id}` cannot be deleted yet: it was moved from the stack `{former_stack}`, which may \
                  still use it"
             );
             let hint =
-                format!("deploy `{former}`, or destroy it if the app no longer has it; then try again");
+                format!("deploy `{former_stack}`, or destroy it if the app no longer has it; then try again");
             return Err(Error::new(Code::CannotMove, message)
                 .hint(hint)
                 .detail("logicalId", logical_id.as_str()));

@@ -39,7 +39,8 @@ impl<'d> Offers<'d> {
     /// Finds the outputs that later stacks want, and offers the ones that refer to no resource.
     pub async fn begin(deploy: &'d Deploy<'d>) -> Result<Self> {
         let offers = Self { deploy, waiting: RefCell::default() };
-        let Some(wanted) = deploy.plan.coordination.offers.as_ref().filter(|wanted| !wanted.is_empty())
+        let Some(wanted_keys) =
+            deploy.plan.coordination.offers.as_ref().filter(|wanted_keys| !wanted_keys.is_empty())
         else {
             return Ok(offers);
         };
@@ -48,12 +49,12 @@ impl<'d> Offers<'d> {
         let references = root.template.output_references(&root.conditions);
         // `key` is the name of an output or of an export, so an exported output has two entries.
         for (key, entry) in outputs_without_values(deploy.tree, &StackPath::ROOT)?.entries {
-            if !wanted.contains(&key) {
+            if !wanted_keys.contains(&key) {
                 continue;
             }
 
-            let named = references.get(entry.output.as_str()).into_iter().flatten();
-            let needs = named.map(|logical_id| ResourceAddress::from(*logical_id)).collect();
+            let referenced_ids = references.get(entry.output.as_str()).into_iter().flatten();
+            let needs = referenced_ids.map(|logical_id| ResourceAddress::from(*logical_id)).collect();
             let mut waiting = offers.waiting.borrow_mut();
             let output = waiting.entry(entry.output).or_insert(WantedOutput { export_name: None, needs });
             if entry.export {
@@ -104,11 +105,11 @@ impl<'d> Offers<'d> {
     /// Evaluates and offers the outputs that wait for no resource any more.
     async fn offer(&self) -> Result<()> {
         let Deploy { engine, tree, plan, .. } = self.deploy;
-        let complete: Vec<_> =
+        let ready_outputs: Vec<_> =
             self.waiting.borrow_mut().extract_if(.., |_, output| output.needs.is_empty()).collect();
 
         let mut outputs = IndexMap::new();
-        for (name, WantedOutput { export_name, .. }) in complete {
+        for (name, WantedOutput { export_name, .. }) in ready_outputs {
             // An output may contain an import that is not known yet. A real error is reported at the end of the apply.
             if let Ok(value) =
                 self.deploy.evaluate(|sources| tree.output_value(&StackPath::ROOT, &name, sources)).await

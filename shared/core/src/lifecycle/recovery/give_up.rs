@@ -19,7 +19,7 @@ use crate::resource_types::facts;
 use crate::timestamp::Timestamp;
 
 /// The minimum time that a handler gets. Most respond within it, and the rollback would otherwise overtake their work.
-const GRACE: Duration = Duration::from_secs(5);
+const HANDLER_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Which calls an invocation gives up.
 #[derive(Default)]
@@ -88,7 +88,7 @@ impl Engine<'_> {
     /// handlers that had not responded by `requested_at`.
     pub fn cancel(&self, requested_at: Timestamp) {
         let giving_up = &self.giving_up;
-        giving_up.handlers_until.set(Some(requested_at - GRACE));
+        giving_up.handlers_until.set(Some(requested_at - HANDLER_GRACE_PERIOD));
 
         if giving_up.is_applying.get() && giving_up.interrupted_at.get().is_none() {
             giving_up.interrupted_at.set(Some(self.host.now()));
@@ -101,23 +101,27 @@ impl Engine<'_> {
         self.giving_up.calls_until.set(Some(until));
     }
 
-    /// Gives up a call, and returns the status to use instead of the polled `status`. `is_cancelled` is set once the
+    /// Gives up a call, and returns the status to use instead of `polled_status`. `is_cancelled` is set once the
     /// call has been cancelled or left, so that it is cancelled only once.
     pub(crate) async fn give_up_call(
         &self,
         intent: &Intent,
         provider: ProviderKind,
-        status: ProviderResult<Progress>,
+        polled_status: ProviderResult<Progress>,
         is_cancelled: &mut bool,
     ) -> ProviderResult<Progress> {
-        let progress = status?;
+        let progress = polled_status?;
         if progress.status != Status::InProgress {
             return Ok(progress);
         }
 
         if provider.responds_by_callback() {
-            let is_silent = self.host.now() >= intent.at + GRACE;
-            return Ok(if is_silent { self.stop_waiting_for_handler(intent, progress) } else { progress });
+            let is_grace_period_over = self.host.now() >= intent.at + HANDLER_GRACE_PERIOD;
+            return Ok(if is_grace_period_over {
+                self.stop_waiting_for_handler(intent, progress)
+            } else {
+                progress
+            });
         }
 
         match self.giving_up.ending(intent, provider, &progress) {

@@ -34,7 +34,7 @@ impl Engine<'_> {
     /// Carries out a step of the clean-up of a deploy.
     pub(crate) async fn delete_or_postpone(&self, step: &Step, plan: &Plan) -> Result<StepEnd> {
         if let Some(leftover) = self.tainted_refused_in_this_run(step, plan) {
-            let name = format!(
+            let description = format!(
                 "the {} `{}` of `{}`",
                 leftover.state.type_name(),
                 leftover.state.id(),
@@ -42,7 +42,7 @@ impl Engine<'_> {
             );
             self.log.warn(
                 &leftover.address,
-                format!("{name} could not be deleted; {}", self.hint_of_leftover(&leftover)),
+                format!("{description} could not be deleted; {}", self.hint_of_leftover(&leftover)),
             );
             return Ok(postponed(&leftover));
         }
@@ -76,14 +76,15 @@ impl Engine<'_> {
     /// agreed to another try, so the delete must not be repeated.
     fn tainted_refused_in_this_run(&self, step: &Step, plan: &Plan) -> Option<RecordedResource> {
         let leftover = self.latest_entry(&RecordedResource::from_delete_step(step)?)?;
-        let planned =
+        let planned_state =
             plan.delete_of(&leftover.address, &leftover.state).and_then(|planned| planned.before.as_ref());
-        let is_allowed = planned.is_some_and(needs_consent) || self.removes_whole_stack();
+        // If the state in the plan needed consent already, the delete had been refused before the plan was made.
+        let may_try_again = planned_state.is_some_and(needs_consent) || self.removes_whole_stack();
 
         let is_refused = step.operation == Operation::Delete
             && leftover.taint().is_some()
             && needs_consent(&leftover.state);
-        if is_refused && !is_allowed { Some(leftover) } else { None }
+        if is_refused && !may_try_again { Some(leftover) } else { None }
     }
 
     /// Carries out a step of a destroy. If the delete fails and has failed before, the resource stays in AWS.
@@ -191,7 +192,7 @@ impl Engine<'_> {
         // The command `release` needs the stored templates of a successful deploy (a revision).
         let can_release = self.record().deploy().is_some_and(|deploy| deploy.revision.is_some());
         let key = self.key();
-        let left_alone = if is_custom(leftover.state.type_name()) {
+        let no_retry_note = if is_custom(leftover.state.type_name()) {
             "later deploys do not try again by themselves. If you remove the custom resource's provider \
              from the stack, cdkd forgets the resource without deleting it"
         } else {
@@ -206,11 +207,11 @@ impl Engine<'_> {
             (true, false) => "later deploys try the delete again, and only warn if it fails".to_owned(),
             (false, true) => {
                 format!(
-                    "{left_alone}. What you can do: {}",
+                    "{no_retry_note}. What you can do: {}",
                     removal_hint(key, &leftover.address, &leftover.state)
                 )
             }
-            (false, false) => left_alone.to_owned(),
+            (false, false) => no_retry_note.to_owned(),
         };
         format!(
             "its delete stays pending, which means that the resource is still in AWS and cdkd keeps track \

@@ -21,10 +21,10 @@ use crate::schema;
 use crate::state::ResourceState;
 
 /// The time between two reads of a database's status.
-const DATABASE_POLL: Duration = Duration::from_secs(2);
+const DATABASE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// For how long after its request a change may be pending although the status of the database does not show it yet.
-const UNTIL_MODIFYING: Duration = Duration::from_mins(5);
+const MAX_STATUS_LAG: Duration = Duration::from_mins(5);
 
 impl Engine<'_> {
     /// Records in the resource state that its request was cancelled, by cdkd or by anyone else. This runs before the
@@ -87,21 +87,23 @@ impl Engine<'_> {
         return_if_unfinished!(self.wait_for_given_up_request(address, state).await?);
 
         // Only the databases of RDS have pending changes.
-        let Some(request) = rds_changes::request(state.type_name(), &self.identifier(state)) else {
+        let Some(describe_request) = rds_changes::request(state.type_name(), &self.identifier(state)) else {
             return Ok(End::Done);
         };
-        let changed =
+        let changed_properties =
             schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
         let follows_own_change = target.goes_back || state.given_up_at().is_some();
 
         loop {
-            let response = self.host.provider(ProviderKind::Service).describe(&request).await?;
+            let response = self.host.provider(ProviderKind::Service).describe(&describe_request).await?;
             let database = Database::in_response(&response);
-            let pending = database.pending_against(&changed, &target.desired);
+            let pending = database.pending_against(&changed_properties, &target.desired);
 
             let is_about_to_change = !pending.is_empty()
                 && applies_immediately(state)
-                && state.given_up_at().is_some_and(|at| self.host.now() < at + UNTIL_MODIFYING);
+                && state
+                    .given_up_at()
+                    .is_some_and(|given_up_at| self.host.now() < given_up_at + MAX_STATUS_LAG);
             let has_to_wait = (follows_own_change && database.is_changing()) || is_about_to_change;
             if !has_to_wait {
                 self.log.end_wait_for_service(address);
@@ -109,7 +111,7 @@ impl Engine<'_> {
             }
 
             self.log.begin_wait_for_service(address);
-            self.interrupt.cut_short(self.pause(DATABASE_POLL)).await;
+            self.interrupt.cut_short(self.pause(DATABASE_POLL_INTERVAL)).await;
             if self.is_out_of_time() {
                 return Ok(End::Unfinished);
             }
@@ -142,7 +144,7 @@ impl Engine<'_> {
 
 /// Whether the last update of a database was not left to its maintenance window.
 fn applies_immediately(state: &ResourceState) -> bool {
-    const NAME: &str = "ApplyImmediately";
-    let attempted = state.attempted().find(|(name, _)| *name == NAME).map(|(_, value)| value);
-    !schema::loosely_equal(attempted.unwrap_or(&state.properties()[NAME]), &false.into())
+    const PROPERTY: &str = "ApplyImmediately";
+    let attempted = state.attempted().find(|(name, _)| *name == PROPERTY).map(|(_, value)| value);
+    !schema::loosely_equal(attempted.unwrap_or(&state.properties()[PROPERTY]), &false.into())
 }

@@ -35,12 +35,12 @@ use crate::value::Node;
 
 /// Whether a record may be wrong, so that [`Engine::recover`] has to run before the plan.
 pub fn needs_recovery(record: &Record) -> bool {
-    !unconfirmed(record).is_empty() || !exposed_credentials::resources_to_repair(record).is_empty()
+    !addresses_to_check(record).is_empty() || !exposed_credentials::resources_to_repair(record).is_empty()
 }
 
 /// Returns the resources whose recorded state has to be checked against AWS. They include the retained resources that only failed
 /// deploys have had (`left_by_failed_deploys`), because users delete those by hand before they try again.
-fn unconfirmed(record: &Record) -> BTreeSet<ResourceAddress> {
+fn addresses_to_check(record: &Record) -> BTreeSet<ResourceAddress> {
     let mut addresses = left_by_failed_deploys(record);
     addresses.extend(record.unanswered_updates().into_iter().map(|(address, _)| address));
 
@@ -59,30 +59,30 @@ impl Engine<'_> {
     /// Finds out the outcome of the calls that earlier runs have left open, and corrects the record where it may be wrong.
     pub async fn recover(&self) -> Result<Worked> {
         self.giving_up.is_recovering.set(true);
-        let calls: Vec<Intent> = self.open.borrow().iter().map(|open| open.intent.clone()).collect();
-        let planned = |intent: &Intent| PlannedStep {
+        let open_intents: Vec<Intent> = self.open.borrow().iter().map(|open| open.intent.clone()).collect();
+        let planned_step = |intent: &Intent| PlannedStep {
             type_name: intent.type_name.clone(),
             operation: Work::Recover,
             physical_id: None,
         };
-        self.log.plan(calls.iter().map(|intent| (intent.address.clone(), planned(intent))));
+        self.log.plan(open_intents.iter().map(|intent| (intent.address.clone(), planned_step(intent))));
 
         Box::pin(self.repair_exposed_credentials()).await?;
-        for intent in &calls {
+        for intent in &open_intents {
             self.fail_create_if_taken(intent).await?;
         }
 
         let from_failed_deploys = left_by_failed_deploys(&self.record());
-        let mut ids = unconfirmed(&self.record());
-        ids.extend(calls.iter().map(|intent| intent.address.clone()));
+        let mut ids = addresses_to_check(&self.record());
+        ids.extend(open_intents.iter().map(|intent| intent.address.clone()));
 
         // Each address is a step of its own, which waits for no other. All steps have the same weight in the schedule.
         let steps = ids.into_iter().map(|id| (id, Vec::new(), 1));
         let end = self.run_steps(OtherSteps::Stop, steps, async |id| {
             // If a handler has never answered an update, the record is changed so that the next deploy sends it again.
-            let repeat = self.record().repeat_of_unanswered_update(id);
-            if let Some(repeat) = repeat {
-                return_if_unfinished!(self.change_record(vec![repeat]).await?);
+            let repeat_update = self.record().repeat_of_unanswered_update(id);
+            if let Some(repeat_update) = repeat_update {
+                return_if_unfinished!(self.change_record(vec![repeat_update]).await?);
             }
 
             // A failed call of an earlier run does not fail this run.
@@ -95,7 +95,7 @@ impl Engine<'_> {
             self.record_stabilization(id).await?;
             self.recheck_all_doubtful(id).await?;
 
-            let has_work = calls.iter().any(|intent| intent.address == id)
+            let has_work = open_intents.iter().any(|intent| intent.address == id)
                 || self.resource(id).is_some_and(|state| state.is_unfinished());
             if !has_work {
                 if from_failed_deploys.contains(id) {
@@ -259,9 +259,9 @@ impl Engine<'_> {
     /// it again.
     async fn record_stabilization(&self, address: &ResourceAddress) -> Result<()> {
         let Some(mut state) = self.resource(address) else { return Ok(()) };
-        let Some(token) = state.stabilizing() else { return Ok(()) };
+        let Some(request_token) = state.stabilizing() else { return Ok(()) };
 
-        match self.stabilization(token).await? {
+        match self.stabilization(request_token).await? {
             Stabilization::No | Stabilization::Unknown => return Ok(()),
             Stabilization::Yes => {}
             Stabilization::Failed => {

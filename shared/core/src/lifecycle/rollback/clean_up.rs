@@ -49,13 +49,14 @@ impl Rollback<'_> {
 
         // A resource that could not be restored still has its new properties, which may name new resources.
         let unrestored: Vec<ResourceAddress> = self.unrestored.borrow().keys().cloned().collect();
-        let needs = |address: &ResourceAddress| {
+        let dependencies_of = |address: &ResourceAddress| {
             self.plan.step(address).map(|step| step.needs.clone()).unwrap_or_default()
         };
-        let users = unrestored.iter().filter(|address| self.engine.resource(address).is_some());
-        let in_use = reachable(users.flat_map(needs), needs);
-        let has_failed = |step: &Step| unrestored.contains(&step.id);
-        deletes.retain(|step| !in_use.contains(&step.address) && !has_failed(step));
+        let unrestored_on_record =
+            unrestored.iter().filter(|address| self.engine.resource(address).is_some());
+        let still_needed = reachable(unrestored_on_record.flat_map(dependencies_of), dependencies_of);
+        let is_unrestored = |step: &Step| unrestored.contains(&step.id);
+        deletes.retain(|step| !still_needed.contains(&step.address) && !is_unrestored(step));
 
         match self.engine.delete_all(deletes, async |step| self.delete(step).await).await {
             Ok(Worked::Done { .. }) => Ok(End::Done),
@@ -79,7 +80,7 @@ impl Rollback<'_> {
     fn plan_deletes(&self) -> Result<Vec<Step>> {
         // A temporary record with only what the run has added. Planning the delete of everything in it gives the right
         // order.
-        let mut created = Record::new(&self.plan.key);
+        let mut record_of_created = Record::new(&self.plan.key);
         for step in &self.plan.applies {
             // The step's dependencies order the deletes, because they include what a handler needs indirectly. A nested
             // stack is exempt, because its step depends on its own contents.
@@ -91,7 +92,7 @@ impl Rollback<'_> {
             };
 
             if let Some(state) = self.engine.resource(&step.id).filter(|_| step.before.is_none()) {
-                created.put_resource(&step.id, with_needs(state));
+                record_of_created.put_resource(&step.id, with_needs(state));
             }
             for added in self.added_deletes(&step.id) {
                 // Either a failed create has left the resource, or `restore` has undone this replacement, and has stored the
@@ -99,13 +100,13 @@ impl Rollback<'_> {
                 if added.taint().is_some()
                     || added.state.cdkd_metadata().undone_by.as_str() == Some(self.nonce())
                 {
-                    created.add_pending_delete(&pending(&step.id, &with_needs(added.state)));
+                    record_of_created.add_pending_delete(&pending(&step.id, &with_needs(added.state)));
                 }
             }
         }
 
         let nothing_is_wanted = |_: &ResourceAddress| false;
-        let mut deletes = stack_plan::deletes(&self.plan.key, &created, nothing_is_wanted)?;
+        let mut deletes = stack_plan::deletes(&self.plan.key, &record_of_created, nothing_is_wanted)?;
         for step in &mut deletes {
             let is_deleted = match &step.before {
                 Some(state) if step.is_pending_delete() => stack_plan::is_deleted(state),

@@ -20,7 +20,7 @@ impl Rollback<'_> {
 
         for step in &self.plan.applies {
             // After an error, new resources are expected to be left.
-            if !errors.is_empty() && (step.before.is_none() || is_named(&step.id, errors)) {
+            if !errors.is_empty() && (step.before.is_none() || has_error_about(&step.id, errors)) {
                 continue;
             }
             let Some(difference) = self.difference(step) else { continue };
@@ -61,12 +61,12 @@ impl Rollback<'_> {
         };
 
         // The residue is the properties that the run has set, and that AWS cannot remove again.
-        if let Some(kept) = current.cdkd_metadata().residue.get()
-            && before.cdkd_metadata().residue.get() != Some(kept)
+        if let Some(residue) = current.cdkd_metadata().residue.get()
+            && before.cdkd_metadata().residue.get() != Some(residue)
         {
             return Some(format!(
                 "keeps the values of {}, which no update can remove",
-                serde_json::json!(kept)
+                serde_json::json!(residue)
             ));
         }
         if let Some(name) = overwritten_since_import(before, &current) {
@@ -104,9 +104,10 @@ impl Rollback<'_> {
 }
 
 /// Whether one of the errors is about a resource.
-fn is_named(address: &ResourceAddress, errors: &[Error]) -> bool {
-    let mut all = errors.iter().flat_map(Error::each);
-    all.any(|error| error.details().get("logicalId").is_some_and(|named| named == address))
+fn has_error_about(address: &ResourceAddress, errors: &[Error]) -> bool {
+    let mut single_errors = errors.iter().flat_map(Error::each);
+    single_errors
+        .any(|error| error.details().get("logicalId").is_some_and(|logical_id| logical_id == address))
 }
 
 /// Returns a property that an imported resource had with an unknown value, and that the run has set. `changed_by_hand` lists the
