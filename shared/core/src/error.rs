@@ -102,7 +102,7 @@ codes! {
     /// A `Ref`, `Fn::GetAtt`, `Fn::Sub`, `DependsOn` or `Condition` names something that the template does
     /// not have.
     UnresolvedReference: Input,
-    /// Resources, conditions or stacks depend on each other in a circle.
+    /// Resources, conditions or stacks depend on each other in a cycle.
     CircularDependency: Input,
     /// The value of a parameter contradicts the declaration of the parameter.
     InvalidParameter: Input,
