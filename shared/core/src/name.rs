@@ -225,10 +225,10 @@ name!(
     |text| {
         let lower = text.to_ascii_lowercase();
         let parts: Vec<&str> = lower.split('-').collect();
-        let ok = parts.len() >= 3
-            && parts.iter().all(|p| !p.is_empty() && p.chars().all(|c| c.is_ascii_alphanumeric()))
-            && parts.last().is_some_and(|p| p.chars().all(|c| c.is_ascii_digit()));
-        ok.then_some(lower)
+        let is_valid = parts.len() >= 3
+            && parts.iter().all(|part| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric()))
+            && parts.last().is_some_and(|part| part.chars().all(|c| c.is_ascii_digit()));
+        is_valid.then_some(lower)
     },
     "region (such as `eu-west-1`)"
 );

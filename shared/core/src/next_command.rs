@@ -212,10 +212,10 @@ impl NextCommand {
     /// Rolls stacks back to a point such as `RUN~1`. A command without stacks rolls back all stacks of that run. That form is also used
     /// if there are too many stacks to name.
     pub fn rollback_to<'k>(stacks: impl IntoIterator<Item = &'k RecordKey>, point: &str) -> Self {
-        const MOST_NAMED: usize = 20;
+        const MAX_NAMED_STACKS: usize = 20;
 
         let mut command = Self::rollback(stacks);
-        if command.arguments.len() > MOST_NAMED {
+        if command.arguments.len() > MAX_NAMED_STACKS {
             command = Self::rollback([]);
         }
         command.with_option("--to", point)

@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::json;
 use crate::value::Reason;
 
-const PENDING: &str = "known after ";
-const MAY_CHANGE: &str = "may change with ";
+const PENDING_PREFIX: &str = "known after ";
+const MAY_CHANGE_PREFIX: &str = "may change with ";
 
 #[derive(Debug, PartialEq)]
 enum Part<'t> {
@@ -64,11 +64,11 @@ impl<'t> Preview<'t> {
         true
     }
 
-    /// Writes the text again. An unknown part is replaced by what `words` returns for it, and keeps its mark if that is `None`.
-    pub fn replace(&self, words: impl Fn(&Reason) -> Option<String>) -> String {
+    /// Writes the text again. An unknown part is replaced by what `replacement_for` returns for it, and keeps its mark if that is `None`.
+    pub fn replace(&self, replacement_for: impl Fn(&Reason) -> Option<String>) -> String {
         let written = self.0.iter().map(|part| match part {
             Part::Known(known) => (*known).to_owned(),
-            Part::Unknown(reason) => words(reason).unwrap_or_else(|| reason.mark()),
+            Part::Unknown(reason) => replacement_for(reason).unwrap_or_else(|| reason.mark()),
         });
         written.collect()
     }
@@ -90,16 +90,16 @@ impl Reason {
     }
 
     /// Parses the text between the parentheses of a mark.
-    fn parse(words: &str) -> Self {
-        let value_after = |beginning: &str| {
-            let value = words.strip_prefix(beginning)?.strip_prefix('`')?.strip_suffix('`')?;
+    fn parse(reason_text: &str) -> Self {
+        let id_and_attribute_after = |prefix: &str| {
+            let value = reason_text.strip_prefix(prefix)?.strip_prefix('`')?.strip_suffix('`')?;
             Some(value.split_once('.').map_or((value, None), |(id, name)| (id, Some(name.to_owned()))))
         };
 
-        match (value_after(PENDING), value_after(MAY_CHANGE)) {
+        match (id_and_attribute_after(PENDING_PREFIX), id_and_attribute_after(MAY_CHANGE_PREFIX)) {
             (Some((id, attribute)), _) => Self::Pending { address: id.into(), attribute },
             (_, Some((id, Some(attribute)))) => Self::MayChange { address: id.into(), attribute },
-            _ => Self::Other(words.to_owned()),
+            _ => Self::Other(reason_text.to_owned()),
         }
     }
 }
@@ -117,10 +117,10 @@ pub(crate) fn has_unknown(preview: &Value) -> bool {
 fn first_unknown(text: &str) -> Option<(&str, Reason, &str)> {
     for (start, _) in text.match_indices('(') {
         let rest = text.get(start + 1..)?;
-        if (rest.starts_with(PENDING) || rest.starts_with(MAY_CHANGE))
-            && let Some((words, after)) = split_at_closing_parenthesis(rest)
+        if (rest.starts_with(PENDING_PREFIX) || rest.starts_with(MAY_CHANGE_PREFIX))
+            && let Some((reason_text, after)) = split_at_closing_parenthesis(rest)
         {
-            return Some((text.get(..start)?, Reason::parse(words), after));
+            return Some((text.get(..start)?, Reason::parse(reason_text), after));
         }
     }
     None

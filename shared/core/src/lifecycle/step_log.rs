@@ -44,12 +44,14 @@ impl StepLog {
     /// Notes that a step starts. If an earlier invocation of this run has begun its call, the step has
     /// started then.
     pub(super) fn start(&self, engine: &Engine<'_>, address: &ResourceAddress) {
-        let recovers = self.planned.borrow().get(address).is_some_and(|step| step.operation == Work::Recover);
+        let is_recovery =
+            self.planned.borrow().get(address).is_some_and(|step| step.operation == Work::Recover);
         let open = engine.open.borrow();
         // The call of a recovery step belongs to another run, so its time is ignored.
-        let calls = open.iter().filter(|open| !recovers && open.intent.address == address.without_number());
-        let since = calls.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
-        self.running.borrow_mut().insert(address.to_owned(), since);
+        let calls_of_step =
+            open.iter().filter(|open| !is_recovery && open.intent.address == address.without_number());
+        let started_at = calls_of_step.map(|open| open.intent.at).min().unwrap_or_else(|| engine.host.now());
+        self.running.borrow_mut().insert(address.to_owned(), started_at);
     }
 
     /// Notes that a step has ended. `did` is its work, or `None` if it has failed. The id of a step is its address,
@@ -66,7 +68,7 @@ impl StepLog {
         } else {
             engine.resource(&id.without_number())
         };
-        let retained = if did == Some(Work::Retain) {
+        let retained_physical_id = if did == Some(Work::Retain) {
             planned.as_ref().and_then(|step| step.physical_id.clone())
         } else {
             None
@@ -77,15 +79,19 @@ impl StepLog {
             logical_id: id.without_number().into(),
             operation: did.or(planned.as_ref().map(|step| step.operation)).unwrap_or(Work::Recover),
             type_name: type_name.or(planned.map(|step| step.type_name)).map(String::from),
-            physical_id: state.as_ref().map(|state| state.id().to_owned()).or(retained).map(String::from),
+            physical_id: state
+                .as_ref()
+                .map(|state| state.id().to_owned())
+                .or(retained_physical_id)
+                .map(String::from),
             started: started.as_millis(),
             milliseconds: millis(now.since(started)),
             waited_for: self.schedule.borrow().waited_for(id).map(|id| id.without_number().into()),
             warning: self.warnings.borrow_mut().remove(&id.without_number()),
         };
 
-        let list = if did.is_some() { &self.done } else { &self.failed };
-        list.borrow_mut().push(step);
+        let done_or_failed = if did.is_some() { &self.done } else { &self.failed };
+        done_or_failed.borrow_mut().push(step);
     }
 
     /// Notes that a step waits for the handler of this call.

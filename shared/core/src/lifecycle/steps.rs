@@ -20,7 +20,7 @@ use crate::schedule::{Needs, Schedule};
 
 /// The largest number of steps that run at the same time. A step mostly waits for AWS. The limit matters because
 /// rate-limited calls are served in order, so an urgent step that starts late has to wait for all earlier ones.
-const MOST_STEPS: usize = 100;
+const MAX_CONCURRENT_STEPS: usize = 100;
 
 /// How a step ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,25 +75,25 @@ impl Engine<'_> {
         }
     }
 
-    /// Runs `work` for each step as soon as its dependencies are done or usable, for at most [`MOST_STEPS`] at a time.
+    /// Runs `carry_out_step` for each step as soon as its dependencies are done or usable, at most [`MAX_CONCURRENT_STEPS`] at a time.
     /// Each of the `steps` is an id, its dependencies and its weight in the schedule. Near the time limit, no new step
-    /// starts. `others` says what the other steps do after a failure. A resource is *usable* if others can use it although AWS still
-    /// works on it. Its step reports that through the channel `self.usable`.
+    /// starts. `after_failure` says what the other steps do if one fails. A resource is *usable* if others can use it although AWS
+    /// still works on it. Its step reports that through the channel `self.usable`.
     pub(super) async fn run_steps<N: Into<Needs>>(
         &self,
-        others: OtherSteps,
+        after_failure: OtherSteps,
         steps: impl IntoIterator<Item = (ResourceAddress, N, u64)>,
-        work: impl AsyncFn(&ResourceAddress) -> Result<StepEnd>,
+        carry_out_step: impl AsyncFn(&ResourceAddress) -> Result<StepEnd>,
     ) -> Result<End> {
-        let (sender, mut usable) = mpsc::unbounded();
-        self.usable.replace(Some(sender));
+        let (usable_sender, mut usable_receiver) = mpsc::unbounded();
+        self.usable.replace(Some(usable_sender));
 
-        let work = &work;
+        let carry_out_step = &carry_out_step;
         let schedule = &self.log.schedule;
         schedule.replace(Schedule::new(steps));
 
         // The log may list failures of an earlier phase of this invocation.
-        let failed_earlier = self.log.failed.borrow().len();
+        let earlier_failure_count = self.log.failed.borrow().len();
         let mut running = FuturesUnordered::new();
         let mut results = StepResults::default();
 
@@ -102,28 +102,31 @@ impl Engine<'_> {
                 schedule.borrow_mut().stop();
             }
 
-            while running.len() < MOST_STEPS {
+            while running.len() < MAX_CONCURRENT_STEPS {
                 let Some(id) = schedule.borrow_mut().start() else { break };
                 self.log.start(self, &id);
                 running.push(async move {
-                    let end = Box::pin(work(&id)).await;
+                    let end = Box::pin(carry_out_step(&id)).await;
                     (id, end)
                 });
             }
 
-            match future::select(running.next(), usable.select_next_some()).await {
+            match future::select(running.next(), usable_receiver.select_next_some()).await {
+                // No step is running, and none could be started.
                 Either::Left((None, _)) => break,
-                Either::Left((Some((id, end)), _)) => self.finish_step(&id, end, others, &mut results).await,
+                Either::Left((Some((id, end)), _)) => {
+                    self.finish_step(&id, end, after_failure, &mut results).await
+                }
                 // A resource can become usable before its step ends, and that lets further steps start.
                 Either::Right((id, _)) => schedule.borrow_mut().set_usable(&id),
             }
         }
 
         let is_interrupted = results.has_unfinished || schedule.borrow().has_ready();
-        error_of_steps(results.errors, others, is_interrupted)?;
+        error_of_steps(results.errors, after_failure, is_interrupted)?;
         if is_interrupted {
             // The next invocation tries the failed steps again, so they have not failed yet.
-            self.log.failed.borrow_mut().truncate(failed_earlier);
+            self.log.failed.borrow_mut().truncate(earlier_failure_count);
         }
 
         let only_postponed_are_left = results.has_postponed && !is_interrupted;
@@ -136,7 +139,7 @@ impl Engine<'_> {
         &self,
         address: &ResourceAddress,
         end: Result<StepEnd>,
-        others: OtherSteps,
+        after_failure: OtherSteps,
         results: &mut StepResults,
     ) {
         let schedule = &self.log.schedule;
@@ -171,9 +174,9 @@ impl Engine<'_> {
                 false
             }
             Err(error) => {
-                self.fail_step(address, &error, others).await;
+                self.fail_step(address, &error, after_failure).await;
                 results.errors.push(error);
-                others == OtherSteps::GoOnRegardless
+                after_failure == OtherSteps::GoOnRegardless
             }
         };
         schedule.borrow_mut().finish(address, may_dependents_start);
@@ -184,13 +187,13 @@ impl Engine<'_> {
         }
     }
 
-    /// Logs a failure. No further step starts if `others` says so, or if the error ends the whole invocation.
-    async fn fail_step(&self, address: &ResourceAddress, error: &Error, others: OtherSteps) {
+    /// Logs a failure. No further step starts if `after_failure` says so, or if the error ends the whole invocation.
+    async fn fail_step(&self, address: &ResourceAddress, error: &Error, after_failure: OtherSteps) {
         self.log.end(self, address, None);
 
         if ends_invocation(error) {
             self.log.schedule.borrow_mut().stop();
-        } else if others == OtherSteps::Stop {
+        } else if after_failure == OtherSteps::Stop {
             self.log.schedule.borrow_mut().stop();
             self.stop_waiting().await;
         }

@@ -60,8 +60,8 @@ pub(crate) struct Target<'a> {
     pub restores: Option<&'a ResourceState>,
     /// Whether a replaced resource stays in AWS, whatever the template says.
     pub keeps_old: bool,
-    /// Whether the properties are those of an earlier deploy. Unlike `restores`, this may also hold for a template. A change that is
-    /// [irreversible](stack_plan::rollback::irreversible) may then stay.
+    /// Whether the properties are those of an earlier deploy. That is so with `restores`, and also for the template of an earlier deploy.
+    /// A change that is [irreversible](stack_plan::rollback::irreversible) may then stay.
     pub goes_back: bool,
     /// See [`Request::used_attributes`].
     pub used_attributes: Vec<UsedAttribute>,
@@ -203,9 +203,9 @@ impl<'a> Target<'a> {
         state.change_cdkd_metadata(|metadata| metadata.residue.set(None));
         if let Some(restored) = self.restores {
             state.set_rank(restored.rank());
-            let kept = stack_plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
+            let kept_by_aws = stack_plan::kept_by_aws(&self.schema, before.properties(), &self.desired);
             if before.stack().is_none() {
-                state.change_cdkd_metadata(|metadata| metadata.residue.set_items(kept));
+                state.change_cdkd_metadata(|metadata| metadata.residue.set_items(kept_by_aws));
             }
         }
         state

@@ -32,7 +32,7 @@ pub(super) struct Update<'a> {
 }
 
 /// The properties in the two templates of an update.
-struct Templates {
+struct TemplateProperties {
     /// The properties with which the resource is imported.
     before: Value,
     /// The properties after the update, with placeholders for secrets.
@@ -85,19 +85,20 @@ impl Engine<'_> {
 
         // The temporary stack was only the first choice. A patch makes the update too, but cannot remove every
         // setting.
-        let kept = update_route::removed_by_stack(&target.schema, &before, &target.desired).join(", ");
-        if !kept.is_empty() {
+        let kept_settings =
+            update_route::removed_by_stack(&target.schema, &before, &target.desired).join(", ");
+        if !kept_settings.is_empty() {
             self.log.warn(
                 id,
                 format!(
-                    "`{id}` keeps its {kept}, although the template no longer sets it. Only \
+                    "`{id}` keeps its {kept_settings}, although the template no longer sets it. Only \
                      CloudFormation can remove the setting. cdkd cannot import the resource into a \
                      temporary stack for that, because {reason}. If the setting may stay, no action is \
                      needed"
                 ),
             );
         }
-        self.send_patch(update, has_fallback).await.map_err(|error| without_stack(error, &reason))
+        self.send_patch(update, has_fallback).await.map_err(|error| explain_impossible_import(error, &reason))
     }
 
     /// Sends the patch, and falls back to a temporary stack if Cloud Control refuses it in a way that CloudFormation
@@ -118,7 +119,7 @@ impl Engine<'_> {
 
         match Box::pin(self.update_in_stack(update)).await? {
             Attempt::Sent(end) => Ok(end),
-            Attempt::Impossible(reason) => Err(without_stack(refusal, &reason)),
+            Attempt::Impossible(reason) => Err(explain_impossible_import(refusal, &reason)),
         }
     }
 
@@ -159,7 +160,7 @@ impl Engine<'_> {
                 &message,
             ));
         };
-        let Templates { before, desired } = match self.properties_of_templates(update, &live) {
+        let TemplateProperties { before, desired } = match self.properties_of_templates(update, &live) {
             Ok(templates) => templates,
             Err(reason) => return Ok(Attempt::Impossible(reason)),
         };
@@ -167,8 +168,9 @@ impl Engine<'_> {
         let mut after = update.after.clone();
         // A rollback records the properties that it cannot remove again (the *residue*), and reports them at its end.
         if target.restores.is_some() {
-            let kept = update_route::irremovable(&target.schema, state.properties(), &target.desired);
-            after.change_cdkd_metadata(|metadata| metadata.residue.set_items(kept));
+            let irremovable_properties =
+                update_route::irremovable(&target.schema, state.properties(), &target.desired);
+            after.change_cdkd_metadata(|metadata| metadata.residue.set_items(irremovable_properties));
         }
         if schema::changed(target.type_name(), &before, &target.placeholders.stored(&desired)).is_empty() {
             return self.change_record(vec![put(target.address, after)]).await.map(Attempt::Sent);
@@ -189,42 +191,49 @@ impl Engine<'_> {
     }
 
     /// Imports the resource into a temporary stack and deletes it there, because only CloudFormation applies the
-    /// options of `delete`. `plain` is the ordinary delete request, which may serve as a fallback.
+    /// options of `delete`. The request `ordinary_delete` may serve as a fallback.
     pub(super) async fn delete_in_stack(
         &self,
         state: &ResourceState,
-        plain: Request,
+        ordinary_delete: Request,
         delete: &DeleteWithTemplate,
     ) -> Result<End> {
         let Some(live) = self.live_model(state, &self.identifier(state)).await? else {
-            return self.change_record(plain.then).await;
+            return self.change_record(ordinary_delete.then).await;
         };
 
         let type_name = state.type_name();
         let schema = schema::lookup(type_name).unwrap_or_default();
-        let error = match import_template::before_delete(&schema, state, &delete.options, &live) {
+        let import_error = match import_template::before_delete(&schema, state, &delete.options, &live) {
             Ok(properties) => {
-                let request =
-                    Request { body: temporary_stack::body(&properties, &Value::Null), ..plain.clone() };
+                let request = Request {
+                    body: temporary_stack::body(&properties, &Value::Null),
+                    ..ordinary_delete.clone()
+                };
                 match self.call_provider(ProviderKind::TemporaryStack, request, Some(state)).await {
-                    Err(error) if is_failed_import(&error) => error,
+                    Err(import_error) if is_failed_import(&import_error) => import_error,
                     end => return end,
                 }
             }
-            Err(reason) => {
-                failed_call(self.key(), Operation::Delete, &plain.address, type_name, CANNOT_IMPORT, &reason)
-            }
+            Err(reason) => failed_call(
+                self.key(),
+                Operation::Delete,
+                &ordinary_delete.address,
+                type_name,
+                CANNOT_IMPORT,
+                &reason,
+            ),
         };
 
-        let id = &plain.address;
+        let id = &ordinary_delete.address;
         let options = delete.options.join(", ");
         if !delete.has_fallback() {
             let message = format!(
                 "{}. The resource was not deleted. It sets {options}, so only CloudFormation can delete \
                  it, and cdkd could not import it into a temporary stack for that",
-                error.message()
+                import_error.message()
             );
-            return Err(error
+            return Err(import_error
                 .with_message(message)
                 .hint("delete the resource yourself, and run the command again"));
         }
@@ -237,28 +246,32 @@ impl Engine<'_> {
                  temporary stack. If the delete succeeds, no action is needed"
             ),
         );
-        self.call(plain, Some(state)).await
+        self.call(ordinary_delete, Some(state)).await
     }
 
     /// Builds the properties for the import and for the update. Fails with a reason if no template can describe the
     /// `live` resource.
-    fn properties_of_templates(&self, update: &Update<'_>, live: &Value) -> Result<Templates, String> {
+    fn properties_of_templates(
+        &self,
+        update: &Update<'_>,
+        live: &Value,
+    ) -> Result<TemplateProperties, String> {
         let Update { target, state, patch, .. } = update;
-        // `found` describes the resource as it is in AWS. `carry_over` copies the values that differ from the record into `desired`.
-        let found = import_template::before_update(&target.schema, state, &target.desired, live)?;
+        // `as_in_aws` describes the resource as it is in AWS. `carry_over` copies the values that differ from the record into `desired`.
+        let as_in_aws = import_template::before_update(&target.schema, state, &target.desired, live)?;
 
-        // It skips the patched properties. All others have to keep their live values, because the plan has named no change of them.
-        let patched: Vec<String> = patch.iter().filter_map(schema::patched).collect();
+        // `carry_over` skips the patched properties. All others have to keep their live values, because the plan names no change of them.
+        let patched_names: Vec<String> = patch.iter().filter_map(schema::patched).collect();
         let mut desired = target.body.clone();
-        found.carry_over(&mut desired, &patched);
-        let mut before = found.properties;
+        as_in_aws.carry_over(&mut desired, &patched_names);
+        let mut before = as_in_aws.properties;
 
         // A value that AWS cannot lower again stays as it is in both templates.
-        let mut possible = patch.clone();
-        self.drop_irreversible(target, state, live, &mut possible);
+        let mut possible_operations = patch.clone();
+        self.drop_irreversible(target, state, live, &mut possible_operations);
         for operation in patch {
             let Some(name) = schema::patched(operation) else { continue };
-            if !possible.contains(operation) {
+            if !possible_operations.contains(operation) {
                 before[&name] = live[&name].clone();
                 desired[&name] = live[&name].clone();
             } else if operation["op"] == "add" && desired.get(&name).is_none() {
@@ -267,7 +280,7 @@ impl Engine<'_> {
                 desired[&name] = operation["value"].clone();
             }
         }
-        Ok(Templates { before, desired })
+        Ok(TemplateProperties { before, desired })
     }
 }
 
@@ -276,7 +289,7 @@ fn is_failed_import(error: &Error) -> bool {
 }
 
 /// Adds to the error of a patch why no temporary stack has got the update.
-fn without_stack(error: Error, reason: &str) -> Error {
+fn explain_impossible_import(error: Error, reason: &str) -> Error {
     let message = format!(
         "{}. If the template is correct, CloudFormation may still be able to make this update. But cdkd \
          could not import the resource into a temporary stack for that, because {reason}",

@@ -30,7 +30,7 @@ use crate::value::GeneratedSecret;
 use crate::{schema, stack_plan};
 
 /// The time between two reads of the status of a table's indexes.
-const INDEX_POLL: Duration = Duration::from_secs(2);
+const INDEX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Target<'_> {
     /// Returns the rule for intermediate states, if a property changes that may need several updates.
@@ -66,11 +66,14 @@ impl Target<'_> {
     fn drop_unknown_secrets(&self, state: &ResourceState, patch: &mut Vec<Value>) {
         let changed = schema::changed(self.type_name(), &self.comparable_properties(state), &self.desired);
         // `minted` names the resource that has generated a secret.
-        let is_of_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
+        let is_generated_by_handler = |minted: &GeneratedSecret| schema::is_custom(&minted.type_name);
         patch.retain(|operation| {
             let value = self.placeholders.node(&operation["value"]);
             changed.contains(&schema::patched(operation).unwrap_or_default())
-                || !value.secrets().iter().any(|secret| secret.minted.as_ref().is_some_and(is_of_handler))
+                || !value
+                    .secrets()
+                    .iter()
+                    .any(|secret| secret.minted.as_ref().is_some_and(is_generated_by_handler))
         });
     }
 }
@@ -95,22 +98,22 @@ impl Engine<'_> {
     pub(super) async fn update(&self, target: &Target<'_>, state: &ResourceState) -> Result<End> {
         return_if_unfinished!(Box::pin(self.wait_for_earlier_changes(target, state)).await?);
         // A resource that has stayed in an adopted CloudFormation stack leaves it if CloudFormation cannot make the update. If that
-        // stack no longer has the resource, `outside` is the state without the stack.
+        // stack no longer has the resource, the record gets a state without the stack.
         return_if_unfinished!(Box::pin(self.take_out_for_update(target, state)).await?);
-        let outside = Box::pin(self.state_if_stack_has_lost_it(state, Operation::Update)).await?;
-        if let Some(state) = &outside {
+        let state_without_stack = Box::pin(self.state_if_stack_has_lost_it(state, Operation::Update)).await?;
+        if let Some(state) = &state_without_stack {
             return_if_unfinished!(self.change_record(vec![put(target.address, state.clone())]).await?);
         }
 
-        let state = outside.as_ref().unwrap_or(state);
+        let state = state_without_stack.as_ref().unwrap_or(state);
         // The four cases are a resource of several parts (`AWS::IAM::Policy`), a custom resource, a setting that
         // several logical ids share (a bucket policy), and any other resource.
         if target.provider_of_type.has_parts() {
             Box::pin(self.write_parts(target, state, Vec::new())).await
         } else if target.provider_of_type.takes_all_properties() {
             self.update_custom(target, state).await
-        } else if let Some(shared) = self.shared_attachment(target, state) {
-            Box::pin(self.write_shared_attachment(target, state, &shared, Vec::new())).await
+        } else if let Some(shared_attachment) = self.shared_attachment(target, state) {
+            Box::pin(self.write_shared_attachment(target, state, &shared_attachment, Vec::new())).await
         } else {
             Box::pin(self.send_patches(target, state)).await
         }
@@ -123,9 +126,9 @@ impl Engine<'_> {
 
         while let Some(rule) = target.intermediate_state_rule(&state) {
             return_if_unfinished!(self.wait_for_indexes(target, &state).await);
-            let Some(next) = self.intermediate_target(target, &state, rule).await? else { break };
+            let Some(intermediate) = self.intermediate_target(target, &state, rule).await? else { break };
 
-            return_if_unfinished!(self.update_once(&next, &state).await?);
+            return_if_unfinished!(self.update_once(&intermediate, &state).await?);
             state = self.resource(target.address).unwrap_or(state);
         }
         self.update_once(target, &state).await
@@ -137,7 +140,7 @@ impl Engine<'_> {
         let table = self.identifier(state);
 
         while service.has_changing_indexes(&table, &target.desired).await {
-            self.interrupt.cut_short(self.pause(INDEX_POLL)).await;
+            self.interrupt.cut_short(self.pause(INDEX_POLL_INTERVAL)).await;
             if self.is_out_of_time() || self.interrupt.has_come() {
                 return End::Unfinished;
             }
@@ -248,7 +251,7 @@ impl Engine<'_> {
 
         stack_plan::drop_refused_echoes(target.type_name(), live, &target.body, patch);
 
-        let name_resource = |error: Error| {
+        let add_resource_to_message = |error: Error| {
             let message = format!(
                 "could not update `{}` ({}): {}",
                 target.address,
@@ -259,9 +262,9 @@ impl Engine<'_> {
         };
         if Safeguard::KeepForeignTags.is_on() {
             stack_plan::keep_tags_of_others(&target.schema, &self.record(), state, live, patch)
-                .map_err(name_resource)?;
+                .map_err(add_resource_to_message)?;
         }
-        stack_plan::keep_items_of_others(state, live, patch).map_err(name_resource)
+        stack_plan::keep_items_of_others(state, live, patch).map_err(add_resource_to_message)
     }
 
     /// Drops the operations that would lower a value which AWS can only raise. They stay if a new template explicitly
@@ -300,29 +303,33 @@ impl Engine<'_> {
         let after = target.state_after(state);
         // Another handler or a longer time limit is no change of the resource. Some handlers would answer with another physical id,
         // and then delete the resource that is still in use.
-        let is_of_request = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
+        let is_handler_setting = |name: &String| ["ServiceTimeout", "ServiceToken"].contains(&name.as_str());
         let changed =
             schema::changed(target.type_name(), &target.comparable_properties(state), &target.desired);
         // If the resource has stayed in a CloudFormation stack, that stack's template is updated even then. Otherwise
         // CloudFormation would call the handler when the stack is released to it.
-        if changed.is_empty() || changed.iter().all(is_of_request) && state.stack().is_none() {
+        if changed.is_empty() || changed.iter().all(is_handler_setting) && state.stack().is_none() {
             return self.change_record(vec![put(target.address, after)]).await;
         }
 
         // If the handler returns another physical id, the clean-up deletes the old resource.
         let mut old = state.clone();
         old.leave_stack();
-        let later = schedule_delete_of_old(target, &old);
+        let delete_of_old = schedule_delete_of_old(target, &old);
         if state.stack().is_none() {
-            return self.ask_handler(target, Some(state), after, vec![later]).await;
+            return self.ask_handler(target, Some(state), after, vec![delete_of_old]).await;
         }
 
         // The resource remains with CloudFormation, which asks the handler.
         if target.has_new_permissions {
             self.wait_for_permissions().await;
         }
-        let request =
-            self.patch_request(target, state, &target.patch(state), &[put(target.address, after), later]);
+        let request = self.patch_request(
+            target,
+            state,
+            &target.patch(state),
+            &[put(target.address, after), delete_of_old],
+        );
         self.call(Request { denies_replacement: false, ..request }, Some(state)).await
     }
 
@@ -338,7 +345,7 @@ impl Engine<'_> {
         target: &Target<'_>,
         before: Option<&ResourceState>,
         after: ResourceState,
-        later: Vec<Change>,
+        further_changes: Vec<Change>,
     ) -> Result<End> {
         if target.has_new_permissions {
             // A handler may fail if it is called before all services know its permissions, and cdkd cannot tell whether
@@ -346,13 +353,14 @@ impl Engine<'_> {
             self.wait_for_permissions().await;
         }
 
-        let old = match before {
+        let old_properties = match before {
             Some(before) => Some(self.host.readable(custom::written(&before.last_sent())).await?),
             None => None,
         };
-        let (body, placeholders) = with_placeholders(&custom::body(&target.desired_node(), old.as_ref()))?;
+        let (body, placeholders) =
+            with_placeholders(&custom::body(&target.desired_node(), old_properties.as_ref()))?;
 
-        let then = [vec![put(target.address, after)], later].concat();
+        let then = [vec![put(target.address, after)], further_changes].concat();
         let operation = if before.is_some() { Operation::Update } else { Operation::Create };
         let identifier = before.map(|before| before.id().to_owned());
         self.call(Request { identifier, placeholders, ..target.request(operation, body, then) }, before).await

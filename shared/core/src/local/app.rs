@@ -26,7 +26,7 @@ use crate::template::{
 use crate::value::{Node, Reason};
 
 /// The prefix of a marker that stands for a resource. The position of its template and its logical id follow.
-const SYMBOL: &str = "\u{1}resource ";
+const MARKER_PREFIX: &str = "\u{1}resource ";
 
 /// What is known of an app besides its templates.
 #[derive(Default)]
@@ -59,14 +59,14 @@ pub(super) struct App<'a> {
     known: &'a Known,
     references: References,
     /// The parsed templates by position, filled on first use. `None` means that a template cannot be parsed.
-    opened: Vec<OnceCell<Option<Opened>>>,
+    opened: Vec<OnceCell<Option<ParsedTemplate>>>,
     /// The evaluations that are in progress, to detect stacks that import each other in a cycle. Each entry is the position of a
     /// template and the name of an output. The name is empty while the template itself is being opened.
     in_progress: RefCell<BTreeSet<(usize, String)>>,
 }
 
 /// A template with the parameters and conditions that are known.
-struct Opened {
+struct ParsedTemplate {
     template: Template,
     pseudo: PseudoParameters,
     parameters: BoundParameters,
@@ -81,10 +81,10 @@ impl<'a> App<'a> {
 
     /// Evaluates an expression of the template at a position.
     pub fn evaluate(&self, position: usize, expression: &Value) -> Node {
-        let Some(Opened { template, pseudo, parameters, conditions }) = self.opened(position) else {
+        let Some(ParsedTemplate { template, pseudo, parameters, conditions }) = self.opened(position) else {
             return unknown();
         };
-        let view = &View { app: self, position };
+        let view = &TemplateView { app: self, position };
         let lookups = &Lookups::default();
         let scope =
             Scope { template, pseudo, parameters, conditions, resources: view, imports: view, lookups };
@@ -98,16 +98,21 @@ impl<'a> App<'a> {
 
     /// Returns the position of the template and the logical id of the resource for which a symbolic value stands.
     pub fn resource_of(value: &Node) -> Option<(usize, &str)> {
-        let (position, logical_id) = value.as_plain()?.strip_prefix(SYMBOL)?.split_once(' ')?;
+        let (position, logical_id) = value.as_plain()?.strip_prefix(MARKER_PREFIX)?.split_once(' ')?;
         Some((position.parse().ok()?, logical_id))
     }
 
     /// Returns the table with which a deploy publishes the assets of the template at a position.
     pub fn assets(&self, position: usize) -> AssetRedirections {
         let Some((account, region)) = self.environment(position) else { return AssetRedirections::default() };
-        let here = DeployTarget { account: &account, region: &region };
-        let all = keys(self.templates.iter().flat_map(|template| &template.manifests), here);
-        AssetRedirections::new(&self.templates[position].manifests, &all, here, self.known.storage.as_ref())
+        let deploy_target = DeployTarget { account: &account, region: &region };
+        let keys_of_app = keys(self.templates.iter().flat_map(|template| &template.manifests), deploy_target);
+        AssetRedirections::new(
+            &self.templates[position].manifests,
+            &keys_of_app,
+            deploy_target,
+            self.known.storage.as_ref(),
+        )
     }
 
     fn account(&self, position: usize) -> Option<&str> {
@@ -126,7 +131,7 @@ impl<'a> App<'a> {
 
     /// Returns the parsed template at a position, and parses it on first use. Returns `None` if it cannot be parsed, or if it is needed for
     /// its own parameters.
-    fn opened(&self, position: usize) -> Option<&Opened> {
+    fn opened(&self, position: usize) -> Option<&ParsedTemplate> {
         let cell = &self.opened[position];
         if cell.get().is_none() {
             let opened = self.unless_circular(position, "", || self.open(position))?;
@@ -136,8 +141,8 @@ impl<'a> App<'a> {
     }
 
     /// Runs `work`, or returns `None` if the same evaluation is already in progress.
-    fn unless_circular<T>(&self, position: usize, name: &str, work: impl FnOnce() -> T) -> Option<T> {
-        let entry = (position, name.to_owned());
+    fn unless_circular<T>(&self, position: usize, output_name: &str, work: impl FnOnce() -> T) -> Option<T> {
+        let entry = (position, output_name.to_owned());
         if !self.in_progress.borrow_mut().insert(entry.clone()) {
             return None;
         }
@@ -147,14 +152,14 @@ impl<'a> App<'a> {
     }
 
     /// Parses a template, and evaluates its parameters and conditions as far as they are known.
-    fn open(&self, position: usize) -> Option<Opened> {
+    fn open(&self, position: usize) -> Option<ParsedTemplate> {
         let declared = &self.templates[position];
         let (account, region) = self.environment(position)?;
         let key = declared.path.record_key(&RecordKey::new(declared.stack.parse().ok()?, region));
         let mut pseudo = selection::pseudo(&key, &account, &[]);
         pseudo.stack_name = flatten(&pseudo.stack_name);
         let template = Template::parse(declared.document.to_string().as_bytes(), key.stack.as_str()).ok()?;
-        let declared_parameters = known_parameters(&template, &self.sources(position));
+        let declared_parameters = known_parameters(&template, &self.parameter_sources(position));
 
         // Pseudo parameters without a known value are made unknown, by shadowing each with a parameter of the same
         // name.
@@ -189,18 +194,20 @@ impl<'a> App<'a> {
         if self.references == References::Symbolic {
             parameters = declared_parameters;
         }
-        Some(Opened { template, pseudo, parameters, conditions })
+        Some(ParsedTemplate { template, pseudo, parameters, conditions })
     }
 
     /// Returns the parameter values of a template. A root stack has them from the manifest and the last deploy, and a
     /// nested stack from its parent.
-    fn sources(&self, position: usize) -> ParameterSources {
+    fn parameter_sources(&self, position: usize) -> ParameterSources {
         let declared = &self.templates[position];
         if declared.path.is_root() {
-            let manifest = declared.parameters.iter();
+            let manifest_parameters = declared.parameters.iter();
             let previous = self.known.parameters.get(&declared.stack).cloned().unwrap_or_default();
             return ParameterSources {
-                manifest: manifest.map(|(name, value)| (name.clone(), value.as_str().into())).collect(),
+                manifest: manifest_parameters
+                    .map(|(name, value)| (name.clone(), value.as_str().into()))
+                    .collect(),
                 previous: previous.into_iter().collect(),
                 ..ParameterSources::default()
             };
@@ -226,14 +233,14 @@ impl<'a> App<'a> {
     /// Returns the position of the nested template at `path`, in the same root stack as the template at `position`.
     fn find_in_same_stack(&self, position: usize, path: &str) -> Option<usize> {
         let own = &self.templates[position];
-        let is_meant = |other: &DeclaredTemplate| {
+        let is_template_at_path = |other: &DeclaredTemplate| {
             other.stack == own.stack && other.region == own.region && other.path == path
         };
-        self.templates.iter().position(is_meant)
+        self.templates.iter().position(is_template_at_path)
     }
 
     /// Returns the positions of the templates that may be deployed in a region.
-    fn in_region(&self, region: Option<&str>) -> impl Iterator<Item = usize> {
+    fn positions_in_region(&self, region: Option<&str>) -> impl Iterator<Item = usize> {
         (0..self.templates.len()).filter(move |position| {
             region.zip(self.region(*position)).is_none_or(|(wanted, own)| wanted == own)
         })
@@ -246,7 +253,7 @@ impl<'a> App<'a> {
     }
 
     /// Returns the outputs of a template that are exported under this name, each with the template's position.
-    fn exporting(&self, position: usize, export: &ExportName) -> Vec<(usize, &'a str)> {
+    fn outputs_exported_as(&self, position: usize, export: &ExportName) -> Vec<(usize, &'a str)> {
         let outputs = self.templates[position].document["Outputs"].as_object().into_iter().flatten();
         let has_name = |(_, output): &(&String, &Value)| match &output["Export"]["Name"] {
             Value::Null => false,
@@ -258,12 +265,12 @@ impl<'a> App<'a> {
 }
 
 /// The resources and the other stacks as one template sees them.
-struct View<'v, 'a> {
+struct TemplateView<'v, 'a> {
     app: &'v App<'a>,
     position: usize,
 }
 
-impl View<'_, '_> {
+impl TemplateView<'_, '_> {
     fn template(&self) -> &DeclaredTemplate {
         &self.app.templates[self.position]
     }
@@ -273,30 +280,34 @@ impl View<'_, '_> {
     }
 
     /// Follows an export into the stack of the app that has it.
-    fn exported(&self, export: &ExportName) -> Option<Node> {
+    fn follow_export(&self, export: &ExportName) -> Option<Node> {
         let region = self.app.region(self.position);
-        let owners = self.app.in_region(region).flat_map(|position| self.app.exporting(position, export));
-        let (position, name) = single(owners)?;
+        let owners = self
+            .app
+            .positions_in_region(region)
+            .flat_map(|position| self.app.outputs_exported_as(position, export));
+        let (position, name) = only_item(owners)?;
         self.app.output(position, name)
     }
 
     /// Follows an `Fn::GetStackOutput` into the stack of the app that has the output.
-    fn read(&self, read: &OutputRead) -> Option<Node> {
+    fn follow_output_read(&self, read: &OutputRead) -> Option<Node> {
         // If the region of this stack is not known, the region of the read may be made up, and all regions are searched.
         let region = self.app.region(self.position).and(Some(read.source.region.as_str()));
-        let is_meant = |position: &usize| {
+        let is_source_stack = |position: &usize| {
             let template = &self.app.templates[*position];
             template.path.is_root() && template.stack == read.source.stack.as_str()
         };
-        self.app.output(single(self.app.in_region(region).filter(is_meant))?, &read.output)
+        self.app
+            .output(only_item(self.app.positions_in_region(region).filter(is_source_stack))?, &read.output)
     }
 }
 
-impl Resources for View<'_, '_> {
+impl Resources for TemplateView<'_, '_> {
     fn reference(&self, address: &ResourceAddress) -> Node {
         match self.app.references {
             References::Symbolic | References::Described => {
-                Node::text(format!("{SYMBOL}{} {address}", self.position))
+                Node::text(format!("{MARKER_PREFIX}{} {address}", self.position))
             }
             References::Recorded => self.record().map_or_else(unknown, |record| record.reference(address)),
         }
@@ -304,13 +315,15 @@ impl Resources for View<'_, '_> {
 
     fn attribute(&self, address: &ResourceAddress, name: &str) -> Result<Node> {
         // An attribute `Outputs.X` of a nested stack is evaluated from the template of that stack.
-        let nested = self.app.find_in_same_stack(self.position, &self.template().path.join(address));
-        if let Some((nested, output)) = nested.zip(name.strip_prefix("Outputs.")) {
-            return Ok(self.app.output(nested, output).unwrap_or_else(unknown));
+        let nested_position = self.app.find_in_same_stack(self.position, &self.template().path.join(address));
+        if let Some((nested_position, output)) = nested_position.zip(name.strip_prefix("Outputs.")) {
+            return Ok(self.app.output(nested_position, output).unwrap_or_else(unknown));
         }
         match self.app.references {
             References::Symbolic => Ok(self.reference(address)),
-            References::Described => Ok(Node::text(format!("{SYMBOL}{} {address}.{name}", self.position))),
+            References::Described => {
+                Ok(Node::text(format!("{MARKER_PREFIX}{} {address}.{name}", self.position)))
+            }
             References::Recorded => {
                 self.record().map_or_else(|| Ok(unknown()), |record| record.attribute(address, name))
             }
@@ -320,10 +333,10 @@ impl Resources for View<'_, '_> {
 
 /// With `References::Recorded`, values of other stacks stay unknown, because only their last deploys say what they
 /// export.
-impl Imports for View<'_, '_> {
+impl Imports for TemplateView<'_, '_> {
     fn import(&self, export: &ExportName) -> Result<Node> {
         Ok(match self.app.references {
-            References::Symbolic => self.exported(export).unwrap_or_else(unknown),
+            References::Symbolic => self.follow_export(export).unwrap_or_else(unknown),
             References::Described => Node::text(format!("(export {export})")),
             References::Recorded => unknown(),
         })
@@ -331,7 +344,7 @@ impl Imports for View<'_, '_> {
 
     fn output(&self, read: &OutputRead) -> Result<Node> {
         Ok(match self.app.references {
-            References::Symbolic => self.read(read).unwrap_or_else(unknown),
+            References::Symbolic => self.follow_output_read(read).unwrap_or_else(unknown),
             References::Described => Node::text(format!("({read})")),
             References::Recorded => unknown(),
         })
@@ -339,7 +352,7 @@ impl Imports for View<'_, '_> {
 }
 
 /// Returns the item if there is exactly one.
-fn single<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
+fn only_item<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
     let first = items.next()?;
     items.next().is_none().then_some(first)
 }

@@ -64,20 +64,20 @@ impl Function {
     /// Returns the variables that Lambda sets, and then those of the function. `name` is that of the deployed function.
     pub fn environment(properties: &Node, name: &str) -> Vec<Variable> {
         let set_by_lambda = variables_of_lambda(properties, name).into_iter();
-        let mut all: Vec<Variable> = set_by_lambda
-            .filter_map(|(name, value)| Some((name.to_owned(), Some(Text::plain(value?)))))
+        let mut variables: Vec<Variable> = set_by_lambda
+            .filter_map(|(variable, value)| Some((variable.to_owned(), Some(Text::plain(value?)))))
             .collect();
         let environment = field(properties, "Environment");
         match field(environment, "Variables") {
             Node::Map(declared) => {
-                all.extend(declared.iter().map(|(name, value)| (name.clone(), value.scalar_text())));
+                variables.extend(declared.iter().map(|(name, value)| (name.clone(), value.scalar_text())));
             }
 
             // `NoValue` marks a value that could not be resolved. That is reported as one unresolved variable.
             Node::Null if *environment != Node::NoValue => {}
-            _ => all.push(("Environment".to_owned(), None)),
+            _ => variables.push(("Environment".to_owned(), None)),
         }
-        all
+        variables
     }
 
     /// Fails with `InvalidInput` if it cannot run here, and with `UnsupportedAsset` if the assembly lacks its code.
@@ -95,21 +95,21 @@ impl Function {
         let symbolic_code = field(&values.symbolic, "Code");
         let code = field(properties, "Code");
         if *field(code, "ImageUri") != Node::Null {
-            let config = field(properties, "ImageConfig");
+            let image_config = field(properties, "ImageConfig");
             let package = Package::Image {
                 image: Image::from_values(values, field(symbolic_code, "ImageUri"), field(code, "ImageUri"))?,
-                entry_point: words(config, "EntryPoint")?,
-                command: words(config, "Command")?,
-                directory: plain(field(config, "WorkingDirectory")),
+                entry_point: words(image_config, "EntryPoint")?,
+                command: words(image_config, "Command")?,
+                directory: plain(field(image_config, "WorkingDirectory")),
             };
             return Ok(Self { package, seconds });
         }
 
-        let required = |name: &str| {
+        let required_property = |name: &str| {
             let value = field(properties, name);
             plain(value).ok_or_else(|| unresolved(name, value))
         };
-        let runtime = match required("Runtime")? {
+        let runtime = match required_property("Runtime")? {
             name if name.starts_with("nodejs") => Runtime::Node,
             name if name.starts_with("python") => Runtime::Python(name),
             name if name.starts_with("provided") => Runtime::Provided,
@@ -117,7 +117,7 @@ impl Function {
         };
 
         let code = match field(code, "ZipFile") {
-            Node::Null => asset(&values.app, symbolic_code),
+            Node::Null => code_of_asset(&values.app, symbolic_code),
             inline => plain(inline).map(SourceOfCode::Inline),
         };
         let code = code.ok_or_else(|| {
@@ -147,27 +147,31 @@ impl Function {
                 missing_layers.push(arn.unwrap_or_else(|| format!("number {}", index + 1)));
             }
         }
-        let package = Package::Files { runtime, handler: required("Handler")?, code, layers, missing_layers };
+        let package =
+            Package::Files { runtime, handler: required_property("Handler")?, code, layers, missing_layers };
         Ok(Self { package, seconds })
     }
 }
 
 /// Returns the environment variables that Lambda sets for a function. One whose value is `None` is not set.
 fn variables_of_lambda(properties: &Node, name: &str) -> Vec<(&'static str, Option<String>)> {
-    let logging = |name: &str| plain(field(field(properties, "LoggingConfig"), name));
-    let fixed = |value: &str| Some(value.to_owned());
+    let logging_setting = |name: &str| plain(field(field(properties, "LoggingConfig"), name));
+    let set_to = |value: &str| Some(value.to_owned());
     let managed_runtime = plain(field(properties, "Runtime")).filter(|name| !name.starts_with("provided"));
     vec![
         ("AWS_EXECUTION_ENV", managed_runtime.map(|runtime| format!("AWS_Lambda_{runtime}"))),
-        ("AWS_LAMBDA_FUNCTION_NAME", fixed(name)),
-        ("AWS_LAMBDA_FUNCTION_VERSION", fixed("$LATEST")),
-        ("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", plain(field(properties, "MemorySize")).or_else(|| fixed("128"))),
-        ("AWS_LAMBDA_INITIALIZATION_TYPE", fixed("on-demand")),
-        ("AWS_LAMBDA_LOG_GROUP_NAME", logging("LogGroup").or_else(|| Some(format!("/aws/lambda/{name}")))),
-        ("AWS_LAMBDA_LOG_STREAM_NAME", fixed("local")),
-        ("AWS_LAMBDA_LOG_FORMAT", logging("LogFormat")),
-        ("AWS_LAMBDA_LOG_LEVEL", logging("ApplicationLogLevel")),
-        ("TZ", fixed(":UTC")),
+        ("AWS_LAMBDA_FUNCTION_NAME", set_to(name)),
+        ("AWS_LAMBDA_FUNCTION_VERSION", set_to("$LATEST")),
+        ("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", plain(field(properties, "MemorySize")).or_else(|| set_to("128"))),
+        ("AWS_LAMBDA_INITIALIZATION_TYPE", set_to("on-demand")),
+        (
+            "AWS_LAMBDA_LOG_GROUP_NAME",
+            logging_setting("LogGroup").or_else(|| Some(format!("/aws/lambda/{name}"))),
+        ),
+        ("AWS_LAMBDA_LOG_STREAM_NAME", set_to("local")),
+        ("AWS_LAMBDA_LOG_FORMAT", logging_setting("LogFormat")),
+        ("AWS_LAMBDA_LOG_LEVEL", logging_setting("ApplicationLogLevel")),
+        ("TZ", set_to(":UTC")),
     ]
 }
 
@@ -175,20 +179,20 @@ fn variables_of_lambda(properties: &Node, name: &str) -> Vec<(&'static str, Opti
 fn layer_code(app: &App<'_>, layer: &Node) -> Option<SourceOfCode> {
     let (position, logical_id) = App::resource_of(layer)?;
     let properties = &app.templates.get(position)?.document["Resources"][logical_id]["Properties"];
-    asset(app, &app.evaluate(position, &properties["Content"]))
+    code_of_asset(app, &app.evaluate(position, &properties["Content"]))
 }
 
 /// Finds the asset that the app publishes under the `S3Key` of a function or a layer.
-fn asset(app: &App<'_>, location: &Node) -> Option<SourceOfCode> {
-    let key = field(location, "S3Key").as_plain()?;
-    let found = app.templates.iter().enumerate().find_map(|(position, template)| {
+fn code_of_asset(app: &App<'_>, location: &Node) -> Option<SourceOfCode> {
+    let s3_key = field(location, "S3Key").as_plain()?;
+    let matching_asset = app.templates.iter().enumerate().find_map(|(position, template)| {
         let redirections = app.assets(position);
         let mut assets = template.manifests.iter().flat_map(|manifest| manifest.files.values());
         assets.find(|asset| {
-            asset.destinations.values().any(|destination| redirections.fill(&destination.key) == key)
+            asset.destinations.values().any(|destination| redirections.fill(&destination.key) == s3_key)
         })
     })?;
-    match &found.source {
+    match &matching_asset.source {
         FileSource::Path { path, packaging: Packaging::Zip } => Some(SourceOfCode::Folder(path.clone())),
         FileSource::Path { path, packaging: Packaging::File } => Some(SourceOfCode::Zip(path.clone())),
         FileSource::Executable(_) => None,

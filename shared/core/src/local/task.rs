@@ -66,11 +66,11 @@ impl Task {
     ///
     /// Fails with `InvalidInput` if there is none.
     pub fn environment(properties: &Node, name: Option<&str>) -> Result<Vec<Variable>> {
-        let all = items(field(properties, "ContainerDefinitions"));
-        let is_meant =
+        let definitions = items(field(properties, "ContainerDefinitions"));
+        let is_selected =
             |container: &&Node| name.map_or(is_essential(container), |name| name_of(container) == name);
-        all.iter().find(is_meant).map(environment).ok_or_else(|| {
-            let names: Vec<&str> = all.iter().map(name_of).collect();
+        definitions.iter().find(is_selected).map(environment).ok_or_else(|| {
+            let names: Vec<&str> = definitions.iter().map(name_of).collect();
             Error::new(
                 Code::InvalidInput,
                 format!("the task definition has no container `{}`", name.unwrap_or_default()),
@@ -83,26 +83,26 @@ impl Task {
     pub fn new(values: &Values<'_>) -> Result<Self> {
         refuse_external_volumes(&values.properties)?;
 
-        let mut waiting = Vec::new();
+        let mut unsorted = Vec::new();
         for definition in items(field(&values.properties, "ContainerDefinitions")) {
-            waiting.push(container(values, definition)?);
+            unsorted.push(container(values, definition)?);
         }
 
         // Sort the containers into their start order.
         let mut containers = Vec::<Container>::new();
-        while !waiting.is_empty() {
-            let Some(next) = waiting.iter().position(|container| can_start_after(container, &containers))
+        while !unsorted.is_empty() {
+            let Some(next) = unsorted.iter().position(|container| can_start_after(container, &containers))
             else {
                 let message = format!(
                     "the container `{}` waits for a condition that can never be met",
-                    waiting[0].name
+                    unsorted[0].name
                 );
                 return Err(Error::new(Code::InvalidInput, message).hint(
                     "check the container's `DependsOn` for a cycle, an unknown container, or `HEALTHY` \
                      without a health check",
                 ));
             };
-            containers.push(waiting.remove(next));
+            containers.push(unsorted.remove(next));
         }
 
         if !containers.iter().any(|container| container.is_essential) {
@@ -158,83 +158,93 @@ fn is_true(value: &Node) -> bool {
 }
 
 /// Reads one item of `ContainerDefinitions`.
-fn container(values: &Values<'_>, node: &Node) -> Result<Container> {
-    refuse(node, UNSUPPORTED_SETTINGS)?;
-    let mut all_symbolic = items(field(&values.symbolic, "ContainerDefinitions")).iter();
-    let symbolic = all_symbolic.find(|other| name_of(other) == name_of(node)).unwrap_or(&Node::Null);
-    let list = |name| items(field(node, name)).iter();
-    let text = |node, name| plain(field(node, name));
-    let mount = |mount| {
-        Some((text(mount, "SourceVolume")?, text(mount, "ContainerPath")?, is_true(field(mount, "ReadOnly"))))
+fn container(values: &Values<'_>, definition: &Node) -> Result<Container> {
+    refuse(definition, UNSUPPORTED_SETTINGS)?;
+    let mut symbolic_definitions = items(field(&values.symbolic, "ContainerDefinitions")).iter();
+    let symbolic_definition =
+        symbolic_definitions.find(|other| name_of(other) == name_of(definition)).unwrap_or(&Node::Null);
+    let list_property = |name| items(field(definition, name)).iter();
+    let text_field = |object, name| plain(field(object, name));
+    let parse_mount = |mount| {
+        Some((
+            text_field(mount, "SourceVolume")?,
+            text_field(mount, "ContainerPath")?,
+            is_true(field(mount, "ReadOnly")),
+        ))
     };
 
-    let dependency =
-        |dependency| Some((text(dependency, "ContainerName")?, text(dependency, "Condition")?.parse().ok()?));
+    let parse_dependency = |dependency| {
+        Some((text_field(dependency, "ContainerName")?, text_field(dependency, "Condition")?.parse().ok()?))
+    };
     Ok(Container {
-        name: name_of(node).to_owned(),
-        image: Image::from_values(values, field(symbolic, "Image"), field(node, "Image"))?,
-        entry_point: words(node, "EntryPoint")?,
-        command: words(node, "Command")?,
-        directory: text(node, "WorkingDirectory"),
-        user: text(node, "User"),
-        environment: environment(node),
-        ports: list("PortMappings")
-            .filter_map(|mapping| text(mapping, "ContainerPort")?.parse().ok())
+        name: name_of(definition).to_owned(),
+        image: Image::from_values(values, field(symbolic_definition, "Image"), field(definition, "Image"))?,
+        entry_point: words(definition, "EntryPoint")?,
+        command: words(definition, "Command")?,
+        directory: text_field(definition, "WorkingDirectory"),
+        user: text_field(definition, "User"),
+        environment: environment(definition),
+        ports: list_property("PortMappings")
+            .filter_map(|mapping| text_field(mapping, "ContainerPort")?.parse().ok())
             .collect(),
-        mounts: list("MountPoints").filter_map(mount).collect(),
-        is_root_read_only: is_true(field(node, "ReadonlyRootFilesystem")),
-        is_essential: is_essential(node),
-        depends_on: list("DependsOn").filter_map(dependency).collect(),
-        health_check: health_check(field(node, "HealthCheck"))?,
+        mounts: list_property("MountPoints").filter_map(parse_mount).collect(),
+        is_root_read_only: is_true(field(definition, "ReadonlyRootFilesystem")),
+        is_essential: is_essential(definition),
+        depends_on: list_property("DependsOn").filter_map(parse_dependency).collect(),
+        health_check: health_check(field(definition, "HealthCheck"))?,
     })
 }
 
 /// Reads the `HealthCheck` of a container, with the defaults of ECS. Returns `None` if it has no command.
 fn health_check(node: &Node) -> Result<Option<HealthCheck>> {
-    let number = |name: &str, default: u64| {
+    let number_or_default = |name: &str, default: u64| {
         plain(field(node, name)).and_then(|text| text.parse().ok()).unwrap_or(default)
     };
     let command = match words(node, "Command")?.split_first() {
-        Some((kind, rest)) if kind == "CMD-SHELL" => vec!["sh".to_owned(), "-c".to_owned(), rest.join(" ")],
-        Some((kind, rest)) if kind == "CMD" => rest.to_vec(),
+        Some((kind, arguments)) if kind == "CMD-SHELL" => {
+            vec!["sh".to_owned(), "-c".to_owned(), arguments.join(" ")]
+        }
+        Some((kind, arguments)) if kind == "CMD" => arguments.to_vec(),
         _ => return Ok(None),
     };
     Ok(Some(HealthCheck {
         command,
-        seconds: number("StartPeriod", 0) + number("Retries", 3) * number("Interval", 30),
+        seconds: number_or_default("StartPeriod", 0)
+            + number_or_default("Retries", 3) * number_or_default("Interval", 30),
     }))
 }
 
 /// Returns the variables and secrets of a container. A list that could not be resolved becomes one unresolved variable.
 fn environment(container: &Node) -> Vec<Variable> {
-    let mut all = Vec::new();
-    for (list, is_secret) in [("Environment", false), ("Secrets", true)] {
-        let node = field(container, list);
-        all.extend((*node == Node::NoValue).then(|| (list.to_owned(), None)));
-        for item in items(node) {
+    let mut variables = Vec::new();
+    for (property_name, is_secret) in [("Environment", false), ("Secrets", true)] {
+        let entries = field(container, property_name);
+        variables.extend((*entries == Node::NoValue).then(|| (property_name.to_owned(), None)));
+        for item in items(entries) {
             let value = if is_secret {
                 plain(field(item, "ValueFrom")).map(|source| secret(&source))
             } else {
                 field(item, "Value").scalar_text()
             };
-            all.push((name_of(item).to_owned(), value));
+            variables.push((name_of(item).to_owned(), value));
         }
     }
-    all
+    variables
 }
 
 /// Turns the `ValueFrom` of a secret into a dynamic reference. After the ARN of a secret may come its key, stage and version.
-fn secret(from: &str) -> Text {
-    let parts: Vec<&str> = from.splitn(8, ':').collect();
-    let token = match parts.as_slice() {
-        ["arn", _, "secretsmanager", _, _, _, _, rest] => {
-            format!("secretsmanager:{}:SecretString:{rest}", parts[..7].join(":"))
+fn secret(value_from: &str) -> Text {
+    // The ARN of a secret has seven parts. The eighth has all that follows it.
+    let parts: Vec<&str> = value_from.splitn(8, ':').collect();
+    let reference_body = match parts.as_slice() {
+        ["arn", _, "secretsmanager", _, _, _, _, key_stage_and_version] => {
+            format!("secretsmanager:{}:SecretString:{key_stage_and_version}", parts[..7].join(":"))
         }
-        ["arn", _, "secretsmanager", ..] => format!("secretsmanager:{from}"),
-        _ => format!("ssm-secure:{from}"),
+        ["arn", _, "secretsmanager", ..] => format!("secretsmanager:{value_from}"),
+        _ => format!("ssm-secure:{value_from}"),
     };
 
     let mut text = Text::default();
-    text.push(Piece::Secret(Secret::own(format!("{{{{resolve:{token}}}}}"))));
+    text.push(Piece::Secret(Secret::own(format!("{{{{resolve:{reference_body}}}}}"))));
     text
 }

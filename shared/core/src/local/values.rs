@@ -34,9 +34,9 @@ impl<'v> Values<'v> {
         let position = resource.position;
 
         // First the template is evaluated with the ids and attributes that the record has.
-        let recorded = App::new(&resource.templates, known, References::Recorded);
-        let mut evaluated = recorded.evaluate(position, resource.properties());
-        forget_old_storage(&mut evaluated, &recorded.assets(position));
+        let app_with_records = App::new(&resource.templates, known, References::Recorded);
+        let mut evaluated = app_with_records.evaluate(position, resource.properties());
+        make_old_storage_unknown(&mut evaluated, &app_with_records.assets(position));
 
         // What is still unknown is taken from the properties with which the resource itself was last deployed.
         let (path, logical_id) = resource.id.parts();
@@ -60,14 +60,17 @@ impl<'v> Values<'v> {
     /// as another export. `deployed` has the templates of the last deploy by their paths.
     pub fn edited_variables(&self, deployed: &BTreeMap<StackPath, Value>) -> Vec<String> {
         let own_template = self.resource.template();
-        let mut earlier = self.resource.templates.to_vec();
-        for template in earlier.iter_mut().filter(|template| template.stack == own_template.stack) {
+        let mut deployed_templates = self.resource.templates.to_vec();
+        for template in deployed_templates.iter_mut().filter(|template| template.stack == own_template.stack)
+        {
             template.document = deployed.get(&template.path).cloned().unwrap_or_default();
         }
 
-        let now = self.sources(&self.resource.templates);
-        let before = self.sources(&earlier);
-        let is_edited = |name: &String| before.get(name).is_some_and(|source| now.get(name) != Some(source));
+        let current_sources = self.sources(&self.resource.templates);
+        let deployed_sources = self.sources(&deployed_templates);
+        let is_edited = |name: &String| {
+            deployed_sources.get(name).is_some_and(|source| current_sources.get(name) != Some(source))
+        };
         let unresolved =
             variables(&self.evaluated).into_iter().filter(|(_, value)| value.unknown().is_some());
         unresolved.map(|(name, _)| name).filter(is_edited).collect()
@@ -84,7 +87,8 @@ impl<'v> Values<'v> {
 
         // An expression that cannot be evaluated is compared as it is written.
         for (name, source) in variables(&written).into_iter().chain(variables(&described)) {
-            // This skips the values whose evaluation has failed, which have the reason of `unknown()`.
+            // The function `unknown()` returns what a failed evaluation yields, and the method returns why a value is unknown. So this
+            // skips the values whose evaluation has failed.
             if source.unknown() != unknown().unknown() {
                 sources.insert(name, source.clone());
             }
@@ -95,10 +99,10 @@ impl<'v> Values<'v> {
 
 /// Marks every string that names the storage of `cdk bootstrap` as unknown. A deploy redirects such references, so only
 /// the deployed value says where the asset is.
-fn forget_old_storage(value: &mut Node, assets: &AssetRedirections) {
+fn make_old_storage_unknown(value: &mut Node, assets: &AssetRedirections) {
     match value {
-        Node::Map(fields) => fields.values_mut().for_each(|field| forget_old_storage(field, assets)),
-        Node::List(items) => items.iter_mut().for_each(|item| forget_old_storage(item, assets)),
+        Node::Map(fields) => fields.values_mut().for_each(|field| make_old_storage_unknown(field, assets)),
+        Node::List(items) => items.iter_mut().for_each(|item| make_old_storage_unknown(item, assets)),
         _ if assets.repointed(&value.preview()).is_some() => *value = unknown(),
         _ => {}
     }
@@ -131,20 +135,20 @@ fn with_deployed_values(evaluated: &Node, deployed: Option<&Node>) -> Node {
     }
 }
 
-/// Returns the variables of a function, or those of all containers of a task.
+/// Returns the variables of a function, or those of all containers of a task. Those of a container are named like `PORT of web`.
 fn variables(properties: &Node) -> Vec<(String, &Node)> {
-    let mut all = Vec::new();
+    let mut named_values = Vec::new();
     if let Node::Map(declared) = field(field(properties, "Environment"), "Variables") {
-        all.extend(declared.iter().map(|(name, value)| (name.clone(), value)));
+        named_values.extend(declared.iter().map(|(name, value)| (name.clone(), value)));
     }
     for container in items(field(properties, "ContainerDefinitions")) {
-        for (list, value) in [("Environment", "Value"), ("Secrets", "ValueFrom")] {
-            for item in items(field(container, list)) {
+        for (list_property, value_field) in [("Environment", "Value"), ("Secrets", "ValueFrom")] {
+            for item in items(field(container, list_property)) {
                 let names =
                     [item, container].map(|named| field(named, "Name").as_plain().unwrap_or_default());
-                all.push((names.join(" of "), field(item, value)));
+                named_values.push((names.join(" of "), field(item, value_field)));
             }
         }
     }
-    all
+    named_values
 }

@@ -29,7 +29,7 @@ use crate::text::format_time;
 use crate::timestamp::Timestamp;
 
 /// How often a write is tried if other writers are faster.
-const TRIES: u32 = 8;
+const MAX_WRITE_TRIES: u32 = 8;
 
 /// The time that is added to the end of a fence because clocks differ (requirement L9) and calls may still be on their
 /// way.
@@ -100,11 +100,11 @@ enum Entering {
     /// The journal is read together with the first read of the lock.
     ReadingLock(Hold),
     /// The check of the lock needs more requests.
-    Holding(Hold),
+    CheckingLock(Hold),
     /// The journal is being read.
-    Reading,
+    ReadingJournal,
     /// The fence is being stored.
-    Fencing {
+    StoringFence {
         /// The journal as it was read.
         found: Journal,
         /// The end of the new fence.
@@ -135,7 +135,7 @@ impl Enter {
     }
 
     /// Enters a state, and requests the effect whose reply that state handles.
-    fn wait_in(self, state: Entering, effect: Effect) -> Next<Self> {
+    fn enter_state(self, state: Entering, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
     }
 
@@ -162,15 +162,15 @@ impl Enter {
 
     /// Reads the journal, unless other writers have been faster too often.
     fn read_journal(mut self) -> Next<Self> {
-        if self.tries == TRIES {
+        if self.tries == MAX_WRITE_TRIES {
             let message = format!(
                 "an earlier invocation of cdkd's Lambda function is still working on {}",
                 self.lease.key
             );
-            return Next::failed(still_alive(message));
+            return Next::failed(earlier_invocation_alive(message));
         }
         self.tries += 1;
-        self.wait_in(Entering::Reading, Effect::ReadJournal)
+        self.enter_state(Entering::ReadingJournal, Effect::ReadJournal)
     }
 
     /// Writes this invocation's fence. If it has to wait for another invocation, the fence ends at once.
@@ -179,7 +179,7 @@ impl Enter {
         let until = if busy_until.is_some() { now } else { self.lease.fence_end(now) };
         let fence = self.lease.fence_entry(&journal, until);
         let write = Effect::WriteJournal { number: journal.next, entries: vec![fence] };
-        self.wait_in(Entering::Fencing { found: journal, until, busy_until }, write)
+        self.enter_state(Entering::StoringFence { found: journal, until, busy_until }, write)
     }
 
     /// Waits for earlier invocations, if there are any and there is time for it, and then checks the lock again.
@@ -190,20 +190,26 @@ impl Enter {
         until: Timestamp,
         busy_until: Option<Timestamp>,
     ) -> Next<Self> {
-        let next = found.next + 1;
+        let next_number = found.next + 1;
         // The new fence is applied too, because the first fence has the id of the stack, which a checkpoint has to keep.
-        let mut with_fence = found.clone();
-        with_fence.apply(self.lease.fence_entry(&found, until));
-        let entered =
-            Entered { found, now: with_fence, next, until, renewed: self.renewed, has_records: false };
+        let mut journal_with_fence = found.clone();
+        journal_with_fence.apply(self.lease.fence_entry(&found, until));
+        let entered = Entered {
+            found,
+            now: journal_with_fence,
+            next: next_number,
+            until,
+            renewed: self.renewed,
+            has_records: false,
+        };
 
-        let Some(deadline) = busy_until else { return self.recheck_lock(now, entered) };
-        if deadline + CLOCK_SKEW > self.lease.wait_until.max(now) {
+        let Some(other_fence_end) = busy_until else { return self.recheck_lock(now, entered) };
+        if other_fence_end + CLOCK_SKEW > self.lease.wait_until.max(now) {
             // This invocation ends its own fence, so that the next try does not wait for it as well.
-            let alive = self.lease.wait_too_long_error(deadline);
-            return self.end_fence_and_fail(alive, next);
+            let error = self.lease.wait_too_long_error(other_fence_end);
+            return self.end_fence_and_fail(error, next_number);
         }
-        self.wait_in(Entering::Waiting(entered), Effect::Wait { until: deadline + CLOCK_SKEW })
+        self.enter_state(Entering::Waiting(entered), Effect::Wait { until: other_fence_end + CLOCK_SKEW })
     }
 
     /// Renews the fence after the wait. If others have written to the journal in the meantime, this fails, and the invocation
@@ -211,14 +217,14 @@ impl Enter {
     fn renew(self, now: Timestamp, entered: Entered) -> Next<Self> {
         let (renewal, until) = self.lease.renew(now);
         let write = Effect::WriteJournal { number: entered.next, entries: vec![renewal] };
-        self.wait_in(Entering::Renewing(entered, until), write)
+        self.enter_state(Entering::Renewing(entered, until), write)
     }
 
     /// Stores the end of this invocation, which has done nothing yet. If another writer takes that number
     /// first, the next try has to wait for that writer anyway.
     fn end_fence_and_fail(self, error: Error, number: u64) -> Next<Self> {
         let entries = vec![Entry::End { invocation: self.lease.invocation.clone() }];
-        self.wait_in(Entering::Leaving(error), Effect::WriteJournal { number, entries })
+        self.enter_state(Entering::Leaving(error), Effect::WriteJournal { number, entries })
     }
 
     /// Checks the lock again after the fence is stored. Before that, other runs may have taken the stack
@@ -259,7 +265,7 @@ impl Enter {
             // This invocation removes its last entry, because nobody else would before the next run of the stack. After a wait, that
             // entry is the renewal. The fence itself may have been removed with its journal, and its number reused by another run.
             Next::End(Err(lost)) if lost.code() == Code::LockLostError => {
-                self.wait_in(Entering::Leaving(lost), Effect::RemoveEntry { number: entered.next - 1 })
+                self.enter_state(Entering::Leaving(lost), Effect::RemoveEntry { number: entered.next - 1 })
             }
             Next::End(Err(error)) => self.end_fence_and_fail(error, entered.next),
         }
@@ -267,7 +273,9 @@ impl Enter {
 
     fn follow_lock_check(mut self, next: Next<Hold>) -> Next<Self> {
         match next {
-            Next::Go(hold, effects) => Next::Go(Self { state: Entering::Holding(hold), ..self }, effects),
+            Next::Go(hold, effects) => {
+                Next::Go(Self { state: Entering::CheckingLock(hold), ..self }, effects)
+            }
             Next::End(Ok(renewed)) => {
                 self.renewed |= renewed;
                 self.read_journal()
@@ -325,7 +333,7 @@ impl Lease {
     fn wait_too_long_error(&self, deadline: Timestamp) -> Error {
         let key = &self.key;
         let until = format_time(deadline);
-        still_alive(format!(
+        earlier_invocation_alive(format!(
             "an earlier invocation of cdkd's Lambda function may still be working on {key} until {until}"
         ))
         .detail("until", deadline)
@@ -333,7 +341,7 @@ impl Lease {
 }
 
 /// Returns the error of an invocation that has to give way to another one.
-fn still_alive(message: String) -> Error {
+fn earlier_invocation_alive(message: String) -> Error {
     Error::new(Code::EarlierInvocationAlive, message)
 }
 
@@ -346,7 +354,7 @@ impl Machine for Enter {
             Entering::Starting { checks_lock: true } => return self.read_lock(now),
             Entering::ReadingLock(hold) => return self.after_lock_read(now, hold, replies),
             Entering::Starting { checks_lock: false } => return self.read_journal(),
-            Entering::Holding(hold) => return self.follow_lock_check(hold.step(now, replies)),
+            Entering::CheckingLock(hold) => return self.follow_lock_check(hold.step(now, replies)),
             Entering::ReadingLockAgain(entered, hold) => {
                 return self.after_second_lock_read(now, entered, hold, replies);
             }
@@ -358,8 +366,8 @@ impl Machine for Enter {
             _ => {}
         }
         match (state, only(replies)) {
-            (Entering::Reading, Reply::Journal(journal)) => self.store_fence(now, journal),
-            (Entering::Fencing { found, until, busy_until }, Reply::Written(Some(_))) => {
+            (Entering::ReadingJournal, Reply::Journal(journal)) => self.store_fence(now, journal),
+            (Entering::StoringFence { found, until, busy_until }, Reply::Written(Some(_))) => {
                 self.after_fence_stored(now, found, until, busy_until)
             }
             (Entering::Renewing(mut entered, until), Reply::Written(Some(_))) => {
@@ -371,7 +379,7 @@ impl Machine for Enter {
             // Another invocation wrote this number first. This one reads the journal again and stores its
             // fence behind that entry. But first it checks the lock: if another run has the stack by now, the
             // fence would hold up that run.
-            (Entering::Fencing { .. } | Entering::Renewing(..), Reply::Written(None)) => {
+            (Entering::StoringFence { .. } | Entering::Renewing(..), Reply::Written(None)) => {
                 let hold = self.lease.hold();
                 self.follow_lock_check(hold.step(now, Vec::new()))
             }
@@ -416,7 +424,7 @@ impl Append {
             // The other writer is a later invocation of this run, or one of a former lock owner, which
             // checked the lock just before the lock changed hands and will check it again. The next try
             // stores a new fence and waits for that writer.
-            Next::End(Ok(_)) => Next::failed(still_alive(format!(
+            Next::End(Ok(_)) => Next::failed(earlier_invocation_alive(format!(
                 "two invocations of cdkd's Lambda function were working on {} at once, so this one \
                  stopped",
                 self.key
@@ -485,8 +493,8 @@ impl FenceOff {
         Self { key, entries, is_lock_of_run, tries: 0, state: FencingOff::Starting }
     }
 
-    fn list(mut self) -> Next<Self> {
-        if self.tries == TRIES {
+    fn list_journal(mut self) -> Next<Self> {
+        if self.tries == MAX_WRITE_TRIES {
             let message = format!("another deploy or destroy is still changing {}", self.key);
             let hint = format!(
                 "wait until it has finished, and try again; {} shows what is in progress",
@@ -505,7 +513,7 @@ impl Machine for FenceOff {
 
     fn step(mut self, _now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         if self.state == FencingOff::Starting {
-            return self.list();
+            return self.list_journal();
         }
         match (self.state, only(replies)) {
             (FencingOff::Listing, Reply::Last(None)) if !self.is_lock_of_run => Next::End(Ok(())),
@@ -516,7 +524,7 @@ impl Machine for FenceOff {
                 Next::go(self, write)
             }
             (FencingOff::Writing, Reply::Written(Some(_))) => Next::End(Ok(())),
-            (FencingOff::Writing, Reply::Written(None)) => self.list(),
+            (FencingOff::Writing, Reply::Written(None)) => self.list_journal(),
             (_, reply) => Next::unexpected(reply),
         }
     }
@@ -540,7 +548,7 @@ pub struct TakeOver {
 #[derive(Clone, Debug, PartialEq)]
 enum TakingOver {
     Entering(Box<Enter>),
-    Reading(Entered),
+    ReadingRecords(Entered),
     Rewriting(Entered),
     Retreating(Error),
 }
@@ -556,7 +564,7 @@ impl TakeOver {
         }
     }
 
-    fn wait_in(self, state: TakingOver, effect: Effect) -> Next<Self> {
+    fn enter_state(self, state: TakingOver, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
     }
 
@@ -573,13 +581,14 @@ impl TakeOver {
 
     fn read_records(self, entered: Entered) -> Next<Self> {
         let read = Effect::ReadRecords(Box::new(entered.found.clone()));
-        self.wait_in(TakingOver::Reading(entered), read)
+        self.enter_state(TakingOver::ReadingRecords(entered), read)
     }
 
     /// Writes the records again if anybody may have worked on the stack before. Otherwise the machine is done.
     fn rewrite(self, entered: Entered) -> Next<Self> {
+        // `found.next` is 0 if this invocation has found no journal.
         if self.had_earlier_owner || entered.found.next > 0 {
-            self.wait_in(TakingOver::Rewriting(entered), Effect::Rewrite)
+            self.enter_state(TakingOver::Rewriting(entered), Effect::Rewrite)
         } else {
             Next::End(Ok(entered))
         }
@@ -594,7 +603,7 @@ impl TakeOver {
             let entries = vec![Entry::End { invocation: self.invocation.clone() }];
             Effect::WriteJournal { number: entered.next, entries }
         };
-        self.wait_in(TakingOver::Retreating(error), leave)
+        self.enter_state(TakingOver::Retreating(error), leave)
     }
 }
 
@@ -604,7 +613,7 @@ impl Machine for TakeOver {
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         match self.state.clone() {
             TakingOver::Entering(enter) => self.follow_entering(enter.step(now, replies)),
-            TakingOver::Reading(entered) => match only(replies) {
+            TakingOver::ReadingRecords(entered) => match only(replies) {
                 Reply::Done => self.rewrite(entered),
                 Reply::Failed(error) => self.retreat(&entered, error),
                 _ => Next::failed(out_of_step()),
@@ -613,7 +622,9 @@ impl Machine for TakeOver {
                 Reply::Done => Next::End(Ok(entered)),
                 // The last write of a dead invocation has just arrived, and no other follows. So the record
                 // is read again.
-                Reply::Failed(error) if error.code() == Code::StateConflict && self.rewrites < TRIES => {
+                Reply::Failed(error)
+                    if error.code() == Code::StateConflict && self.rewrites < MAX_WRITE_TRIES =>
+                {
                     self.rewrites += 1;
                     self.read_records(entered)
                 }
@@ -671,7 +682,7 @@ impl Close {
     }
 
     /// Removes the journal, and reads the lock at the same time.
-    fn remove(mut self, now: Timestamp) -> Next<Self> {
+    fn remove_journal(mut self, now: Timestamp) -> Next<Self> {
         let Next::Go(unlock, read_lock) = self.start_unlock(now) else {
             return Next::failed(out_of_step());
         };
@@ -705,7 +716,7 @@ impl Machine for Close {
     fn step(self, now: Timestamp, mut replies: Vec<Reply>) -> Next<Self> {
         match self.state.clone() {
             Closing::Starting => match self.journal.clone() {
-                JournalRemainder::Nothing => self.remove(now),
+                JournalRemainder::Nothing => self.remove_journal(now),
                 JournalRemainder::Open { number, entries } => {
                     let append = Append::new(&self.lease, number, entries);
                     self.follow_appending(now, append.step(now, Vec::new()))

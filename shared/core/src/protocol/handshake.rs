@@ -87,7 +87,7 @@ pub struct Handshake {
     /// The exports whose names another stack of the run may take.
     dropped: DroppedExports,
     /// The stacks whose records contain the intent.
-    written: Vec<RecordKey>,
+    stacks_with_intent: Vec<RecordKey>,
     state: State,
 }
 
@@ -95,15 +95,15 @@ pub struct Handshake {
 #[derive(Clone, Debug, PartialEq)]
 enum State {
     Starting,
-    Writing,
-    Indexing,
+    WritingIntents,
+    UpdatingIndex,
     CheckingLocks,
     CheckingRecords,
     CheckingOwners,
     /// Each query has the position of its stack in `intents`.
     Scanning(Vec<(usize, Query)>),
     RollingBack(Error),
-    IndexingBack(Error),
+    RestoringIndex(Error),
 }
 
 /// Which exports a scan looks for.
@@ -123,7 +123,7 @@ impl Handshake {
         dropped: DroppedExports,
     ) -> Self {
         let run_stacks = run_stacks.into_iter().collect();
-        Self { intents, run_stacks, dropped, written: Vec::new(), state: State::Starting }
+        Self { intents, run_stacks, dropped, stacks_with_intent: Vec::new(), state: State::Starting }
     }
 
     /// Enters a state. If it has no effects to wait for, the machine goes on at once.
@@ -139,7 +139,7 @@ impl Handshake {
     fn write_intents(self, now: Timestamp) -> Next<Self> {
         let save = |intent: &StackIntent| Effect::Save { key: intent.key.clone(), draft: Draft::Intent };
         let effects = self.intents.iter().map(save).collect();
-        self.enter(State::Writing, effects, now)
+        self.enter(State::WritingIntents, effects, now)
     }
 
     /// Removes the exports that the run withdraws from the region's index of exports. This comes before the scan for consumers, so
@@ -149,7 +149,7 @@ impl Handshake {
         for (intent, reply) in self.intents.iter().zip(replies) {
             match reply {
                 Reply::Saved { changed, withdrawing } => {
-                    self.written.push(intent.key.clone());
+                    self.stacks_with_intent.push(intent.key.clone());
                     if *changed && *withdrawing {
                         effects.push(Effect::Index(intent.key.clone()));
                     }
@@ -162,7 +162,7 @@ impl Handshake {
         if let Err(error) = first_failure(replies) {
             return self.roll_back(error, now);
         }
-        self.enter(State::Indexing, effects, now)
+        self.enter(State::UpdatingIndex, effects, now)
     }
 
     fn sources(&self) -> impl Iterator<Item = &ImportSource> {
@@ -179,8 +179,8 @@ impl Handshake {
     /// Refuses the run if the lock of a producer shows that the producer is being destroyed.
     fn judge_locks(&self, replies: Vec<Reply>) -> Result<()> {
         for (source, reply) in self.sources().zip(all(replies)?) {
-            let Reply::Lock(found) = reply else { return Err(out_of_step()) };
-            let lock = found.map(|found| found.lock).transpose()?;
+            let Reply::Lock(stored_lock) = reply else { return Err(out_of_step()) };
+            let lock = stored_lock.map(|stored_lock| stored_lock.lock).transpose()?;
             let names: Vec<&ExportName> = source.exports.iter().map(|(name, _)| name).collect();
 
             // A source without exports is a stack that is only read with `Fn::GetStackOutput`.
@@ -242,14 +242,15 @@ impl Handshake {
         let mut effects = Vec::new();
 
         for (position, intent) in self.intents.iter().enumerate() {
-            let mut ask = |query: Query, exports: Option<Vec<ExportName>>| {
+            let mut scan_for = |query: Query, exports: Option<Vec<ExportName>>| {
                 queries.push((position, query));
                 effects.push(Effect::Scan { producer: intent.key.clone(), exports });
             };
 
             let mut changes_values = false;
             match &intent.takes {
-                ExportLoss::All => ask(Query::All, None),
+                // `None` asks for the consumers of any export.
+                ExportLoss::All => scan_for(Query::All, None),
                 ExportLoss::Nothing => {}
                 ExportLoss::Some { lost, changed } => {
                     changes_values = !(lost.is_empty() && changed.is_empty());
@@ -258,13 +259,13 @@ impl Handshake {
                         // only the stacks that hold that resource.
                         let affecting_all =
                             lost.iter().filter(|withdrawal| withdrawal.affects_all_importers());
-                        ask(
+                        scan_for(
                             Query::Lost,
                             Some(affecting_all.map(|withdrawal| withdrawal.name.clone()).collect()),
                         );
                     }
                     if !changed.is_empty() {
-                        ask(Query::Changed, Some(changed.clone()));
+                        scan_for(Query::Changed, Some(changed.clone()));
                     }
                 }
             }
@@ -285,7 +286,7 @@ impl Handshake {
     /// Refuses the run if a stack outside of it would lose something. Otherwise returns the result for each stack.
     fn judge_scans(&self, queries: &[(usize, Query)], replies: Vec<Reply>) -> Result<Vec<HandshakeResult>> {
         let mut results = vec![HandshakeResult::default(); self.intents.len()];
-        let mut destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
+        let mut scans_of_destroyed: BTreeMap<RecordKey, Scan> = BTreeMap::new();
         let mut dependents_by_stack: Vec<(&RecordKey, Dependents)> = Vec::new();
 
         for ((position, query), reply) in queries.iter().zip(all(replies)?) {
@@ -294,14 +295,14 @@ impl Handshake {
                 return Err(out_of_step());
             };
 
-            let found = match reply {
-                Reply::Scanned(found) => found,
-                Reply::Dependents(mut found) => {
-                    // This removes the stacks of the run from `found`, because only the others can refuse it.
-                    let in_run = found.take(|dependent| self.is_in_run(&dependent.consumer));
+            let consumer_scan = match reply {
+                Reply::Scanned(consumer_scan) => consumer_scan,
+                Reply::Dependents(mut dependents) => {
+                    // This removes the stacks of the run from `dependents`, because only the others can refuse it.
+                    let in_run = dependents.take(|dependent| self.is_in_run(&dependent.consumer));
                     result.replaced = in_run.into_iter().map(|dependent| dependent.consumer.export).collect();
-                    result.untraced = Some(found.untraced.iter().cloned().collect());
-                    dependents_by_stack.push((&intent.key, found));
+                    result.untraced = Some(dependents.untraced.iter().cloned().collect());
+                    dependents_by_stack.push((&intent.key, dependents));
                     continue;
                 }
                 _ => return Err(out_of_step()),
@@ -309,12 +310,12 @@ impl Handshake {
 
             match (query, &intent.takes) {
                 (Query::Lost, ExportLoss::Some { lost, .. }) => {
-                    result.warnings.extend(found.warning(&intent.key));
-                    self.refuse_lost_exports(&intent.key, lost, found)?;
+                    result.warnings.extend(consumer_scan.warning(&intent.key));
+                    self.refuse_lost_exports(&intent.key, lost, consumer_scan)?;
                 }
                 (Query::Changed, _) => {
-                    let found = found.without(|consumer| self.is_in_run(consumer));
-                    for Consumer { export, key, .. } in &found.consumers {
+                    let consumer_scan = consumer_scan.without(|consumer| self.is_in_run(consumer));
+                    for Consumer { export, key, .. } in &consumer_scan.consumers {
                         result.warnings.push(format!(
                             "the value of export `{export}` changes. {key} imports it, and keeps the \
                              old value until you deploy that stack again; deploy it afterwards to give \
@@ -324,27 +325,31 @@ impl Handshake {
                 }
                 // This is `Query::All`, the scan for a stack that is destroyed.
                 _ => {
-                    result.warnings.extend(found.warning(&intent.key));
-                    destroyed.insert(intent.key.clone(), found.without(|consumer| self.is_in_run(consumer)));
+                    result.warnings.extend(consumer_scan.warning(&intent.key));
+                    scans_of_destroyed.insert(
+                        intent.key.clone(),
+                        consumer_scan.without(|consumer| self.is_in_run(consumer)),
+                    );
                 }
             }
         }
 
-        refuse_destroy(&destroyed)?;
+        refuse_destroy(&scans_of_destroyed)?;
         scan::together(
-            dependents_by_stack.iter().filter_map(|(key, found)| found.refuse(key).err()).collect(),
+            dependents_by_stack.iter().filter_map(|(key, dependents)| dependents.refuse(key).err()).collect(),
         )?;
         Ok(results)
     }
 
     /// Refuses the run if a consumer loses an export. A stack of the run may import an export that only gets a new value. If an export
     /// is removed while a stack of the run imports it, it stays until the clean-up, and is not in `lost`.
-    fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], found: Scan) -> Result<()> {
-        let is_gone = |name: &ExportName| {
+    fn refuse_lost_exports(&self, key: &RecordKey, lost: &[Withdrawal], consumer_scan: Scan) -> Result<()> {
+        let is_no_longer_exported = |name: &ExportName| {
             lost.iter().any(|withdrawal| withdrawal.name == name && withdrawal.why == Why::NotExported)
         };
-        let is_allowed = |consumer: &Consumer| self.is_in_run(consumer) && !is_gone(&consumer.export);
-        scan::refuse(key, &found.without(is_allowed), scan::Intent::Withdraw(lost))
+        let is_allowed =
+            |consumer: &Consumer| self.is_in_run(consumer) && !is_no_longer_exported(&consumer.export);
+        scan::refuse(key, &consumer_scan.without(is_allowed), scan::Intent::Withdraw(lost))
     }
 
     /// Whether the consumer is one of the stacks of this run.
@@ -361,18 +366,19 @@ impl Handshake {
             return Next::failed(error);
         }
 
+        // `Draft::Found` is the record as it was before the intent was written.
         let save = |key: &RecordKey| Effect::Save { key: key.clone(), draft: Draft::Found };
-        let effects = self.written.iter().map(save).collect();
+        let effects = self.stacks_with_intent.iter().map(save).collect();
         self.enter(State::RollingBack(error), effects, now)
     }
 
     /// Puts the exports into the index again, after the records are back as they were.
     fn restore_index(self, error: Error, replies: &[Reply], now: Timestamp) -> Next<Self> {
-        if let Err(failed) = first_failure(replies) {
-            return Next::failed(failed);
+        if let Err(rollback_error) = first_failure(replies) {
+            return Next::failed(rollback_error);
         }
-        let effects = self.written.iter().cloned().map(Effect::Index).collect();
-        self.enter(State::IndexingBack(error), effects, now)
+        let effects = self.stacks_with_intent.iter().cloned().map(Effect::Index).collect();
+        self.enter(State::RestoringIndex(error), effects, now)
     }
 }
 
@@ -397,8 +403,8 @@ impl Machine for Handshake {
     fn step(self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         let refusal = match self.state.clone() {
             State::Starting => return self.write_intents(now),
-            State::Writing => return self.update_index(&replies, now),
-            State::Indexing => return self.check_locks(now),
+            State::WritingIntents => return self.update_index(&replies, now),
+            State::UpdatingIndex => return self.check_locks(now),
             State::CheckingLocks => match self.judge_locks(replies) {
                 Ok(()) => return self.check_records(now),
                 Err(error) => error,
@@ -416,7 +422,7 @@ impl Machine for Handshake {
                 Err(error) => error,
             },
             State::RollingBack(error) => return self.restore_index(error, &replies, now),
-            State::IndexingBack(error) => return Next::failed(error),
+            State::RestoringIndex(error) => return Next::failed(error),
         };
 
         self.roll_back(refusal, now)

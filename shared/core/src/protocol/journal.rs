@@ -192,7 +192,7 @@ pub fn to_bytes(entries: &[Entry]) -> Vec<u8> {
 /// Returns `InvalidState` or `UnsupportedStateVersion` if an entry cannot be read. Such a journal is never ignored.
 pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
     let mut journal = Journal::default();
-    let mut begun = false;
+    let mut has_seen_fence_or_checkpoint = false;
     for (number, body) in bodies {
         let segment: Segment<'_> = format::read(body).map_err(|why| {
             why.into_error(
@@ -204,8 +204,8 @@ pub fn read(bodies: &[(u64, Vec<u8>)]) -> Result<Journal> {
             )
         })?;
         for entry in segment.entries.into_owned() {
-            begun |= matches!(entry, Entry::Fence { .. } | Entry::Checkpoint(_));
-            if begun {
+            has_seen_fence_or_checkpoint |= matches!(entry, Entry::Fence { .. } | Entry::Checkpoint(_));
+            if has_seen_fence_or_checkpoint {
                 journal.apply(entry);
             }
         }
@@ -272,9 +272,13 @@ impl Journal {
         }
     }
 
-    /// Returns the latest deadline of invocations other than `own` that may still be running.
-    pub fn busy_until(&self, own: &str) -> Option<Timestamp> {
-        self.fences.iter().filter(|(invocation, _)| invocation != own).map(|(_, deadline)| *deadline).max()
+    /// Returns the latest deadline of invocations other than `own_invocation` that may still be running.
+    pub fn busy_until(&self, own_invocation: &str) -> Option<Timestamp> {
+        self.fences
+            .iter()
+            .filter(|(invocation, _)| invocation != own_invocation)
+            .map(|(_, deadline)| *deadline)
+            .max()
     }
 }
 

@@ -6,7 +6,7 @@
 //! Every write is conditional on the `ETag` of the lock that was read. If another writer was faster, a
 //! machine that takes or renews the lock reads it again.
 //!
-//! The machines are [`Acquire`], [`Hold`], [`Unlock`] and [`ForceUnlock`]. In each, `wait_in` enters a state and
+//! The machines are [`Acquire`], [`Hold`], [`Unlock`] and [`ForceUnlock`]. In each, `enter_state` enters a state and
 //! requests the effect whose reply that state handles. The reply `Written(None)` means that another writer was faster.
 
 use super::fence::FenceOff;
@@ -54,7 +54,7 @@ enum Acquiring {
     Creating,
     TakingOver,
     /// Step Functions is asked whether this execution, which holds the lock, is still running.
-    Asking(String),
+    AskingAboutExecution(String),
 }
 
 impl Acquire {
@@ -62,7 +62,7 @@ impl Acquire {
         Self { key, owner, reads: 0, execution_status: None, state: Acquiring::Starting }
     }
 
-    fn wait_in(self, state: Acquiring, effect: Effect) -> Next<Self> {
+    fn enter_state(self, state: Acquiring, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
     }
 
@@ -75,11 +75,11 @@ impl Acquire {
         }
         self.reads += 1;
         let read_lock = Effect::ReadLock(self.key.clone());
-        self.wait_in(Acquiring::ReadingLock, read_lock)
+        self.enter_state(Acquiring::ReadingLock, read_lock)
     }
 
     /// Creates the lock, takes it over, asks about its owner or fails, depending on the lock that was `found`.
-    fn decide(self, now: Timestamp, found: Option<FoundLock>) -> Next<Self> {
+    fn act_on_lock(self, now: Timestamp, found: Option<FoundLock>) -> Next<Self> {
         let (lock, etag) = match found {
             Some(FoundLock { lock: Ok(lock), etag }) => (Some(lock), etag),
             Some(FoundLock { lock: Err(error), .. }) => return Next::failed(error),
@@ -87,15 +87,16 @@ impl Acquire {
         };
         let execution_status =
             self.execution_status.as_ref().map(|(execution, liveness)| (execution.as_str(), *liveness));
-        let fresh = Lock::new(&self.owner, now);
+        let new_lock = Lock::new(&self.owner, now);
         match decide(lock.as_ref(), &self.owner, &self.key, now, execution_status) {
-            Decision::Create => self.wait_in(Acquiring::Creating, Effect::CreateLock(fresh)),
+            Decision::Create => self.enter_state(Acquiring::Creating, Effect::CreateLock(new_lock)),
             Decision::Ours { nonce } => Next::End(Ok(Taken { nonce, over: true })),
-            Decision::Ask { execution } => {
-                self.wait_in(Acquiring::Asking(execution.clone()), Effect::AskExecution(execution))
-            }
+            Decision::Ask { execution } => self.enter_state(
+                Acquiring::AskingAboutExecution(execution.clone()),
+                Effect::AskExecution(execution),
+            ),
             Decision::TakeOver => {
-                self.wait_in(Acquiring::TakingOver, Effect::ReplaceLock { lock: fresh, etag })
+                self.enter_state(Acquiring::TakingOver, Effect::ReplaceLock { lock: new_lock, etag })
             }
             Decision::Refuse(error) => Next::failed(error),
         }
@@ -109,10 +110,10 @@ impl Machine for Acquire {
         if self.state == Acquiring::Starting {
             // Most stacks are not locked, and this write fails if one is.
             let create = Effect::CreateLock(Lock::new(&self.owner, now));
-            return self.wait_in(Acquiring::Creating, create);
+            return self.enter_state(Acquiring::Creating, create);
         }
         match (self.state.clone(), only(replies)) {
-            (Acquiring::ReadingLock, Reply::Lock(found)) => self.decide(now, found),
+            (Acquiring::ReadingLock, Reply::Lock(found)) => self.act_on_lock(now, found),
             (Acquiring::Creating, Reply::Written(Some(_))) => {
                 Next::End(Ok(Taken { nonce: self.owner.nonce, over: false }))
             }
@@ -120,7 +121,7 @@ impl Machine for Acquire {
                 Next::End(Ok(Taken { nonce: self.owner.nonce, over: true }))
             }
             (Acquiring::Creating | Acquiring::TakingOver, Reply::Written(None)) => self.read_lock(),
-            (Acquiring::Asking(execution), Reply::Execution(liveness)) => {
+            (Acquiring::AskingAboutExecution(execution), Reply::Execution(liveness)) => {
                 self.execution_status = Some((execution, liveness));
                 self.read_lock()
             }
@@ -162,19 +163,20 @@ impl Hold {
         Self { key, execution, nonce: None, reads: 0, state: Holding::Starting }
     }
 
-    fn wait_in(self, state: Holding, effect: Effect) -> Next<Self> {
+    fn enter_state(self, state: Holding, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
     }
 
     fn read_lock(mut self) -> Next<Self> {
         if self.reads == MAX_READS {
-            return self.lost("the lock kept changing while cdkd renewed it");
+            return self.fail_as_lost("the lock kept changing while cdkd renewed it");
         }
         self.reads += 1;
         let read_lock = Effect::ReadLock(self.key.clone());
-        self.wait_in(Holding::ReadingLock, read_lock)
+        self.enter_state(Holding::ReadingLock, read_lock)
     }
 
+    /// Whether the lock is still that of this run.
     fn is_held(&self, lock: &Lock) -> bool {
         match &self.nonce {
             Some(nonce) => lock.is_of(&self.execution, nonce),
@@ -182,7 +184,7 @@ impl Hold {
         }
     }
 
-    fn lost(&self, reason: &str) -> Next<Self> {
+    fn fail_as_lost(&self, reason: &str) -> Next<Self> {
         let message = format!(
             "this command no longer holds the lock of {}, which keeps others from changing the stack at \
              the same time, so it stopped before its next change; {reason}",
@@ -207,25 +209,26 @@ impl Machine for Hold {
             return self.read_lock();
         }
         match (self.state, only(replies)) {
-            (Holding::ReadingLock, Reply::Lock(None)) => self.lost("the lock was removed"),
+            (Holding::ReadingLock, Reply::Lock(None)) => self.fail_as_lost("the lock was removed"),
             (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Err(error), .. }))) => {
                 Next::failed(error)
             }
             (Holding::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag }))) => {
                 if !self.is_held(&lock) {
-                    return self.lost(&format!("`{}` has the lock now", owner_of(&lock)));
+                    return self.fail_as_lost(&format!("`{}` has the lock now", owner_of(&lock)));
                 }
                 if !lock.wants_renewal(now) {
                     let was_renewed = false;
                     return Next::End(Ok(was_renewed));
                 }
-                self.wait_in(Holding::Renewing, Effect::ReplaceLock { lock: lock.renewed(now), etag })
+                self.enter_state(Holding::Renewing, Effect::ReplaceLock { lock: lock.renewed(now), etag })
             }
             (Holding::Renewing, Reply::Written(Some(_))) => {
-                self.wait_in(Holding::RemovingOldVersions, Effect::ForgetLocks)
+                self.enter_state(Holding::RemovingOldVersions, Effect::ForgetLocks)
             }
             // Another step of the run may have renewed the lock just now.
             (Holding::Renewing, Reply::Written(None)) => self.read_lock(),
+            // `true` says that the lock was renewed.
             (Holding::RemovingOldVersions, Reply::Done) => Next::End(Ok(true)),
             (_, reply) => Next::unexpected(reply),
         }
@@ -259,10 +262,10 @@ impl Unlock {
     fn read_lock(mut self) -> Next<Self> {
         self.reads += 1;
         let read_lock = Effect::ReadLock(self.key.clone());
-        self.wait_in(Unlocking::ReadingLock, read_lock)
+        self.enter_state(Unlocking::ReadingLock, read_lock)
     }
 
-    fn wait_in(self, state: Unlocking, effect: Effect) -> Next<Self> {
+    fn enter_state(self, state: Unlocking, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
     }
 }
@@ -278,7 +281,7 @@ impl Machine for Unlock {
             (Unlocking::ReadingLock, Reply::Lock(Some(FoundLock { lock: Ok(lock), etag })))
                 if lock.is_of(&self.execution, &self.nonce) =>
             {
-                self.wait_in(Unlocking::Deleting, Effect::DeleteLock { etag })
+                self.enter_state(Unlocking::Deleting, Effect::DeleteLock { etag })
             }
             // Another step of the run may have renewed the lock since it was read.
             (Unlocking::Deleting, Reply::Written(None)) if self.reads < MAX_READS => self.read_lock(),
@@ -287,7 +290,7 @@ impl Machine for Unlock {
             }
             // If the lock is gone, an earlier try may have died before it removed the old versions.
             (Unlocking::ReadingLock, Reply::Lock(None)) | (Unlocking::Deleting, Reply::Written(Some(_))) => {
-                self.wait_in(Unlocking::RemovingOldVersions, Effect::ForgetLocks)
+                self.enter_state(Unlocking::RemovingOldVersions, Effect::ForgetLocks)
             }
             (Unlocking::RemovingOldVersions, Reply::Done) => Next::End(Ok(())),
             (_, reply) => Next::unexpected(reply),
@@ -320,7 +323,7 @@ pub struct ForceUnlock {
 enum ForceUnlocking {
     Starting,
     ReadingLock,
-    Asking,
+    AskingAboutExecution,
     Fencing(FenceOff),
     Deleting,
     RemovingOldVersions,
@@ -341,7 +344,7 @@ impl ForceUnlock {
     }
 
     /// Appends a fence to the stack's journal. An invocation that still believes it has the lock then fails at its next journal write.
-    fn fence(self, now: Timestamp) -> Next<Self> {
+    fn fence_off(self, now: Timestamp) -> Next<Self> {
         let is_lock_of_run = self.lock().is_some_and(|lock| lock.execution().is_some());
         let fence = FenceOff::new(self.key.clone(), self.invocation.clone(), self.deadline, is_lock_of_run);
         self.follow_fence_off(fence.step(now, Vec::new()))
@@ -353,12 +356,12 @@ impl ForceUnlock {
             Next::Go(fence, effects) => {
                 Next::Go(Self { state: ForceUnlocking::Fencing(fence), ..self }, effects)
             }
-            Next::End(Ok(())) => self.wait_in(ForceUnlocking::Deleting, Effect::DeleteLock { etag }),
+            Next::End(Ok(())) => self.enter_state(ForceUnlocking::Deleting, Effect::DeleteLock { etag }),
             Next::End(Err(error)) => Next::failed(error),
         }
     }
 
-    fn wait_in(self, state: ForceUnlocking, effect: Effect) -> Next<Self> {
+    fn enter_state(self, state: ForceUnlocking, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
     }
 }
@@ -369,7 +372,7 @@ impl Machine for ForceUnlock {
     fn step(mut self, now: Timestamp, replies: Vec<Reply>) -> Next<Self> {
         if self.state == ForceUnlocking::Starting {
             let read_lock = Effect::ReadLock(self.key.clone());
-            return self.wait_in(ForceUnlocking::ReadingLock, read_lock);
+            return self.enter_state(ForceUnlocking::ReadingLock, read_lock);
         }
         if let ForceUnlocking::Fencing(fence) = self.state.clone() {
             return self.follow_fence_off(fence.step(now, replies));
@@ -379,19 +382,20 @@ impl Machine for ForceUnlock {
             (ForceUnlocking::ReadingLock, Reply::Lock(Some(found))) => {
                 self.found = Some(found);
                 match self.lock().and_then(Lock::execution).map(str::to_owned) {
-                    Some(execution) => self.wait_in(ForceUnlocking::Asking, Effect::AskExecution(execution)),
-                    None => self.fence(now),
+                    Some(execution) => self
+                        .enter_state(ForceUnlocking::AskingAboutExecution, Effect::AskExecution(execution)),
+                    None => self.fence_off(now),
                 }
             }
-            (ForceUnlocking::Asking, Reply::Execution(liveness)) => match self.lock() {
+            (ForceUnlocking::AskingAboutExecution, Reply::Execution(liveness)) => match self.lock() {
                 Some(lock) if liveness == Liveness::Ended || is_given_up(lock, liveness, now) => {
-                    self.fence(now)
+                    self.fence_off(now)
                 }
                 Some(lock) => Next::failed(lock.refusal(&self.key)),
                 None => Next::failed(out_of_step()),
             },
             (ForceUnlocking::Deleting, Reply::Written(Some(_))) => {
-                self.wait_in(ForceUnlocking::RemovingOldVersions, Effect::ForgetLocks)
+                self.enter_state(ForceUnlocking::RemovingOldVersions, Effect::ForgetLocks)
             }
             (ForceUnlocking::Deleting, Reply::Written(None)) => {
                 let message = format!(

@@ -31,14 +31,14 @@ impl StackEvent {
     pub fn parse_all(response: &Value) -> Vec<Self> {
         let mut events = Vec::new();
         for event in response["StackEvents"].as_array().into_iter().flatten() {
-            let text = |field: &str| event[field].as_str().unwrap_or_default().to_owned();
+            let text_field = |field: &str| event[field].as_str().unwrap_or_default().to_owned();
             events.push(Self {
-                stack_id: text("StackId"),
-                logical_resource_id: text("LogicalResourceId"),
-                physical_resource_id: text("PhysicalResourceId"),
-                resource_type: text("ResourceType"),
-                resource_status: text("ResourceStatus"),
-                resource_status_reason: text("ResourceStatusReason"),
+                stack_id: text_field("StackId"),
+                logical_resource_id: text_field("LogicalResourceId"),
+                physical_resource_id: text_field("PhysicalResourceId"),
+                resource_type: text_field("ResourceType"),
+                resource_status: text_field("ResourceStatus"),
+                resource_status_reason: text_field("ResourceStatusReason"),
             });
         }
         events
@@ -84,7 +84,7 @@ impl StackEvent {
 pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackEvent> {
     let mut failed_resources = Vec::new();
     let mut failed_stack = None;
-    let mut failed_afterwards = Vec::new();
+    let mut failed_in_rollback_or_clean_up = Vec::new();
     for event in events {
         // Older events belong to earlier operations, which may have failed for other reasons.
         if event.starts(operation) {
@@ -96,13 +96,13 @@ pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackE
         }
 
         if event.is_failed_resource() {
-            // A failed delete during a create or an update belongs to its rollback or clean-up. The events are
-            // inserted at the front, because the newest comes first.
+            // A failure belongs to the operation itself if both are deletes, or neither is. A failed delete during a create or an update
+            // belongs to its rollback or clean-up. The events are inserted at the front, because the newest comes first.
             let is_delete = event.resource_status == "DELETE_FAILED";
             if is_delete == (operation == StackOperation::Delete) {
                 failed_resources.insert(0, event);
             } else {
-                failed_afterwards.insert(0, event);
+                failed_in_rollback_or_clean_up.insert(0, event);
             }
         } else if event.is_failed_stack() {
             failed_stack = Some(event);
@@ -115,7 +115,7 @@ pub fn failures(events: &[StackEvent], operation: StackOperation) -> Vec<&StackE
     // The reason of the stack is more useful than the failures of its rollback or clean-up.
     match failed_stack {
         Some(event) => vec![event],
-        None => failed_afterwards,
+        None => failed_in_rollback_or_clean_up,
     }
 }
 

@@ -70,13 +70,13 @@ impl Stage {
 
     /// Returns the stage after a failure that has left the stack in this status.
     pub fn failed(status: &str, message: String) -> Self {
-        let is_replacement = matches!(
+        let needs_replacement = matches!(
             StackMessage::parse(&message),
             StackMessage::DeniedByPolicy | StackMessage::NeedsRollback
         );
         let code = match (status, failure_of(message.clone())) {
             // cdkd makes replacements itself, and only if the plan has announced them.
-            _ if is_replacement => "NotUpdatable".to_owned(),
+            _ if needs_replacement => "NotUpdatable".to_owned(),
             // The import has worked, and CloudFormation has refused or undone the change itself.
             (
                 "IMPORT_COMPLETE" | "UPDATE_ROLLBACK_COMPLETE" | "DELETE_FAILED",

@@ -82,10 +82,10 @@ pub enum Effect {
     /// Updates the index of exports from the record. The response is [`Reply::Done`] even if this fails,
     /// because the index is only a hint.
     Index(RecordKey),
-    /// Reads the record of another stack, with `If-None-Match` if an `ETag` is given. The response is
+    /// Reads the record of another stack, with `If-None-Match` if `unless` has an `ETag`. The response is
     /// [`Reply::Record`].
     ReadRecord { key: RecordKey, unless: Option<String> },
-    /// Checks in all records of the region that no other stack owns one of the names
+    /// Checks in all records of the region that no stack other than `own` owns one of the names
     /// ([`crate::references::export_state::conflicts`]). The response is [`Reply::Done`], or the refusal.
     CheckOwners { own: RecordKey, names: Vec<ExportName>, dropped: DroppedExports },
     /// Looks for consumers of a stack, or of some of its exports: lists all records, then reads the locks,

@@ -130,7 +130,7 @@ impl ProviderCall<'_> {
     /// Whether the call has to go through Cloud Control, because it sends secrets or changes values that the record
     /// lacks. Direct calls never get secrets, and work only from the record.
     fn needs_live_model(&self, body: &Value) -> bool {
-        let is_unrecorded = || match self.state {
+        let needs_more_than_record = || match self.state {
             Some(state) => {
                 // A direct update may send recorded properties again, including their secrets. The exception is a type of which the
                 // service gets only a few common ("everyday") updates, because these send only the patch.
@@ -143,7 +143,7 @@ impl ProviderCall<'_> {
             }
         };
 
-        !self.body.secrets().is_empty() || self.operation == Operation::Update && is_unrecorded()
+        !self.body.secrets().is_empty() || self.operation == Operation::Update && needs_more_than_record()
     }
 }
 
@@ -163,8 +163,8 @@ pub fn unknown_type(type_name: &ResourceType) -> Error {
     let message = format!("cdkd cannot provision the type {type_name}");
     let hint = if type_name.starts_with("AWS::Serverless::") {
         format!("add `{SAM}` to the `Transform` of the template, with `stack.addTransform` in CDK")
-    } else if let Some(near) = nearest(type_name, schema::type_names()) {
-        format!("did you mean `{near}`?")
+    } else if let Some(similar_type) = nearest(type_name, schema::type_names()) {
+        format!("did you mean `{similar_type}`?")
     } else {
         "the CloudFormation registry of this account and region has no such type; check its spelling, \
          and activate it in the registry if it is a third-party type"

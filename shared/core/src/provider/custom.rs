@@ -34,6 +34,7 @@ pub const RESPONSE_EXPIRED: &str = "ResponseExpired";
 pub fn status_without_response(deadline: Timestamp, now: Timestamp) -> Status {
     let failed =
         |code: &str, message: &str| Status::Failed { code: code.to_owned(), message: message.to_owned() };
+    // The request cannot have been sent before this time, so S3 keeps any response at least until `RESPONSE_LIFE` after it.
     let earliest_response = deadline - Duration::from_secs(MAX_TIMEOUT_SECONDS);
 
     if now <= deadline {
@@ -71,16 +72,17 @@ pub fn written(node: &Node) -> Node {
 /// secret that AWS or another handler has generated has no such reference, and stays a secret. So does a secret of
 /// another region or account, which the handler would look for in the wrong place.
 fn with_references(text: &Text) -> Text {
-    let mut out = Text::default();
+    let mut for_handler = Text::default();
     for piece in text.pieces() {
-        out.push(match piece {
+        for_handler.push(match piece {
+            // `Secret::own` is a secret in the account and region of the stack. `is_kept` says that it is in an attribute store.
             Piece::Secret(secret) if *secret == Secret::own(secret.token.as_str()) && !is_kept(secret) => {
                 Piece::Plain(secret.token.clone())
             }
             other => other.clone(),
         });
     }
-    out
+    for_handler
 }
 
 /// Returns the `ServiceTimeout` of a custom resource in seconds.
@@ -125,7 +127,7 @@ impl ResourceState {
 
     /// Copies the [response](Self::response) of another resource state.
     pub fn set_answered_as(&mut self, other: &ResourceState) {
-        self.change_cdkd_metadata(|own| own.answered.clone_from(&other.cdkd_metadata().answered));
+        self.change_cdkd_metadata(|metadata| metadata.answered.clone_from(&other.cdkd_metadata().answered));
     }
 }
 

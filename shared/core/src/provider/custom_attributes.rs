@@ -32,7 +32,7 @@ pub const NO_ECHO: &str = "cdkd:noEcho";
 /// Whether an attribute is a credential, judging by its name or by the API call of an `AwsCustomResource`. `data` has
 /// all attributes.
 pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -> bool {
-    // CDK's handler joins the path of a field with dots.
+    // CDK's handler joins the path of a field with dots. The last part that is not a list index is the name of the field.
     let field = attribute.rsplit('.').find(|field| field.parse::<usize>().is_err()).unwrap_or_default();
     names_credential(field) && !attribute.contains("Units.")
         || returns_credential(properties, attribute, data)
@@ -40,7 +40,7 @@ pub(crate) fn is_credential(properties: &Value, attribute: &str, data: &Value) -
 
 /// Whether a recorded attribute refers to a known secret in an attribute store. A store also has values that are not known to be
 /// credentials, and that are kept there only as a precaution ("on suspicion"). Those do not count.
-fn is_hidden(value: &Value) -> bool {
+fn refers_to_known_secret(value: &Value) -> bool {
     json::strings(value)
         .any(|text| attribute_store::pieces(text).secrets().any(|secret| !is_kept_on_suspicion(secret)))
 }
@@ -62,11 +62,11 @@ pub(crate) fn edit_texts(name: &str, value: &mut Value, edit: &mut impl FnMut(&s
 
 /// Replaces a credential in a text by its reference. A short credential could occur in the text by coincidence, so it
 /// has to equal the whole text.
-pub(crate) fn replace_credential(text: &str, plain: &str, reference: &str) -> String {
-    const SHORTEST_PART: usize = 12;
+pub(crate) fn replace_credential(text: &str, credential: &str, reference: &str) -> String {
+    const MIN_LENGTH_WITHIN_TEXT: usize = 12;
 
-    if text == plain || plain.len() >= SHORTEST_PART {
-        text.replace(plain, reference)
+    if text == credential || credential.len() >= MIN_LENGTH_WITHIN_TEXT {
+        text.replace(credential, reference)
     } else {
         text.to_owned()
     }
@@ -102,7 +102,7 @@ impl Response<'_> {
         // Otherwise the credentials are hidden first, and then the known secrets.
         let mut concealed = data.clone();
         self.state.edit_credentials(&mut concealed, |name, text| {
-            if !self.is_in_name(name) {
+            if !self.may_stay_plain(name) {
                 *text = store.conceal_credential(text, &self.delimiters(name));
             }
         });
@@ -110,13 +110,15 @@ impl Response<'_> {
 
         // An attribute that was secret before stays secret. Its secret may not have been read this time, and a handler
         // may set `NoEcho` only once.
-        let earlier = self.state.stored_attributes().unwrap_or(&Value::Null);
+        let previous_attributes = self.state.stored_attributes().unwrap_or(&Value::Null);
         let had_no_echo = |value: &Value| value == MASK && self.state.attribute_store().is_some();
         edit_texts("", &mut concealed, &mut |name, text| {
             let no_particular_type = "";
-            let was_hidden = schema::attribute(no_particular_type, earlier, name)
-                .is_some_and(|value| had_no_echo(value) || value.is_string() && is_hidden(value));
-            if was_hidden && !self.is_in_name(name) && named_in(text).is_none() {
+            let was_hidden =
+                schema::attribute(no_particular_type, previous_attributes, name).is_some_and(|value| {
+                    had_no_echo(value) || value.is_string() && refers_to_known_secret(value)
+                });
+            if was_hidden && !self.may_stay_plain(name) && named_in(text).is_none() {
                 *text = store.conceal_credential(text, &self.delimiters(name));
             }
         });
@@ -124,7 +126,7 @@ impl Response<'_> {
     }
 
     /// Whether the attribute may be recorded in plain text, for example because a template uses it in a name, which AWS shows to everybody.
-    fn is_in_name(&self, attribute: &str) -> bool {
+    fn may_stay_plain(&self, attribute: &str) -> bool {
         self.used.iter().any(|used| used.name == attribute && used.visibility == Visibility::Plain)
     }
 
@@ -187,7 +189,7 @@ impl ResourceState {
         let has_harmless_form = texts().all(|text| text.is_empty() || is_address(text));
 
         let visibility = match recorded {
-            Some(value) if is_hidden(value) => Visibility::Secret,
+            Some(value) if refers_to_known_secret(value) => Visibility::Secret,
             _ if is_credential(self.properties(), name, self.stored_attributes().unwrap_or(&Value::Null))
                 && !self.is_public(name) =>
             {
@@ -211,20 +213,21 @@ impl ResourceState {
     /// Sets the attributes from the concealed data of a response.
     pub(crate) fn set_response_data(&mut self, mut data: Map<String, Value>) {
         if let Some(Value::String(kept_response)) = data.shift_remove(NO_ECHO) {
-            self.change_cdkd_metadata(|own| {
-                own.attribute_store
+            self.change_cdkd_metadata(|metadata| {
+                metadata
+                    .attribute_store
                     .set(KeptResponse::parse(&kept_response).map(|kept| kept.store.to_owned()));
-                own.answered.set(Some(kept_response));
+                metadata.answered.set(Some(kept_response));
             });
         }
         self.set_own_attributes(data);
 
         // A credential that is still in plain text was left so on purpose, and is marked as public.
-        let earlier = self.cdkd_metadata().public_attributes.items().cloned();
+        let already_public = self.cdkd_metadata().public_attributes.items().cloned();
         let public: Vec<String> =
-            earlier.chain(self.exposed_credentials().into_iter().map(|(name, _)| name)).collect();
+            already_public.chain(self.exposed_credentials().into_iter().map(|(name, _)| name)).collect();
         if !public.is_empty() {
-            self.change_cdkd_metadata(|own| own.public_attributes.set_items(public));
+            self.change_cdkd_metadata(|metadata| metadata.public_attributes.set_items(public));
         }
     }
 
@@ -243,8 +246,8 @@ pub(crate) fn hidden_keys(state: &ResourceState) -> Vec<String> {
         to_visit.extend(value.as_array().into_iter().flatten());
         for (key, member) in value.as_object().into_iter().flatten() {
             to_visit.push(member);
-            let text = attribute_store::pieces(key);
-            if text.secrets().next().is_some() && text.secrets().all(is_kept_on_suspicion) {
+            let key_pieces = attribute_store::pieces(key);
+            if key_pieces.secrets().next().is_some() && key_pieces.secrets().all(is_kept_on_suspicion) {
                 keys.push(key.clone());
             }
         }

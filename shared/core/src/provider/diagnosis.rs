@@ -27,7 +27,7 @@ const MAX_LINES: usize = 12;
 /// The maximum number of characters of a line.
 const MAX_LINE_LENGTH: usize = 240;
 /// How often a log is read until it has the end of the invocation. CloudWatch Logs needs some seconds for it.
-const TRIES: u32 = 5;
+const MAX_LOG_READS: u32 = 5;
 /// The most pages of a log that are read.
 const MAX_PAGES: usize = 4;
 /// The margin for clocks that differ.
@@ -36,14 +36,14 @@ const CLOCK_SKEW: Duration = Duration::from_secs(1);
 /// Matches what has to be masked in a log: signed URLs, HTTP credentials, values named like secrets, and responses with
 /// `NoEcho`.
 static SENSITIVE: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    let signed = r#"(\?)[^\s"']*(?:X-Amz-|Signature=)[^\s"']*"#;
+    let signed_url = r#"(\?)[^\s"']*(?:X-Amz-|Signature=)[^\s"']*"#;
     // A colon without a quote before it or a space after it is part of an ARN or of an action.
     let name =
         r"(?:passw(?:or)?d|secret|token|credentials?|(?:private|api|access)_?key)_?(?:string|value|key)?";
-    let named = format!(r#"({name}(?:\\?["']\s*:|:\s|\s*=)\s*)(?:\\?"[^"]*"|'[^']*'|[^\s,]+)"#);
-    let confidential = r#"()^.*NoEcho\\?["']?\s*[:=]\s*\\?["']?true.*$"#;
-    let of_http = r"(://[^\s/:@]+:)[^\s/@]+(@)|(\bBearer\s+|Authorization\W+Basic\s+)[\w.~+/=-]+";
-    Regex::new(&format!("(?im){confidential}|{signed}|{named}|{of_http}")).ok()
+    let named_secret = format!(r#"({name}(?:\\?["']\s*:|:\s|\s*=)\s*)(?:\\?"[^"]*"|'[^']*'|[^\s,]+)"#);
+    let no_echo_line = r#"()^.*NoEcho\\?["']?\s*[:=]\s*\\?["']?true.*$"#;
+    let http_credentials = r"(://[^\s/:@]+:)[^\s/@]+(@)|(\bBearer\s+|Authorization\W+Basic\s+)[\w.~+/=-]+";
+    Regex::new(&format!("(?im){no_echo_line}|{signed_url}|{named_secret}|{http_credentials}")).ok()
 });
 
 /// The I/O that a diagnosis needs from the Lambda function in which it runs.
@@ -70,7 +70,7 @@ pub async fn diagnose(
 ) -> Vec<String> {
     let Status::Failed { code, .. } = &progress.status else { return Vec::new() };
     let text = match code.as_str() {
-        "HandlerFailed" => handler_log(sources, intent, TRIES).await,
+        "HandlerFailed" => handler_log(sources, intent, MAX_LOG_READS).await,
         "HandlerSilent" => handler_log(sources, intent, 1).await,
         _ if intent.type_name == ECS_SERVICE && intent.operation != Operation::Delete => {
             stop_reasons(sources, region, intent, progress.identifier.as_ref()).await
@@ -98,46 +98,50 @@ fn last_lines(text: &str) -> Vec<String> {
 
 /// Returns what a custom resource's handler has logged for this call, or `None` if that cannot be read safely.
 async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Option<String> {
-    let mut function = intent.body["ResourceProperties"]["ServiceToken"].as_str()?.to_owned();
-    let region = Arn::parse(&function).filter(|arn| arn.service == "lambda")?.parsed_region()?;
+    let mut function_arn = intent.body["ResourceProperties"]["ServiceToken"].as_str()?.to_owned();
+    let region = Arn::parse(&function_arn).filter(|arn| arn.service == "lambda")?.parsed_region()?;
 
     // The provider framework of CDK passes the event on to a function of the app, whose log says more.
-    let mut groups = Vec::new();
-    let mut secrets = secret_arns(&intent.body);
+    let mut log_groups = Vec::new();
+    let mut secrets_to_mask = secret_arns(&intent.body);
     // At most two functions are read: the handler, and the function to which it passes the event.
     for _ in 0..2 {
         // The response is cdkd's own summary of `GetFunction`. `Secrets` has the ARNs of the secrets and SSM parameters in the function's
         // environment, and `OnEventFunction` has its variable `USER_ON_EVENT_FUNCTION_ARN`.
-        let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function }));
+        let request = Service::Lambda.idempotent("GetFunction").with(json!({ "FunctionName": function_arn }));
         let configuration = &sources.ask(request, &region).await.unwrap_or_default()["Configuration"];
-        let name = Arn::parse(&function).and_then(|arn| arn.resource_name()).unwrap_or(&function);
-        let default = || format!("/aws/lambda/{name}");
-        groups.push(configuration["LogGroup"].as_str().map_or_else(default, str::to_owned));
-        secrets.extend(secret_arns(&configuration["Secrets"]));
+        let name = Arn::parse(&function_arn).and_then(|arn| arn.resource_name()).unwrap_or(&function_arn);
+        let default_log_group = || format!("/aws/lambda/{name}");
+        log_groups.push(configuration["LogGroup"].as_str().map_or_else(default_log_group, str::to_owned));
+        secrets_to_mask.extend(secret_arns(&configuration["Secrets"]));
 
-        let Some(inner) = configuration["OnEventFunction"].as_str() else { break };
-        inner.clone_into(&mut function);
+        let Some(on_event_function) = configuration["OnEventFunction"].as_str() else { break };
+        on_event_function.clone_into(&mut function_arn);
     }
 
     // A handler may log the secrets that it reads itself. If one cannot be read, it cannot be masked, and so no log is
     // shown.
-    for arn in secrets {
+    for arn in secrets_to_mask {
         if !sources.learn(&arn).await {
             return None;
         }
     }
 
     // The inner function's log is preferred. An invocation that has not ended is used only if nothing better appears.
-    let mut partial = None;
+    let mut unfinished_log = None;
     for attempt in 1..=tries {
-        for group in groups.iter().rev() {
+        for group in log_groups.iter().rev() {
             match own_invocation(&events(sources, &region, group, intent.at).await?, &intent.client_token) {
                 Some(Invocation { lines, has_ended: true }) if !lines.is_empty() => {
                     return Some(lines.join("\n"));
                 }
-                Some(Invocation { lines, .. }) if !lines.is_empty() => partial = Some(lines.join("\n")),
+                Some(Invocation { lines, .. }) if !lines.is_empty() => {
+                    unfinished_log = Some(lines.join("\n"))
+                }
                 // The outer function has ended, so the logs will get no further lines.
-                Some(Invocation { has_ended: true, .. }) if groups.first() == Some(group) => return partial,
+                Some(Invocation { has_ended: true, .. }) if log_groups.first() == Some(group) => {
+                    return unfinished_log;
+                }
                 _ => {}
             }
         }
@@ -145,14 +149,15 @@ async fn handler_log(sources: &impl Sources, intent: &Intent, tries: u32) -> Opt
             sources.pause().await;
         }
     }
-    partial
+    unfinished_log
 }
 
 /// Returns the ARNs of secrets and SSM parameters that stand in a value.
 pub fn secret_arns(value: &Value) -> IndexSet<String> {
     let text = value.to_string();
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && !":/_+=.@-".contains(letter));
-    let arn = |word: &str| {
+    // The ARN of a secret has seven parts. What follows them, such as a JSON key, is dropped.
+    let secret_arn_in = |word: &str| {
         let parts: Vec<&str> = word.get(word.find("arn:")?..)?.split(':').take(7).collect();
         match parts.as_slice() {
             [_, _, "secretsmanager", _, _, "secret", name] if !name.is_empty() => Some(parts.join(":")),
@@ -160,7 +165,7 @@ pub fn secret_arns(value: &Value) -> IndexSet<String> {
             _ => None,
         }
     };
-    words.filter_map(arn).collect()
+    words.filter_map(secret_arn_in).collect()
 }
 
 /// Reads the events of a log group from a time on. Returns `None` if that is refused.
@@ -203,35 +208,35 @@ fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
     // started.
     let mut streams = BTreeMap::<&str, (Option<String>, Vec<String>)>::new();
     for event in events {
-        let (running, early_lines) =
+        let (running_id, early_lines) =
             streams.entry(event["logStreamName"].as_str().unwrap_or_default()).or_default();
         let message = event["message"].as_str().unwrap_or_default().trim_end();
         let structured: Value = serde_json::from_str(message).unwrap_or_default();
 
         // Returns the request id if the event is a given line of Lambda itself, in the text or the JSON log format.
-        let id_after = |text: &str, kind: &str| {
-            let plain = message.strip_prefix(text).and_then(|rest| rest.split_whitespace().next());
-            plain.or(if structured["type"] == kind {
+        let request_id_of_platform_line = |text_prefix: &str, json_type: &str| {
+            let plain = message.strip_prefix(text_prefix).and_then(|rest| rest.split_whitespace().next());
+            plain.or(if structured["type"] == json_type {
                 structured["record"]["requestId"].as_str()
             } else {
                 None
             })
         };
 
-        if let Some(id) = id_after("START RequestId: ", "platform.start") {
+        if let Some(id) = request_id_of_platform_line("START RequestId: ", "platform.start") {
             // Lambda repeats an invocation under the same id.
             invocations
                 .insert(id.to_owned(), Invocation { lines: std::mem::take(early_lines), has_ended: false });
-            *running = Some(id.to_owned());
-        } else if let Some(id) = id_after("REPORT RequestId: ", "platform.report") {
+            *running_id = Some(id.to_owned());
+        } else if let Some(id) = request_id_of_platform_line("REPORT RequestId: ", "platform.report") {
             if let Some(invocation) = invocations.get_mut(id) {
                 invocation.lines.extend(message.contains("Status: ").then(|| message.to_owned()));
                 invocation.has_ended = true;
             }
-            *running = None;
+            *running_id = None;
             *early_lines = Vec::new();
         } else if !["END RequestId: ", "INIT_START "].iter().any(|start| message.starts_with(start)) {
-            let lines = running
+            let lines = running_id
                 .as_ref()
                 .and_then(|id| invocations.get_mut(id))
                 .map_or(early_lines, |invocation| &mut invocation.lines);
@@ -240,17 +245,18 @@ fn own_invocation(events: &[Value], client_token: &str) -> Option<Invocation> {
     }
 
     // The id of a request to a handler is the beginning of the client token, with dashes.
-    let id = client_token.get(..32).unwrap_or(client_token);
-    let names_call =
-        |invocation: &Invocation| invocation.lines.iter().any(|line| line.replace('-', "").contains(id));
+    let handler_request_id = client_token.get(..32).unwrap_or(client_token);
+    let mentions_this_call = |invocation: &Invocation| {
+        invocation.lines.iter().any(|line| line.replace('-', "").contains(handler_request_id))
+    };
     // An invocation that logs a request without this call's id has handled another one.
-    let names_other =
+    let logs_some_request =
         |invocation: &Invocation| invocation.lines.iter().any(|line| line.contains("LogicalResourceId"));
 
     let is_alone = invocations.len() == 1;
     invocations
         .into_values()
-        .rfind(|invocation| names_call(invocation) || is_alone && !names_other(invocation))
+        .rfind(|invocation| mentions_this_call(invocation) || is_alone && !logs_some_request(invocation))
 }
 
 /// Returns why the tasks of an ECS service have stopped that were started since the call.
@@ -269,19 +275,21 @@ async fn stop_reasons(
         None => (intent.body["ServiceName"].as_str()?, intent.body["Cluster"].as_str().unwrap_or("default")),
     };
 
-    let list = json!({ "cluster": cluster, "serviceName": service, "desiredStatus": "STOPPED" });
-    let listed = sources.ask(Service::Ecs.idempotent("ListTasks").with(list), region).await.ok()?;
+    let list_input = json!({ "cluster": cluster, "serviceName": service, "desiredStatus": "STOPPED" });
+    let listed = sources.ask(Service::Ecs.idempotent("ListTasks").with(list_input), region).await.ok()?;
     let tasks = listed["taskArns"].as_array().filter(|tasks| !tasks.is_empty())?;
 
-    let describe =
+    let describe_request =
         Service::Ecs.idempotent("DescribeTasks").with(json!({ "cluster": cluster, "tasks": tasks }));
-    let described = sources.ask(describe, region).await.ok()?;
+    let described = sources.ask(describe_request, region).await.ok()?;
 
     let mut lines = IndexSet::new();
     for task in described["tasks"].as_array()? {
         // Older tasks were stopped to make room for the new ones.
-        let created = task["createdAt"].as_f64().map(|seconds| seconds * 1000.0);
-        if created.zip(json!(intent.at - CLOCK_SKEW).as_f64()).is_some_and(|(created, since)| created < since)
+        let created_millis = task["createdAt"].as_f64().map(|seconds| seconds * 1000.0);
+        if created_millis
+            .zip(json!(intent.at - CLOCK_SKEW).as_f64())
+            .is_some_and(|(created_millis, since)| created_millis < since)
         {
             continue;
         }

@@ -58,14 +58,14 @@ fn identifiers_on_record(state: &ResourceState) -> Vec<(ResourceType, PhysicalId
     // A resource that only CloudFormation can manage is identified by its stack.
     let stack = state.stack();
     if stack.is_some() || single_resource_stack::is_made_by_cloudformation(type_name) {
-        let recorded = match stack {
+        let found_identifiers = match stack {
             // A wait condition is deleted with the stack of its handle, and has no physical resource of its own.
             Some(_) if single_resource_stack::is_in_stack_of_handle(state) => None,
             Some(stack) => Some(vec![stack.to_owned()]),
             // The command line tool has made the resource without a stack. Its identifiers are those that a direct delete needs.
             None => deletes::identifiers(type_name, physical_id, properties),
         };
-        return recorded
+        return found_identifiers
             .into_iter()
             .flatten()
             .map(|identifier| (type_name.to_owned(), identifier.into()))
@@ -106,9 +106,9 @@ pub(crate) fn tool_identifier(state: &ResourceState) -> Option<PhysicalId> {
     // `tool_id` describes the tool's form for a type, with a function that converts it. An `Unrelated` id is of no
     // use, so the identifier comes from the recorded properties and attributes.
     match facts(type_name).migration.tool_id {
-        Some(ToolId::Whole(identifier)) if parts.len() == 1 => identifier(id).map(Into::into),
-        Some(ToolId::Parts(count, identifier)) if parts.len() == count => {
-            identifier(&parts, Some(state.properties())).map(Into::into)
+        Some(ToolId::Whole(convert)) if parts.len() == 1 => convert(id).map(Into::into),
+        Some(ToolId::Parts(count, convert)) if parts.len() == count => {
+            convert(&parts, Some(state.properties())).map(Into::into)
         }
         Some(ToolId::Unrelated) => {
             schema::identifier(&*schema::lookup(type_name)?, &state.model()).map(Into::into)
@@ -131,8 +131,8 @@ fn unrecorded_arn(state: &ResourceState, model: &Value) -> Option<String> {
 
 /// Fills in the region and the account of an ARN that was recorded with masks in their places, or as `arn:aws:appsync:*:*:…`.
 pub fn located(identifier: &PhysicalId, account: &Account, region: &Region) -> PhysicalId {
-    let here = format!("arn:{}:appsync:{region}:{account}:", region.partition().name);
-    let identifier = identifier.replacen(UNLOCATED_APPSYNC, &here, 1);
+    let located_prefix = format!("arn:{}:appsync:{region}:{account}:", region.partition().name);
+    let identifier = identifier.replacen(UNLOCATED_APPSYNC, &located_prefix, 1);
     if !identifier.starts_with("arn:") {
         return identifier.into();
     }

@@ -132,22 +132,22 @@ pub trait Provider {
     }
 }
 
-/// Carries out a direct call: sends the requests that `next` asks for, one after the other, until the task ends or has
+/// Carries out a direct call: sends the requests that `next_action` asks for, one after the other, until the task ends or has
 /// to wait.
 ///
-/// `ask` sends one request, and pauses first if its second argument is true. `now` returns the time.
+/// `send_request` sends one request, and pauses first if its second argument is true. `now` returns the time.
 pub async fn call_service(
     task: &Task<'_>,
-    next: fn(&Task<'_>, &[ServiceResult]) -> Next,
-    ask: impl AsyncFn(&ServiceRequest, bool) -> ProviderResult<ServiceResult>,
+    next_action: fn(&Task<'_>, &[ServiceResult]) -> Next,
+    send_request: impl AsyncFn(&ServiceRequest, bool) -> ProviderResult<ServiceResult>,
     now: impl Fn() -> Timestamp,
 ) -> ProviderResult<Progress> {
     let mut responses = Vec::new();
     // A task with a checkpoint continues a call of which an earlier poll has sent the first requests.
-    let mut has_changed = task.checkpoint.is_some();
+    let mut has_sent_change = task.checkpoint.is_some();
 
     let (identifier, status, model) = loop {
-        let (request, pauses_first) = match next(task, &responses) {
+        let (request, pauses_first) = match next_action(task, &responses) {
             Next::Ask(request) => (request, false),
             Next::AskLater(request) => (request, true),
             Next::Done { identifier, model } => break (Some(identifier), Status::Success, Some(model)),
@@ -165,7 +165,7 @@ pub async fn call_service(
                 });
             }
             // A failure before any change is a refusal.
-            Next::Failed { identifier: None, code, message } if !has_changed => {
+            Next::Failed { identifier: None, code, message } if !has_sent_change => {
                 return Err(refusal(code, &message));
             }
             Next::Failed { identifier, code, message } => {
@@ -180,8 +180,9 @@ pub async fn call_service(
             }
         };
 
-        let response = ask(&request, pauses_first).await?;
-        has_changed |= response.is_ok()
+        let response = send_request(&request, pauses_first).await?;
+        // Any successful request other than a read counts as a change.
+        has_sent_change |= response.is_ok()
             && !["Describe", "Get", "List"].iter().any(|verb| request.action.starts_with(verb));
         responses.push(response);
     };

@@ -148,9 +148,9 @@ pub(crate) fn delete_options(state: &ResourceState, takes_snapshot: bool) -> Val
     // A security group rule without a recorded id can only be revoked by its properties.
     let lacks_id =
         state.model().get("Id").is_none() && deletes::rule(type_name, state.id(), properties).is_some();
-    let is_special = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
+    let needs_service_api = options.is_object() || lacks_id || is_made_by_cloudformation(type_name);
 
-    if takes_snapshot || is_special && state.stack().is_none() {
+    if takes_snapshot || needs_service_api && state.stack().is_none() {
         json!({ WITH_SNAPSHOT: takes_snapshot, WITH_OPTIONS: options.as_object().cloned().unwrap_or_default() })
     } else {
         Value::Null

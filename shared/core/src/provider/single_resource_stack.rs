@@ -6,9 +6,8 @@
 //! `Fn::GetAtt`. cdkd keeps resource attributes such as `UpdatePolicy` among the properties, and this module moves them
 //! back.
 //!
-//! So "attribute" has two meanings here. `is_attribute` and `without_attributes` are about resource attributes such as `UpdatePolicy`.
-//! `attributes`, `has_attribute` and `secret_attribute` are about the values of `Fn::GetAtt`. A `mark` is the value of the tag
-//! `cdkd:token`, which identifies one create.
+//! So "attribute" has two meanings here. `without_attributes` is about resource attributes such as `UpdatePolicy`. `attributes` and
+//! `secret_attribute` are about the values of `Fn::GetAtt`. A `mark` is the value of the tag `cdkd:token`, which identifies one create.
 //!
 //! Sources: AWS CloudFormation User Guide, "Resource attribute reference", and API Reference, `CreateStack`, `Stack`.
 
@@ -70,9 +69,9 @@ pub(crate) fn check_limits(type_name: &ResourceType, desired: &Value) -> Result<
 /// CloudFormation would take the outputs for a call of that function.
 pub const REFERENCE: &str = "Reference";
 /// The output with what `Ref` returns for a wait condition, which may be in the stack of its handle.
-const CONDITION: &str = "ConditionReference";
+const WAIT_CONDITION_REFERENCE: &str = "ConditionReference";
 /// The read-only properties that schemas list as the identifiers of types without handlers. `Fn::GetAtt` cannot read them.
-const NO_ATTRIBUTES: [&str; 2] = ["Id", "StackId"];
+const UNREADABLE_IDENTIFIERS: [&str; 2] = ["Id", "StackId"];
 
 /// Whether only CloudFormation can make resources of this type, because neither Cloud Control nor a direct call supports it.
 pub fn is_made_by_cloudformation(type_name: &ResourceType) -> bool {
@@ -100,20 +99,20 @@ pub fn is_in_stack_of_handle(state: &ResourceState) -> bool {
 pub fn with_condition(mut handle_template: Value, condition_template: &Value, mark: &str) -> Value {
     let resources = condition_template["Resources"].as_object().into_iter().flatten();
     let mut outputs = condition_template["Outputs"].clone();
-    let mut added = Map::new();
+    let mut added_resources = Map::new();
 
     for (logical_id, condition) in resources {
-        let name = format!("{logical_id}{mark}");
+        let unique_logical_id = format!("{logical_id}{mark}");
         for output in outputs.as_object_mut().into_iter().flat_map(Map::values_mut) {
             match output["Value"].get_mut("Fn::GetAtt") {
-                Some(attribute) => attribute[0] = json!(name),
-                None => output["Value"]["Ref"] = json!(name),
+                Some(get_att_arguments) => get_att_arguments[0] = json!(unique_logical_id),
+                None => output["Value"]["Ref"] = json!(unique_logical_id),
             }
         }
-        added.insert(name, condition.clone());
+        added_resources.insert(unique_logical_id, condition.clone());
     }
 
-    for (section, additions) in [("Resources", Value::Object(added)), ("Outputs", outputs)] {
+    for (section, additions) in [("Resources", Value::Object(added_resources)), ("Outputs", outputs)] {
         if let (Some(entries), Value::Object(additions)) =
             (handle_template[section].as_object_mut(), additions)
         {
@@ -125,14 +124,15 @@ pub fn with_condition(mut handle_template: Value, condition_template: &Value, ma
 
 /// Returns the name of the output with what `Ref` returns.
 fn reference_output(type_name: &ResourceType) -> &'static str {
-    if type_name == WAIT_CONDITION { CONDITION } else { REFERENCE }
+    if type_name == WAIT_CONDITION { WAIT_CONDITION_REFERENCE } else { REFERENCE }
 }
 
 /// Whether a resource that another tool has created leaves nothing to delete in AWS, such as a wait condition handle. A
 /// new one can simply take its place.
 pub(crate) fn is_only_a_note(type_name: &ResourceType, physical_id: &PhysicalId, properties: &Value) -> bool {
     is_made_by_cloudformation(type_name)
-        && deletes::identifiers(type_name, physical_id, properties).is_some_and(|left| left.is_empty())
+        && deletes::identifiers(type_name, physical_id, properties)
+            .is_some_and(|to_delete| to_delete.is_empty())
 }
 
 /// Whether a resource has to [stay](crate::references::unadopted) in its CloudFormation stack during an adoption.
@@ -157,11 +157,11 @@ pub fn known_name<'p>(type_name: &ResourceType, properties: &'p Value) -> Option
 /// Returns the name of the single-resource stack for a resource of `stack`. `mark` distinguishes it from the stacks of
 /// earlier resources.
 pub fn name(stack: &StackName, address: &ResourceAddress, mark: &str) -> String {
-    // Names have at most 128 letters and digits.
-    let part = |text: &str| -> String {
+    // The name of a stack has at most 128 characters, so each of the two parts is cut to 45.
+    let name_part = |text: &str| -> String {
         text.chars().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '-').take(45).collect()
     };
-    format!("{STACK_PREFIX}{}-{}-{mark}", part(stack.as_str()), part(&address.logical_id()))
+    format!("{STACK_PREFIX}{}-{}-{mark}", name_part(stack.as_str()), name_part(&address.logical_id()))
 }
 
 /// Returns the logical id of a resource in its single-resource stack. CloudFormation would replace it under another one.
@@ -173,7 +173,7 @@ fn id_in_stack(address: &ResourceAddress, state: &ResourceState) -> String {
 pub(crate) fn keep_id_in_stack(address: &ResourceAddress, state: &mut ResourceState) {
     if state.stack().is_some() {
         let id = id_in_stack(address, state).clone();
-        state.change_cdkd_metadata(|own| own.id_in_stack.set(Some(id)));
+        state.change_cdkd_metadata(|metadata| metadata.id_in_stack.set(Some(id)));
     }
 }
 
@@ -190,34 +190,35 @@ pub fn template(
     state: &ResourceState,
     properties: &Value,
 ) -> Value {
-    // From here on, this is the logical id in the single-resource stack.
-    let address = id_in_stack(address, state);
+    let logical_id = id_in_stack(address, state);
 
     let mut outputs = Map::new();
     // The physical id of an API key contains the key, which no output may show.
     if facts(&schema.type_name).identifier.parent_of_credential.is_none() {
-        let reference = json!({ "Value": { "Ref": address } });
+        let reference = json!({ "Value": { "Ref": logical_id } });
         outputs.insert(reference_output(&schema.type_name).to_owned(), reference);
     }
 
-    let is_output = |attribute: &str| !schema.provisionable() && has_attribute(schema, properties, attribute);
+    let is_output =
+        |attribute: &str| !schema.provisionable() && has_get_att_attribute(schema, properties, attribute);
     let mut resources = Map::new();
-    for (name, attribute) in attributes(schema).filter(|(_, attribute)| is_output(attribute)) {
-        let mut value = json!({ "Fn::GetAtt": [address, attribute] });
+    for (output_name, attribute) in attributes(schema).filter(|(_, attribute)| is_output(attribute)) {
+        let mut value = json!({ "Fn::GetAtt": [logical_id, attribute] });
         if is_secret(&schema.type_name, &attribute) {
-            let secret = format!("{address}{name}");
-            let description = format!("{attribute} of {address} in the stack {stack}");
-            let properties = json!({ "Description": description, "SecretString": value });
-            let resource = json!({ "Type": "AWS::SecretsManager::Secret", "Properties": properties });
-            resources.insert(secret.clone(), resource);
-            value = json!({ "Ref": secret });
+            let secret_logical_id = format!("{logical_id}{output_name}");
+            let description = format!("{attribute} of {logical_id} in the stack {stack}");
+            let secret_properties = json!({ "Description": description, "SecretString": value });
+            let secret_resource =
+                json!({ "Type": "AWS::SecretsManager::Secret", "Properties": secret_properties });
+            resources.insert(secret_logical_id.clone(), secret_resource);
+            value = json!({ "Ref": secret_logical_id });
         }
-        outputs.insert(name, json!({ "Value": value }));
+        outputs.insert(output_name, json!({ "Value": value }));
     }
 
     let mut template = json!({
         "Description": format!(
-            "cdkd changes and deletes this stack together with {stack}, to which `{address}` belongs. {}",
+            "cdkd changes and deletes this stack together with {stack}, to which `{logical_id}` belongs. {}",
             made_by(state.token().unwrap_or_default())
         ),
     });
@@ -232,14 +233,14 @@ pub fn template(
         && let Some(properties) = resource["Properties"].as_object_mut()
     {
         properties.shift_remove(STACK_NAME);
-        let attributes = ATTRIBUTES.map(|name| Some((name, properties.shift_remove(name)?)));
-        for (name, attribute) in attributes.into_iter().flatten() {
-            let whole = if name == TRANSFORM { &mut template } else { &mut resource };
-            whole[name] = attribute;
+        let resource_attributes = ATTRIBUTES.map(|name| Some((name, properties.shift_remove(name)?)));
+        for (name, attribute) in resource_attributes.into_iter().flatten() {
+            let new_parent = if name == TRANSFORM { &mut template } else { &mut resource };
+            new_parent[name] = attribute;
         }
     }
 
-    resources.insert(address.clone(), resource);
+    resources.insert(logical_id.clone(), resource);
     template["Resources"] = Value::Object(resources);
     template["Outputs"] = Value::Object(outputs);
     template
@@ -271,12 +272,12 @@ pub(crate) fn without_attributes(type_name: &ResourceType, mut properties: Value
     if cloudformation_only::may_have_attributes(type_name)
         && let Some(properties) = properties.as_object_mut()
     {
-        properties.retain(|name, _| !is_attribute(name));
+        properties.retain(|name, _| !is_resource_attribute(name));
     }
     properties
 }
 
-fn is_attribute(name: &str) -> bool {
+fn is_resource_attribute(name: &str) -> bool {
     ATTRIBUTES.contains(&name) || name == STACK_NAME
 }
 
@@ -284,8 +285,8 @@ fn is_attribute(name: &str) -> bool {
 /// stack. Only the create-only properties and the resource attributes remain, so that the next plan is an update and no replacement.
 /// Returns `None` if the new one would have another identifier.
 pub fn deleted_by_hand(schema: &TypeSchema, mut properties: Value) -> Option<Value> {
-    let is_fixed = |name: &str| schema.create_only.iter().any(|path| path.top() == name);
-    properties.as_object_mut()?.retain(|name, _| is_fixed(name) || is_attribute(name));
+    let is_create_only = |name: &str| schema.create_only.iter().any(|path| path.top() == name);
+    properties.as_object_mut()?.retain(|name, _| is_create_only(name) || is_resource_attribute(name));
     (!facts(&schema.type_name).cloudformation.is_made_again_with_new_id).then_some(properties)
 }
 
@@ -302,13 +303,14 @@ pub fn made_again(schema: &TypeSchema, properties: Value, identifier: &PhysicalI
 /// template stays the same. The result has the operations of `patch` that would change the resource, except those on resource
 /// attributes and on the settings of a macro, which only CloudFormation understands.
 pub fn rollback_patch(patch: &Value, live: &Value) -> Value {
-    let is_needed = |operation: &&Value| {
+    let reverts_drift = |operation: &&Value| {
         patched(operation).is_some_and(|name| {
-            let is_by_cloudformation = is_attribute(&name) || cloudformation_only::is_for_macro(&name);
+            let is_by_cloudformation =
+                is_resource_attribute(&name) || cloudformation_only::is_for_macro(&name);
             !is_by_cloudformation && live.get(&name) != operation.get("value")
         })
     };
-    patch.as_array().into_iter().flatten().filter(is_needed).cloned().collect()
+    patch.as_array().into_iter().flatten().filter(reverts_drift).cloned().collect()
 }
 
 /// A resource that CloudFormation imports.
@@ -336,9 +338,9 @@ pub(crate) fn identifier_by_name(state: &ResourceState) -> Option<IndexMap<Strin
     // A resource of several parts has no single identifier.
     let [(_, identifier)] = identifiers(state).try_into().ok()?;
     let names = schema.primary_identifier.iter().map(ToString::to_string);
-    let identifier: IndexMap<String, String> =
+    let values_by_name: IndexMap<String, String> =
         names.zip(schema.split_identifier(&identifier).map(str::to_owned)).collect();
-    (identifier.len() == schema.primary_identifier.len()).then_some(identifier)
+    (values_by_name.len() == schema.primary_identifier.len()).then_some(values_by_name)
 }
 
 /// Returns the sentence by which a stack's description identifies the create that has made it. `mark` is the value of
@@ -349,24 +351,24 @@ pub fn made_by(mark: &str) -> String {
 
 /// Returns the output name and the attribute name of each attribute of a type.
 fn attributes(schema: &TypeSchema) -> impl Iterator<Item = (String, String)> {
-    let listed = schema.read_only.iter().map(|path| path.segments().join("."));
-    let more = facts(&schema.type_name).attributes.more_attributes.iter();
-    let all = listed
-        .chain(more.map(|name| (*name).to_owned()))
-        .filter(|name| !NO_ATTRIBUTES.contains(&name.as_str()));
-    // The name of an output has only letters and digits.
-    all.map(|name| (name.replace('.', "0"), name))
+    let from_schema = schema.read_only.iter().map(|path| path.segments().join("."));
+    let from_facts = facts(&schema.type_name).attributes.more_attributes.iter();
+    let attribute_names = from_schema
+        .chain(from_facts.map(|name| (*name).to_owned()))
+        .filter(|name| !UNREADABLE_IDENTIFIERS.contains(&name.as_str()));
+    // The name of an output has only letters and digits, so a `0` stands for each dot.
+    attribute_names.map(|name| (name.replace('.', "0"), name))
 }
 
 /// Returns a template without the output that CloudFormation has refused, because this type has no such attribute.
 pub fn without_refused(mut template: Value, message: &str) -> Option<Value> {
     let (_, rest) = message.split_once("does not support attribute type ")?;
-    let name = rest.split_whitespace().next()?.replace('.', "0");
-    template["Outputs"].as_object_mut()?.shift_remove(&name).map(|_| template)
+    let output_name = rest.split_whitespace().next()?.replace('.', "0");
+    template["Outputs"].as_object_mut()?.shift_remove(&output_name).map(|_| template)
 }
 
 /// Whether a resource with these properties has an attribute.
-fn has_attribute(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
+fn has_get_att_attribute(schema: &TypeSchema, properties: &Value, attribute: &str) -> bool {
     let conditional = facts(&schema.type_name)
         .attributes
         .conditional_attributes
@@ -398,7 +400,7 @@ pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<St
     // A nested attribute such as `Endpoint.Address` is stored under that whole name, where `Fn::GetAtt` finds it too.
     let reference = reference_output(&schema.type_name).to_owned();
     let attributes = attributes(schema).chain([(reference, REFERENCE.to_owned())]);
-    let read = |(output, name): (String, String)| {
+    let read_attribute = |(output, name): (String, String)| {
         let value = outputs.get(&output)?;
         let value = match value.as_str() {
             Some(arn) if is_secret(&schema.type_name, &name) => {
@@ -408,7 +410,7 @@ pub fn read_outputs(schema: &TypeSchema, outputs: &Map<String, Value>) -> Map<St
         };
         Some((name, value))
     };
-    attributes.filter_map(read).collect()
+    attributes.filter_map(read_attribute).collect()
 }
 
 #[cfg(test)]
@@ -472,8 +474,9 @@ mod tests {
         assert_eq!(without_refused(smaller, refused), None);
 
         let file_system = lookup("AWS::FSx::FileSystem").unwrap();
-        let has_mount =
-            |kind: &str| has_attribute(&file_system, &json!({ "FileSystemType": kind }), "LustreMountName");
+        let has_mount = |kind: &str| {
+            has_get_att_attribute(&file_system, &json!({ "FileSystemType": kind }), "LustreMountName")
+        };
         assert_eq!((has_mount("LUSTRE"), has_mount("WINDOWS")), (true, false));
     }
 

@@ -55,14 +55,15 @@ fn properties_to_read(schema: &TypeSchema, state: &ResourceState, desired: &Valu
         let was_attempted = state.attempted().any(|(attempted, _)| attempted == name);
         is_set(desired, name) && !is_set(state.properties(), name) && !was_attempted
     };
-    let would_be_guessed = |name: &str| is_egress(schema, name) || default_of(schema, state, name).is_some();
+    let would_be_guessed =
+        |name: &str| is_egress(schema, name) || default_of_readable_property(schema, state, name).is_some();
 
     let names = desired.as_object().into_iter().flat_map(Map::keys);
     names.filter(|name| is_new(name) && would_be_guessed(name)).cloned().collect()
 }
 
 /// Returns the value to which a property would be reset, if AWS can be asked for the real one.
-fn default_of(schema: &TypeSchema, state: &ResourceState, name: &str) -> Option<Value> {
+fn default_of_readable_property(schema: &TypeSchema, state: &ResourceState, name: &str) -> Option<Value> {
     let Reset::To(default) = schema::reset(&schema.type_name, name, state.properties())? else { return None };
 
     // What people type into a description may be a secret.
@@ -72,18 +73,18 @@ fn default_of(schema: &TypeSchema, state: &ResourceState, name: &str) -> Option<
 
 /// Returns what a rollback has to send for a property, unless the plain removal of the property leads to the `live` model again.
 fn value_to_restore(schema: &TypeSchema, state: &ResourceState, name: &str, live: &Value) -> Option<Value> {
-    let value = live.get(name).filter(|value| !value.to_string().contains(MASK))?;
+    let live_value = live.get(name).filter(|live_value| !live_value.to_string().contains(MASK))?;
 
     // Of the outbound rules of a security group, only the default ones are noted. The update leaves all other rules
     // alone.
     if is_egress(schema, name) {
-        let rules: Vec<Value> =
-            value.as_array()?.iter().filter(|rule| is_default_rule(rule)).cloned().collect();
-        return if rules.is_empty() { None } else { Some(rules.into()) };
+        let default_rules: Vec<Value> =
+            live_value.as_array()?.iter().filter(|rule| is_default_rule(rule)).cloned().collect();
+        return if default_rules.is_empty() { None } else { Some(default_rules.into()) };
     }
 
-    let default = default_of(schema, state, name)?;
-    if schema::loosely_equal(value, &default) { None } else { Some(value.clone()) }
+    let default = default_of_readable_property(schema, state, name)?;
+    if schema::loosely_equal(live_value, &default) { None } else { Some(live_value.clone()) }
 }
 
 /// In a patch that returns to an earlier deploy, sets the found values instead of removing or resetting their

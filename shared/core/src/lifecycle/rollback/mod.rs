@@ -31,10 +31,10 @@ use crate::stack_plan::{self, Operation, Plan, Step};
 use crate::state::{Change, ResourceState};
 
 /// If a create typically takes this many seconds or more, the restore does not wait for it.
-const SLOW_CREATE: u64 = 30;
+const SLOW_CREATE_SECONDS: u64 = 30;
 
 /// How long the restores of a cancelled deploy wait for the calls of other resources.
-const PATIENCE: Duration = Duration::from_secs(2);
+const WAIT_FOR_OPEN_CALLS: Duration = Duration::from_secs(2);
 
 /// How far a rollback goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub(super) struct Rollback<'r> {
 
 /// Whether a step creates a resource that takes long, and whose end cannot matter to the earlier version.
 pub(super) fn is_slow_create(step: &Step) -> bool {
-    step.operation == Operation::Create && stack_plan::typical_seconds(&step.type_name) >= SLOW_CREATE
+    step.operation == Operation::Create && stack_plan::typical_seconds(&step.type_name) >= SLOW_CREATE_SECONDS
 }
 
 /// Moves an ordinary failure to `errors`, because a rollback does as much as it can.
@@ -151,7 +151,7 @@ impl<'r> Rollback<'r> {
         let mut previous_open_calls = None;
         loop {
             // The time budget is shortened for a moment, so that the recovery returns while calls are still open.
-            engine.waits_until.set(end_of_budget.min(engine.host.now() + PATIENCE));
+            engine.waits_until.set(end_of_budget.min(engine.host.now() + WAIT_FOR_OPEN_CALLS));
             let end = self.recover_open_calls(is_resumed, is_awaited).await;
             engine.waits_until.set(end_of_budget);
 
@@ -181,11 +181,11 @@ impl<'r> Rollback<'r> {
             self.engine.resource(id).is_none()
                 || ["already", "conflict", "in use"].iter().any(|sign| message.contains(sign))
         };
-        let is_gone = |earlier: &RecordedResource| {
+        let is_gone = |seen: &RecordedResource| {
             self.engine
-                .resources_of(&earlier.address)
+                .resources_of(&seen.address)
                 .iter()
-                .all(|current| !current.state.is_same_resource(&earlier.state))
+                .all(|current| !current.state.is_same_resource(&seen.state))
         };
 
         self.unrestored.borrow().iter().any(has_collided) && seen_resources.iter().any(is_gone)
@@ -225,7 +225,7 @@ impl<'r> Rollback<'r> {
 
     /// Whether an open call deletes the resource of a step, or makes it what it was before the run.
     fn is_rolling_back(&self, step: &Step) -> bool {
-        let is_before = |change: &Change| match (change, &step.before) {
+        let restores_earlier_properties = |change: &Change| match (change, &step.before) {
             (Change::Put { state, .. }, Some(before)) => before.properties() == state.properties(),
             _ => false,
         };
@@ -234,7 +234,8 @@ impl<'r> Rollback<'r> {
         let mut intents =
             open.iter().map(|open| &open.intent).filter(|intent| intent.address == step.address);
         intents.any(|intent| {
-            intent.operation == crate::direct_calls::Operation::Delete || intent.then.iter().any(is_before)
+            intent.operation == crate::direct_calls::Operation::Delete
+                || intent.then.iter().any(restores_earlier_properties)
         })
     }
 
@@ -288,8 +289,8 @@ impl<'r> Rollback<'r> {
 }
 
 /// Returns the property that generates a secret's value, if the run has changed it.
-fn changed_generator(before: &ResourceState, now: &ResourceState) -> Option<&'static str> {
-    stack_plan::changed_generator(now.type_name(), now.properties(), before.properties())
+fn changed_generator(before: &ResourceState, current: &ResourceState) -> Option<&'static str> {
+    stack_plan::changed_generator(current.type_name(), current.properties(), before.properties())
 }
 
 /// If a resource was a pending delete before the run, returns the state that it had then.
@@ -309,5 +310,5 @@ fn is_reused(plan: &Plan, address: &ResourceAddress, state: &ResourceState) -> b
         || plan
             .reused
             .get(address)
-            .is_some_and(|left| left.has_same_id(state) && left.token() == state.token())
+            .is_some_and(|retained| retained.has_same_id(state) && retained.token() == state.token())
 }

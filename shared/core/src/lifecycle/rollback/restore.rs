@@ -79,6 +79,7 @@ impl Rollback<'_> {
 
         let needs = steps::needs(&steps, &record_before, &engine.record());
         engine.log.plan(steps.iter().map(|step| (step.logical_id().to_owned(), step)));
+        // All steps have the same weight, 1, in the schedule.
         let schedule = needs.into_iter().map(|(id, needs)| (id, needs, 1));
         let restored = engine.run_steps(OtherSteps::GoOnRegardless, schedule, async |id| {
             let Some(step) = steps.iter().find(|step| step.logical_id() == id) else {
@@ -93,16 +94,16 @@ impl Rollback<'_> {
 
     /// Returns the states to which the resources of the plan go back.
     fn earlier_states(&self) -> Record {
-        let mut before = Record::new(&self.plan.key);
+        let mut record_before = Record::new(&self.plan.key);
 
         for step in &self.plan.applies {
             let Some(mut state) = step.before.clone() else { continue };
-            // The generation counts the replacements that cdkd has made, so the filter passes a resource that cdkd has not replaced.
-            // CloudFormation may have replaced the resource in a stack into which only this run has imported it.
+            // The same type and generation mean that cdkd has not replaced the resource. CloudFormation still may have, if this run has
+            // imported the resource into a CloudFormation stack.
             if let Some(current) = self.engine.resource(&step.id).filter(|current| {
                 (current.type_name(), current.generation()) == (state.type_name(), state.generation())
             }) {
-                keep_stack(&mut state, &current);
+                keep_cloudformation_stack(&mut state, &current);
 
                 // An earlier invocation of the rollback may have restored the resource under another id, which has to stay. Either it has
                 // created the resource again, which changes its `token`, or a handler has returned that id, which sets `undone_by`.
@@ -113,9 +114,9 @@ impl Rollback<'_> {
                 }
             }
             self.engine.index_state(&step.id, &state);
-            before.put_resource(&step.id, state);
+            record_before.put_resource(&step.id, state);
         }
-        before
+        record_before
     }
 
     /// Whether a new resource has taken an API stage from an earlier resource, or overwritten an attachment such as a
@@ -169,30 +170,30 @@ impl Rollback<'_> {
     }
 
     /// Returns an earlier state with the `NoEcho` values that handlers have returned for the rollback. A property refers to such a
-    /// value by the id of the handler's response. A custom resource (`source`) that was rolled back has a new response, so these
+    /// value by the id of the handler's response. A custom resource that was rolled back has a new response, so these
     /// references are redirected to it.
     fn with_present_responses(&self, before: &ResourceState) -> ResourceState {
         let mut state = before.clone();
         for step in &self.plan.applies {
-            if let Some(source) = &step.before
-                && let Some(earlier) = source.response()
+            if let Some(source_before) = &step.before
+                && let Some(earlier_response) = source_before.response()
                 && let Some(current) = self
                     .engine
                     .resource(&step.id)
-                    .filter(|current| current.properties() == source.properties())
-                && let Some(present) = current.response()
+                    .filter(|current| current.properties() == source_before.properties())
+                && let Some(present_response) = current.response()
             {
-                state.use_response(earlier, present);
+                state.use_response(earlier_response, present_response);
             }
 
             // If a custom resource has stayed in its CloudFormation stack, CloudFormation passes it the current
             // attributes of the others.
             if before.stack().is_some()
                 && schema::is_custom(before.type_name())
-                && let Some(source) = &step.before
+                && let Some(source_before) = &step.before
                 && let Some(current) = self.engine.resource(&step.id)
             {
-                state.follow_hidden_attributes(source, &current);
+                state.follow_hidden_attributes(source_before, &current);
             }
         }
         state
@@ -214,14 +215,14 @@ impl Rollback<'_> {
     /// Gives a resource that the run has reused the properties with which it was retained. A shorter retention would otherwise
     /// go on deleting its data.
     pub(super) async fn restore_retained(&self, address: &ResourceAddress) -> Result<End> {
-        let Some(now) = self.engine.resource(address) else { return Ok(End::Done) };
+        let Some(current) = self.engine.resource(address) else { return Ok(End::Done) };
         let retained =
             self.plan.reused.get(address).or_else(|| self.earlier_resources?.retained.get(address));
         let retained =
-            retained.filter(|state| state.has_same_id(&now) && Earlier::Retained(state).has_properties());
+            retained.filter(|state| state.has_same_id(&current) && Earlier::Retained(state).has_properties());
 
         match retained {
-            Some(retained) if retained.properties() != now.properties() || now.may_deviate() => {
+            Some(retained) if retained.properties() != current.properties() || current.may_deviate() => {
                 Ok(Box::pin(self.restore(address, retained)).await?.end())
             }
             _ => Ok(End::Done),
@@ -243,10 +244,10 @@ impl Rollback<'_> {
         // The old resource normally waits as a pending delete. It is gone if it had to be deleted to make room.
         let old_pending = self.engine.latest_entry(&RecordedResource::pending(address, before));
         let replace_policy = replacement.update_replace_policy();
-        let is_gone = old_pending.is_none()
+        let is_old_gone = old_pending.is_none()
             && (before.is_doubtful()
                 || stack_plan::is_deleted_first(replace_policy, before, replacement.type_name()));
-        if old_pending.is_none() && !is_gone && state::is_same(before, replacement) {
+        if old_pending.is_none() && !is_old_gone && state::is_same(before, replacement) {
             // The create of the replacement has only overwritten the old resource, so an update undoes it (requirement P8).
             return self.restore(address, before).await;
         }
@@ -259,7 +260,7 @@ impl Rollback<'_> {
             ]
             .concat(),
             // `recreate` creates the old resource again if it was deleted to make room.
-            None if is_gone => new_resource.changes_to_remove(),
+            None if is_old_gone => new_resource.changes_to_remove(),
             None => vec![put(address, before.clone())],
         };
 
@@ -275,24 +276,24 @@ impl Rollback<'_> {
                 && !self.is_shared(&new_resource)
                 && Safeguard::RetainOnRollback.is_on()
         };
-        let end = if let Some(earlier) = earlier_delete(self.plan, address, replacement) {
-            self.roll_back_reuse(address, earlier, changes).await?
+        let end = if let Some(state_as_pending_delete) = earlier_delete(self.plan, address, replacement) {
+            self.roll_back_reuse(address, state_as_pending_delete, changes).await?
         } else if is_reused(self.plan, address, replacement) || is_retained() {
             // The next deploy reuses the replacement, or reports it and removes it from the record.
             let mut state = state_of_retained(address, replacement);
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
             changes.push(Change::Later(pending(address, &state)));
-            for physical in self.engine.physical_resources(address, &state).iter().filter(|_| is_gone) {
+            for physical in self.engine.physical_resources(address, &state).iter().filter(|_| is_old_gone) {
                 self.engine.warn_that_it_stays(&new_resource, physical, "its removal policy retains it");
             }
             self.engine.change_record(changes).await?.did(Work::Retain)
         } else {
-            self.discard_replacement(new_resource, is_gone, changes).await?
+            self.discard_replacement(new_resource, is_old_gone, changes).await?
         };
         return_if_unfinished!(end.end());
 
         // The old resource is the current one again, but a failed update may have changed it.
-        if self.engine.resource(address).is_some_and(|now| steps::has_changed(before, &now)) {
+        if self.engine.resource(address).is_some_and(|current| steps::has_changed(before, &current)) {
             return_if_unfinished!(self.restore(address, before).await?.end());
         }
         Ok(end)
@@ -303,26 +304,29 @@ impl Rollback<'_> {
     /// replacement exists.
     async fn discard_replacement(
         &self,
-        new: RecordedResource,
+        replacement: RecordedResource,
         is_in_the_way: bool,
         mut changes: Vec<Change>,
     ) -> Result<StepEnd> {
-        let is_shared = self.is_shared(&new);
-        let RecordedResource { address: logical_id, mut state, .. } = new;
+        let is_shared = self.is_shared(&replacement);
+        let RecordedResource { address: logical_id, mut state, .. } = replacement;
         // As a *tainted* resource, the replacement is deleted before the old resource is created again.
         if is_shared || is_in_the_way {
             Taint::Proven.note(&mut state);
         }
 
-        let snapshot = state.update_replace_policy().filter(|policy| *policy == DeletionPolicy::Snapshot);
-        state.set_deletion_policy(snapshot.or(Some(DeletionPolicy::Delete)));
+        let final_snapshot_policy =
+            state.update_replace_policy().filter(|policy| *policy == DeletionPolicy::Snapshot);
+        state.set_deletion_policy(final_snapshot_policy.or(Some(DeletionPolicy::Delete)));
         state.change_cdkd_metadata(|metadata| metadata.undone_by.set(Some(self.nonce().to_owned())));
         changes.push(Change::Later(pending(&logical_id, &state)));
         self.engine.change_record(changes).await?;
 
         if is_shared {
-            let left = RecordedResource::pending(&logical_id, &state);
-            return_if_unfinished!(self.engine.dispose(&left, stack_plan::policy_of(&state)).await?.end());
+            let pending_replacement = RecordedResource::pending(&logical_id, &state);
+            return_if_unfinished!(
+                self.engine.dispose(&pending_replacement, stack_plan::policy_of(&state)).await?.end()
+            );
         }
         Ok(StepEnd::Did(Work::Restore))
     }
@@ -430,16 +434,16 @@ impl Rollback<'_> {
         let attributes = current.attributes();
         let changed =
             before.attributes().into_iter().filter(|(name, value)| attributes.get(name) != Some(value));
-        let mut names: Vec<String> = changed.map(|(name, _)| name).collect();
-        names.extend((!before.has_same_id(current)).then(|| "the physical id".to_owned()));
-        if names.is_empty() {
+        let mut changed_names: Vec<String> = changed.map(|(name, _)| name).collect();
+        changed_names.extend((!before.has_same_id(current)).then(|| "the physical id".to_owned()));
+        if changed_names.is_empty() {
             return;
         }
 
         let record = self.engine.record();
         let has_used_it = |(user, state): &(&ResourceAddress, &ResourceState)| {
             let earlier = self.plan.step(user).map_or(Some(*state), |step| step.before.as_ref());
-            earlier.is_some_and(|state| state.depends_on().any(|need| need == address))
+            earlier.is_some_and(|state| state.depends_on().any(|dependency| dependency == address))
         };
         let mut users: Vec<String> =
             record.resource_states().filter(has_used_it).map(|(user, _)| format!("`{user}`")).collect();
@@ -448,7 +452,7 @@ impl Rollback<'_> {
         let warning = format!(
             "the custom resource `{address}` returned different values for {} during the rollback. The \
              earlier values are still used in {}. Deploy again to pass the new values on",
-            names.join(" and "),
+            changed_names.join(" and "),
             users.join(" and ")
         );
         self.engine.log.warn(address, warning);
@@ -470,7 +474,7 @@ fn with_present_generator(before: &ResourceState, current: &ResourceState) -> Re
 
 /// Copies the CloudFormation stack through which cdkd manages a resource into the state that a rollback restores.
 /// CloudFormation may have imported the resource only in the failed run, and keeps it. It may also have replaced it.
-fn keep_stack(state: &mut ResourceState, current: &ResourceState) {
+fn keep_cloudformation_stack(state: &mut ResourceState, current: &ResourceState) {
     if let Some(stack) = current.stack().filter(|_| !schema::is_custom(current.type_name())) {
         state.set_stack(stack);
         state.set_physical_id(current.id());

@@ -85,7 +85,7 @@ impl Deploy<'_> {
             }
         };
 
-        let Some(returning) = found else {
+        let Some(reusable) = found else {
             engine.log.warn(
                 id,
                 format!(
@@ -99,28 +99,28 @@ impl Deploy<'_> {
 
         // If the earlier resource no longer fits the template, the step goes on without it. But a rollback
         // must not put an empty resource in the place of one with data.
-        match target.required_change(&returning.state) {
+        match target.required_change(&reusable.state) {
             RequiredChange::Replace { .. } if retained.is_some() || !holds_data(target.type_name()) => {
                 Ok(None)
             }
             // A resource is dispensable if the app does not need its data, and it stays in AWS.
-            RequiredChange::Replace { because } if earlier.is_dispensable() => {
-                let because = because.join(", ");
+            RequiredChange::Replace { because: replacing_properties } if earlier.is_dispensable() => {
+                let replacing_properties = replacing_properties.join(", ");
                 engine.log.warn(
                     id,
                     format!(
                         "`{id}` used `{physical_id}` in an earlier deploy, but cannot reuse it, because \
-                         the template now has a different {because}. The deploy continues without that \
+                         the template now has a different {replacing_properties}. The deploy continues without that \
                          resource and its data. The old resource stays in AWS; delete it yourself if \
                          you do not need it"
                     ),
                 );
                 Ok(None)
             }
-            RequiredChange::Replace { because } => {
-                Err(no_longer_fits(&returning.state, &because).detail("logicalId", id))
+            RequiredChange::Replace { because: replacing_properties } => {
+                Err(no_longer_fits(&reusable.state, &replacing_properties).detail("logicalId", id))
             }
-            _ => Ok(Some(returning)),
+            _ => Ok(Some(reusable)),
         }
     }
 
@@ -160,10 +160,10 @@ impl Engine<'_> {
     pub(crate) async fn reuse(
         &self,
         target: &Target<'_>,
-        returning: ReusableResource,
+        reusable: ReusableResource,
         current: Option<&ResourceState>,
     ) -> Result<End> {
-        let ReusableResource { state, pending } = returning;
+        let ReusableResource { state, pending } = reusable;
 
         let mut changes = pending.map(|pending| pending.changes_to_remove()).unwrap_or_default();
         changes.push(put(target.address, state.clone()));
@@ -197,8 +197,8 @@ impl Engine<'_> {
                 && !choose(Subject::Existing(state)).is_opaque()
                 && !matches!(target.required_change(state), RequiredChange::Replace { .. })
                 && !target.schema.may_replace(state.properties(), &target.desired);
-            if fits && let Some(returning) = self.find_pending(target, &earlier).await? {
-                return Ok(Some(returning));
+            if fits && let Some(reusable) = self.find_pending(target, &earlier).await? {
+                return Ok(Some(reusable));
             }
         }
         Ok(None)
@@ -208,26 +208,28 @@ impl Engine<'_> {
     /// as the stack has left them. Attachments have no tags, so only their content shows that nobody else has written
     /// them since.
     async fn are_attachments_untouched(&self, target: &Target<'_>, retained: &ResourceState) -> Result<bool> {
-        let wanted = attachments(target.type_name(), &target.desired);
+        let wanted_attachments = attachments(target.type_name(), &target.desired);
         let as_retained = identity::described(retained.type_name(), retained.properties());
 
         for part in self.physical_resources(target.address, retained) {
             if !part.identity.is_attachment() {
                 continue;
             }
-            if !wanted.contains(&part.identity)
+            if !wanted_attachments.contains(&part.identity)
                 || self.other_owner(&part.identity, Reach::StackCatalog).await?.is_some()
             {
                 return Ok(false);
             }
 
-            let Some(content) = as_retained.iter().find(|content| content.identity == part.identity) else {
+            let Some(retained_part) =
+                as_retained.iter().find(|retained_part| retained_part.identity == part.identity)
+            else {
                 return Ok(false);
             };
             self.host.recognize_secrets(retained).await;
             let Some(live) = self.read(retained, &part.type_name, &part.identifier).await? else { continue };
             let schema = schema::lookup(&part.type_name).unwrap_or_default();
-            if !compare(&schema, &content.properties, None, &live).deployed.is_empty() {
+            if !compare(&schema, &retained_part.properties, None, &live).deployed.is_empty() {
                 return Ok(false);
             }
         }

@@ -9,8 +9,8 @@
 //! The entry points are `write_shared_attachment` (a resource that is one attachment), `write_parts` (a resource of
 //! several attachments), `merge_shared_items` (a resource with attachments in a list) and `leave_to_other_users` (a
 //! delete). In a request, `then` are the changes of the record after a success, and `otherwise` those after a failure.
-//! A *stale* part may not have the recorded properties, and an *incomplete* resource may be only partly written. The argument `later`
-//! has further changes of the record, which are stored together with the state of the resource.
+//! A *stale* part may not have the recorded properties, and an *incomplete* resource may be only partly written. The argument
+//! `further_changes` has changes of the record that are stored together with the state of the resource.
 
 use serde_json::{Value, json};
 
@@ -64,16 +64,16 @@ fn last_written<'r>(
 /// Whether the record proves that an attachment has the `wanted` properties already, so that no call is needed.
 fn is_written(sharers: &[RecordedResource], physical: &PhysicalResource, wanted: &Node) -> bool {
     // No sharer may be unsure of what it has written, and those with the highest rank must have the wanted properties.
-    let highest = sharers.iter().map(|sharer| sharer.state.rank()).max();
+    let highest_rank = sharers.iter().map(|sharer| sharer.state.rank()).max();
     let agrees = |recorded: &RecordedResource| {
         let state = &recorded.state;
         let is_sure = recorded.taint().is_none() && !state.is_stale(&physical.identifier);
         is_sure
-            && (Some(state.rank()) != highest
+            && (Some(state.rank()) != highest_rank
                 || properties_of_attachment(state, &physical.identity)
                     .is_some_and(|content| content == *wanted))
     };
-    highest.is_some() && sharers.iter().all(agrees)
+    highest_rank.is_some() && sharers.iter().all(agrees)
 }
 
 impl Engine<'_> {
@@ -106,19 +106,20 @@ impl Engine<'_> {
         }
     }
 
-    /// Creates or updates a resource that is a [shared](Self::shared_attachment) attachment. The changes `later` are recorded
+    /// Creates or updates a resource that is a [shared](Self::shared_attachment) attachment. The `further_changes` are recorded
     /// together with its state.
     pub(crate) async fn write_shared_attachment(
         &self,
         target: &Target<'_>,
         state: &ResourceState,
         wanted: &Described,
-        later: Vec<Change>,
+        further_changes: Vec<Change>,
     ) -> Result<End> {
         let mut after = target.state_after(state);
         self.raise_rank(target, &mut after, [&wanted.identity]);
-        let changes_for =
-            |state: &ResourceState| [vec![put(target.address, state.clone())], later.clone()].concat();
+        let changes_for = |state: &ResourceState| {
+            [vec![put(target.address, state.clone())], further_changes.clone()].concat()
+        };
 
         let identifier = match &wanted.identifier {
             Some(identifier) => Some(identifier.clone()),
@@ -136,10 +137,10 @@ impl Engine<'_> {
 
             // A write that fails may have taken effect, so the state goes on record then too, marked as
             // incomplete.
-            let mut unsure = after.clone();
-            unsure.set_incomplete(true);
+            let mut after_failure = after.clone();
+            after_failure.set_incomplete(true);
             let request = Request {
-                otherwise: changes_for(&unsure),
+                otherwise: changes_for(&after_failure),
                 ..target.request(Operation::Update, Value::Null, changes_for(&after))
             };
 
@@ -166,7 +167,7 @@ impl Engine<'_> {
         &self,
         target: &Target<'_>,
         state: &ResourceState,
-        mut later: Vec<Change>,
+        mut further_changes: Vec<Change>,
     ) -> Result<End> {
         let id = target.address;
 
@@ -190,41 +191,41 @@ impl Engine<'_> {
             .collect();
 
         // A rollback returns to the parts that existed, even if those were not all.
-        let part_count = wanted.len();
-        if let Some(existed) = target.restores.map(|before| identity::identities(id, before)) {
-            wanted.retain(|(_, part)| existed.contains(&part.identity));
+        let parts_in_template = wanted.len();
+        if let Some(earlier_identities) = target.restores.map(|before| identity::identities(id, before)) {
+            wanted.retain(|(_, part)| earlier_identities.contains(&part.identity));
         }
-        let lacks_parts = wanted.len() < part_count;
+        let lacks_parts = wanted.len() < parts_in_template;
 
         // The state to record, which is updated after each part.
-        let mut working = target.state_after(state);
-        working.set_incomplete(lacks_parts);
-        working.copy_parts(state);
-        self.raise_rank(target, &mut working, wanted.iter().map(|(_, part)| &part.identity));
+        let mut next_state = target.state_after(state);
+        next_state.set_incomplete(lacks_parts);
+        next_state.copy_parts(state);
+        self.raise_rank(target, &mut next_state, wanted.iter().map(|(_, part)| &part.identity));
         if let Some(name) = target.desired["PolicyName"].as_str()
             && state.properties()["PolicyName"] != name
         {
-            working.set_physical_id(&name.into());
+            next_state.set_physical_id(&name.into());
         }
 
         // An existing part needs no call if its properties and its rank stay the same.
         let existing = self.physical_resources(id, state);
-        let is_current = |physical: &PhysicalResource| {
+        let is_up_to_date = |physical: &PhysicalResource| {
             !state.is_stale(&physical.identifier)
-                && state.rank() == working.rank()
+                && state.rank() == next_state.rank()
                 && properties_of_attachment(state, &physical.identity)
-                    == properties_of_attachment(&working, &physical.identity)
+                    == properties_of_attachment(&next_state, &physical.identity)
         };
-        let (current, outdated): (Vec<_>, Vec<_>) =
-            existing.iter().partition(|physical| is_current(physical));
+        let (up_to_date, outdated): (Vec<_>, Vec<_>) =
+            existing.iter().partition(|physical| is_up_to_date(physical));
 
         // The parts to write come with their key. The parts to delete have none.
-        let mut work: Vec<(Option<&str>, &PhysicalResource)> = Vec::new();
+        let mut parts_to_change: Vec<(Option<&str>, &PhysicalResource)> = Vec::new();
         for (key, part) in wanted
             .iter()
-            .filter(|(_, part)| current.iter().all(|physical| physical.identity != part.identity))
+            .filter(|(_, part)| up_to_date.iter().all(|physical| physical.identity != part.identity))
         {
-            work.push((
+            parts_to_change.push((
                 Some(key),
                 existing.iter().find(|physical| physical.identity == part.identity).unwrap_or(part),
             ));
@@ -232,42 +233,43 @@ impl Engine<'_> {
         let unwanted = existing
             .iter()
             .filter(|physical| wanted.iter().all(|(_, part)| part.identity != physical.identity));
-        work.extend(unwanted.map(|physical| (None, physical)));
+        parts_to_change.extend(unwanted.map(|physical| (None, physical)));
         for part in outdated {
-            working.set_stale(&part.identifier);
+            next_state.set_stale(&part.identifier);
         }
 
-        if work.is_empty() {
-            return self.change_record([vec![put(id, working)], later].concat()).await;
+        if parts_to_change.is_empty() {
+            return self.change_record([vec![put(id, next_state)], further_changes].concat()).await;
         }
 
         let mut recorded = RecordedResource::live(id, state);
-        for (position, (key, part)) in work.iter().enumerate() {
-            let changes_for = |state: &ResourceState| [vec![put(id, state.clone())], later.clone()].concat();
-            working.set_incomplete(lacks_parts || position + 1 < work.len());
+        for (position, (key, part)) in parts_to_change.iter().enumerate() {
+            let changes_for =
+                |state: &ResourceState| [vec![put(id, state.clone())], further_changes.clone()].concat();
+            next_state.set_incomplete(lacks_parts || position + 1 < parts_to_change.len());
             if let Some(key) = key {
-                working.set_part(key, &part.type_name, &part.identifier);
-                let mut unsure = working.clone();
-                unsure.set_stale(&part.identifier);
-                unsure.set_incomplete(true);
+                next_state.set_part(key, &part.type_name, &part.identifier);
+                let mut after_failure = next_state.clone();
+                after_failure.set_stale(&part.identifier);
+                after_failure.set_incomplete(true);
                 let request = Request {
                     part: (*key).to_owned(),
-                    otherwise: changes_for(&unsure),
-                    ..target.request(Operation::Update, Value::Null, changes_for(&working))
+                    otherwise: changes_for(&after_failure),
+                    ..target.request(Operation::Update, Value::Null, changes_for(&next_state))
                 };
-                return_if_unfinished!(self.write_part(target, &recorded, &working, part, request).await?);
+                return_if_unfinished!(self.write_part(target, &recorded, &next_state, part, request).await?);
             } else {
-                working.remove_part(&part.identifier, &part.type_name);
+                next_state.remove_part(&part.identifier, &part.type_name);
                 return_if_unfinished!(
-                    self.dispose_physical(&recorded, part, DeletionPolicy::Delete, changes_for(&working))
+                    self.dispose_physical(&recorded, part, DeletionPolicy::Delete, changes_for(&next_state))
                         .await?
                         .end()
                 );
             }
 
             // These changes have gone on record with the first call, and must not be made again.
-            later.clear();
-            recorded.state = working.clone();
+            further_changes.clear();
+            recorded.state = next_state.clone();
         }
         Ok(End::Done)
     }
@@ -303,7 +305,7 @@ impl Engine<'_> {
         physical: &PhysicalResource,
         request: Request,
     ) -> Result<End> {
-        let then = request.then.clone();
+        let changes_after_success = request.then.clone();
         if physical.identity.is_attachment()
             && Safeguard::HandOver.is_on()
             && !self.has_gone_with_parent(recorded, physical).await?
@@ -311,7 +313,7 @@ impl Engine<'_> {
         {
             return Ok(end);
         }
-        self.change_record(then).await
+        self.change_record(changes_after_success).await
     }
 
     /// Whether AWS has deleted a shared attachment together with its parent, as in a destroy that retains the attachment.
@@ -361,16 +363,17 @@ impl Engine<'_> {
         let (properties, placeholders) = with_placeholders(&wanted)?;
         let schema = schema::lookup(type_name).unwrap_or_default();
         // The patch sets every property that an update can change.
-        let is_setting = |name: &str| {
+        let is_updatable = |name: &str| {
             let path = PropertyPath::new([name]);
             !schema.is_create_only(&path) && !schema.is_read_only(&path)
         };
-        let settings = properties.as_object().into_iter().flatten().filter(|(name, _)| is_setting(name));
-        let mut patch: Vec<Value> = settings
+        let updatable_properties =
+            properties.as_object().into_iter().flatten().filter(|(name, _)| is_updatable(name));
+        let mut patch: Vec<Value> = updatable_properties
             .map(|(name, value)| json!({ "op": "add", "path": format!("/{name}"), "value": value }))
             .collect();
 
-        let is_unset = |name: &str| is_setting(name) && properties.get(name).is_none();
+        let is_unset = |name: &str| is_updatable(name) && properties.get(name).is_none();
         if schema.attribute_names().into_iter().any(is_unset) {
             // Another resource state may have set what this one leaves out.
             let Some(live) = self.read(&writer.state, type_name, identifier).await? else { return Ok(None) };
@@ -382,6 +385,7 @@ impl Engine<'_> {
             return self.change_record(request.then).await.map(Some);
         }
 
+        // If the request names no part, the identifier of the attachment serves as its name.
         let part = if request.part.is_empty() { identifier.clone() } else { request.part.clone().into() };
         let type_name = type_name.clone();
         let identifier = Some(identifier.clone());
@@ -413,8 +417,8 @@ impl Engine<'_> {
 
         // An item that is new to the whole stack must not exist in AWS yet.
         let mut identities = identity::identities(sent.address, state);
-        let wanted = identity::embedded(state, &sent.desired);
-        for item in &wanted {
+        let wanted_items = identity::embedded(state, &sent.desired);
+        for item in &wanted_items {
             if identities.insert(item.identity.clone())
                 && self.other_entries_for(&item.identity, &recorded).is_empty()
             {
@@ -433,10 +437,10 @@ impl Engine<'_> {
 
         self.raise_rank(sent, after, &identities);
         // The list to send has the shared items, followed by the other items that the template wants.
-        let listed: Vec<&ResourceIdentity> = identities
+        let identities_to_send: Vec<&ResourceIdentity> = identities
             .iter()
             .chain(
-                wanted
+                wanted_items
                     .iter()
                     .map(|physical| &physical.identity)
                     .filter(|identity| !identities.contains(identity)),
@@ -456,7 +460,7 @@ impl Engine<'_> {
         let Node::Map(mut properties) = sent.desired_node() else { return Ok(()) };
         properties.insert(
             embedded.list.to_owned(),
-            Node::List(listed.into_iter().filter_map(winning_item).collect()),
+            Node::List(identities_to_send.into_iter().filter_map(winning_item).collect()),
         );
         (sent.body, sent.placeholders) = with_placeholders(&Node::Map(properties))?;
         sent.desired = sent.placeholders.stored(&sent.body);

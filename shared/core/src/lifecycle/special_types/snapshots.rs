@@ -48,7 +48,7 @@ impl Deploy<'_> {
     /// Returns the changes that [`Self::complete_snapshots`] makes.
     fn missing_digests(&self) -> Vec<Change> {
         let record = self.engine.record();
-        let is_changed = |type_name: &str| {
+        let changes_resource_of_type = |type_name: &str| {
             let mut steps = self.plan.applies.iter().filter(|step| step.type_name == type_name);
             steps.any(|step| !matches!(step.operation, Operation::Adopt | Operation::Note))
         };
@@ -58,7 +58,9 @@ impl Deploy<'_> {
             let Some(facts) = snapshot(state.type_name()) else { continue };
 
             // The snapshot's own type counts too, because a source that is only removed has no step in `applies`, but its snapshot has.
-            if !facts.sources.iter().any(|source| is_changed(source)) && !is_changed(state.type_name()) {
+            if !facts.sources.iter().any(|source| changes_resource_of_type(source))
+                && !changes_resource_of_type(state.type_name())
+            {
                 continue;
             }
 
@@ -99,12 +101,14 @@ impl Deploy<'_> {
 
         // A deploy may replace only the resource that its plan has named.
         let may_replace = step.operation == Operation::Replace || step.may_replace;
-        if !may_replace || !step.before.as_ref().is_some_and(|planned| planned.is_same_resource(state)) {
+        if !may_replace
+            || !step.before.as_ref().is_some_and(|state_in_plan| state_in_plan.is_same_resource(state))
+        {
             return Ok(None);
         }
 
-        let is_stale = || self.is_outdated(target, state) && !self.is_pinned(&step.id, state);
-        if !step.is_forced() && !is_stale() {
+        let needs_renewal = || self.is_outdated(target, state) && !self.is_pinned(&step.id, state);
+        if !step.is_forced() && !needs_renewal() {
             return Ok(None);
         }
 
@@ -136,9 +140,9 @@ impl Engine<'_> {
     ) -> Result<Worked> {
         // An earlier invocation may have replaced an API deployment, and not yet pointed the stage at the new one. That has to happen
         // before the old one, which is a pending delete, is deleted.
-        let is_of_api =
+        let is_api_deployment =
             |state: &ResourceState| snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
-        if self.pending_deletes().iter().any(|recorded| is_of_api(&recorded.state))
+        if self.pending_deletes().iter().any(|recorded| is_api_deployment(&recorded.state))
             && self.renew_snapshots(tree, plan, options).await? == End::Unfinished
         {
             return Ok(Worked::Unfinished { deletes: 0 });
@@ -153,11 +157,11 @@ impl Engine<'_> {
         let worked = self.delete_all(steps, &delete).await;
 
         // If a delete fails, the others have still been made. So the settings that they shared with other resources are written anyway.
-        let has_ended = match &worked {
+        let have_deletes_ended = match &worked {
             Ok(worked) => matches!(worked, Worked::Done { .. }),
             Err(error) => !ends_invocation(error),
         };
-        if has_ended && Box::pin(self.write_shared_settings()).await? == End::Unfinished {
+        if have_deletes_ended && Box::pin(self.write_shared_settings()).await? == End::Unfinished {
             return Ok(Worked::Unfinished { deletes: 0 });
         }
 
@@ -201,7 +205,7 @@ impl Engine<'_> {
         options: &DeployOptions<'_>,
     ) -> Result<End> {
         let needs = tree.dependencies()?;
-        let is_renewed = |address: &ResourceAddress| {
+        let is_renewable_snapshot = |address: &ResourceAddress| {
             tree.resource(address).is_some_and(|(stack, resource)| {
                 has_sources(&resource.type_name)
                     && !exported_resources(&stack.template, &stack.conditions).contains(&address.logical_id())
@@ -214,13 +218,14 @@ impl Engine<'_> {
         new_plan.applies.retain(|step| {
             let is_safe_update = step.operation == Operation::Update && !step.may_replace;
             let mut dependencies = needs.get(&step.id).into_iter().flatten();
-            is_renewed(&step.id) || is_safe_update && dependencies.any(is_renewed)
+            is_renewable_snapshot(&step.id) || is_safe_update && dependencies.any(is_renewable_snapshot)
         });
 
         // A step cannot wait for one that was left out.
-        let remaining: Vec<ResourceAddress> = new_plan.applies.iter().map(|step| step.id.clone()).collect();
+        let remaining_step_ids: Vec<ResourceAddress> =
+            new_plan.applies.iter().map(|step| step.id.clone()).collect();
         for step in &mut new_plan.applies {
-            step.needs.retain(|need| remaining.contains(need));
+            step.needs.retain(|need| remaining_step_ids.contains(need));
         }
 
         Box::pin(self.apply_steps(tree, &new_plan, options)).await

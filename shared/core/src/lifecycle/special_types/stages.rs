@@ -37,17 +37,21 @@ const INHERITED: &str = "inherited";
 
 /// Returns the resource type and the identifier of the stage that a deployment takes, or `None` for any other resource.
 pub(crate) fn served_stage(state: &ResourceState) -> Option<(&'static str, String)> {
-    let served = facts(state.type_name()).update.served_stage?;
-    Some((served.type_name, (served.identifier)(state.properties())?))
+    let stage_facts = facts(state.type_name()).update.served_stage?;
+    Some((stage_facts.type_name, (stage_facts.identifier)(state.properties())?))
 }
 
 /// Returns the other deployments on a record that have the same stage.
-fn rivals(record: &Record, deployment: &ResourceState) -> Vec<RecordedResource> {
+fn other_deployments_of_stage(record: &Record, deployment: &ResourceState) -> Vec<RecordedResource> {
     let Some(stage) = served_stage(deployment) else { return Vec::new() };
-    let is_rival = |(_, state): &(&ResourceAddress, &ResourceState)| {
+    let has_same_stage = |(_, state): &(&ResourceAddress, &ResourceState)| {
         !state.has_same_id(deployment) && served_stage(state).as_ref() == Some(&stage)
     };
-    record.resource_states().filter(is_rival).map(|(id, state)| RecordedResource::live(id, state)).collect()
+    record
+        .resource_states()
+        .filter(has_same_stage)
+        .map(|(id, state)| RecordedResource::live(id, state))
+        .collect()
 }
 
 /// If one of the `states` is the stage of `deployment`, returns the `DeploymentId` that this stage declares.
@@ -55,37 +59,39 @@ fn declared_deployment<'r>(
     mut states: impl Iterator<Item = &'r ResourceState>,
     deployment: &ResourceState,
 ) -> Option<Value> {
-    let served = facts(deployment.type_name()).update.served_stage?;
-    let stage = (served.identifier)(deployment.properties())?;
+    let stage_facts = facts(deployment.type_name()).update.served_stage?;
+    let stage_identifier = (stage_facts.identifier)(deployment.properties())?;
 
     let is_stage = |state: &&ResourceState| {
-        state.type_name() == served.type_name
-            && (served.identifier)(state.properties()).as_ref() == Some(&stage)
+        state.type_name() == stage_facts.type_name
+            && (stage_facts.identifier)(state.properties()).as_ref() == Some(&stage_identifier)
     };
     states.find(is_stage)?.properties().get(DEPLOYMENT_ID).cloned()
 }
 
 /// Returns the id of the deployment that the stage served before this deployment, or its first predecessor, took it.
-fn first_served(deployment: &ResourceState) -> Option<Value> {
-    let found = deployment.found_values().shift_remove(STAGE_NAME)?;
-    Some(found.get(INHERITED).unwrap_or(&found).clone())
+fn served_before_this_stack(deployment: &ResourceState) -> Option<Value> {
+    let found_value = deployment.found_values().shift_remove(STAGE_NAME)?;
+    Some(found_value.get(INHERITED).unwrap_or(&found_value).clone())
 }
 
 impl Engine<'_> {
     /// Stores in the state of a new deployment which deployment its stage served before this stack took it.
-    pub(crate) async fn note_served_deployment(&self, new: &mut ResourceState) -> Result<()> {
-        let Some(served) = self.served_deployment(new).await? else { return Ok(()) };
+    pub(crate) async fn note_served_deployment(&self, new_deployment: &mut ResourceState) -> Result<()> {
+        let Some(served_deployment_id) = self.served_deployment(new_deployment).await? else { return Ok(()) };
 
         let mut states = all_recorded(&self.record()).into_iter().map(|recorded| recorded.state);
-        let predecessor = states
-            .find(|state| served_stage(state) == served_stage(new) && self.deployment_id(state) == served);
-        let found = match predecessor {
-            Some(predecessor) => first_served(&predecessor).map(|id| json!({ INHERITED: id })),
-            None => Some(served),
+        let predecessor = states.find(|state| {
+            served_stage(state) == served_stage(new_deployment)
+                && self.deployment_id(state) == served_deployment_id
+        });
+        let found_value = match predecessor {
+            Some(predecessor) => served_before_this_stack(&predecessor).map(|id| json!({ INHERITED: id })),
+            None => Some(served_deployment_id),
         };
 
-        if let Some(found) = found {
-            new.set_found_values(Map::from_iter([(STAGE_NAME.to_owned(), found)]));
+        if let Some(found_value) = found_value {
+            new_deployment.set_found_values(Map::from_iter([(STAGE_NAME.to_owned(), found_value)]));
         }
         Ok(())
     }
@@ -103,9 +109,13 @@ impl Engine<'_> {
     }
 
     /// Notes that a new deployment is the last one that has taken its stage.
-    pub(crate) fn outrank_deployments(&self, new: &mut ResourceState) {
-        if let Some(highest) = rivals(&self.record(), new).iter().map(|rival| rival.state.rank()).max() {
-            new.set_rank(highest + 1);
+    pub(crate) fn outrank_deployments(&self, new_deployment: &mut ResourceState) {
+        if let Some(highest_rank) = other_deployments_of_stage(&self.record(), new_deployment)
+            .iter()
+            .map(|other| other.state.rank())
+            .max()
+        {
+            new_deployment.set_rank(highest_rank + 1);
         }
     }
 
@@ -128,15 +138,15 @@ impl Engine<'_> {
     }
 
     /// Returns the first of some deployments that still exists in the API of the one that is `leaving`.
-    async fn first_existing(
+    async fn first_existing_deployment(
         &self,
         leaving: &ResourceState,
-        ids: impl IntoIterator<Item = Value>,
+        deployment_ids: impl IntoIterator<Item = Value>,
     ) -> Result<Option<Value>> {
-        let api = leaving.properties()["RestApiId"].as_str().unwrap_or_default();
+        let api_id = leaving.properties()["RestApiId"].as_str().unwrap_or_default();
 
-        for id in ids.into_iter().filter(|id| *id != self.deployment_id(leaving)) {
-            let identifier = format!("{}|{api}", id.as_str().unwrap_or_default());
+        for id in deployment_ids.into_iter().filter(|id| *id != self.deployment_id(leaving)) {
+            let identifier = format!("{}|{api_id}", id.as_str().unwrap_or_default());
             if self.read(leaving, leaving.type_name(), PhysicalId::borrowed(&identifier)).await?.is_some() {
                 return Ok(Some(id));
             }
@@ -148,18 +158,19 @@ impl Engine<'_> {
     /// stack that is being renamed, for example, or from the stack that declares the stage.
     async fn deployments_elsewhere(&self, leaving: &ResourceState) -> Result<Vec<Value>> {
         let mut competing = Vec::new();
-        let mut declared = Vec::new();
+        let mut declared_ids = Vec::new();
         let mut visit = |key: &RecordKey, record: &Record| {
             if key.region == self.key().region {
-                competing.extend(rivals(record, leaving).into_iter().map(|rival| rival.state));
-                declared
+                competing
+                    .extend(other_deployments_of_stage(record, leaving).into_iter().map(|other| other.state));
+                declared_ids
                     .extend(declared_deployment(record.resource_states().map(|(_, state)| state), leaving));
             }
         };
         self.host.other_stacks(Reach::StackCatalog, &mut visit).await?;
 
         competing.sort_by_key(ResourceState::rank);
-        Ok(competing.iter().rev().map(|rival| self.deployment_id(rival)).chain(declared).collect())
+        Ok(competing.iter().rev().map(|other| self.deployment_id(other)).chain(declared_ids).collect())
     }
 
     /// Chooses the deployment that gets the stage of `leaving`, in this order:
@@ -174,24 +185,28 @@ impl Engine<'_> {
         returning: Option<&ResourceState>,
     ) -> Result<Option<Value>> {
         // An id that was not inherited is stored as a plain string.
-        let earlier = leaving.found_values().shift_remove(STAGE_NAME).filter(Value::is_string);
-        if let Some(earlier) = self.first_existing(leaving, earlier).await? {
-            return Ok(Some(earlier));
+        let taken_from = leaving.found_values().shift_remove(STAGE_NAME).filter(Value::is_string);
+        if let Some(taken_from) = self.first_existing_deployment(leaving, taken_from).await? {
+            return Ok(Some(taken_from));
         }
 
-        let mut staying = rivals(&self.record(), leaving);
-        staying.retain(|rival| !self.is_about_to_be_deleted(rival));
+        let mut staying_deployments = other_deployments_of_stage(&self.record(), leaving);
+        staying_deployments.retain(|other| !self.is_about_to_be_deleted(other));
         let returning = returning.filter(|state| served_stage(state) == served_stage(leaving));
-        let candidates = staying.iter().map(|rival| &rival.state).chain(returning);
+        let candidates = staying_deployments.iter().map(|other| &other.state).chain(returning);
         if let Some(latest) = candidates.max_by_key(|state| state.rank()) {
             return Ok(Some(self.deployment_id(latest)));
         }
 
-        let mut remaining = all_recorded(&self.record());
-        remaining.retain(|recorded| !recorded.is_pending && !self.is_about_to_be_deleted(recorded));
-        let declared = declared_deployment(remaining.iter().map(|recorded| &recorded.state), leaving);
+        let mut staying_resources = all_recorded(&self.record());
+        staying_resources.retain(|recorded| !recorded.is_pending && !self.is_about_to_be_deleted(recorded));
+        let declared = declared_deployment(staying_resources.iter().map(|recorded| &recorded.state), leaving);
         let elsewhere = self.deployments_elsewhere(leaving).await?;
-        self.first_existing(leaving, declared.into_iter().chain(elsewhere).chain(first_served(leaving))).await
+        self.first_existing_deployment(
+            leaving,
+            declared.into_iter().chain(elsewhere).chain(served_before_this_stack(leaving)),
+        )
+        .await
     }
 
     /// If the stage still serves `leaving`, points it at a deployment that stays. `returning` is an earlier deployment
@@ -206,11 +221,13 @@ impl Engine<'_> {
         if self.served_deployment(leaving).await? != Some(self.deployment_id(leaving)) {
             return Ok(End::Done);
         }
-        let Some(heir) = self.next_deployment(leaving, returning).await? else { return Ok(End::Done) };
+        let Some(successor_id) = self.next_deployment(leaving, returning).await? else {
+            return Ok(End::Done);
+        };
 
         let request = Request {
             identifier: Some(identifier.into()),
-            body: json!([{ "op": "add", "path": format!("/{DEPLOYMENT_ID}"), "value": heir }]),
+            body: json!([{ "op": "add", "path": format!("/{DEPLOYMENT_ID}"), "value": successor_id }]),
             ..Request::new(Operation::Update, address, &type_name.into(), Vec::new())
         };
         self.call(request, None).await

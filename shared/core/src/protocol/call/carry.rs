@@ -5,7 +5,7 @@
 //! A *model* is the JSON of a resource's properties that AWS returns. The *mark* of a create is a tag that is derived from its
 //! client token, and proves that this create has made the resource.
 //!
-//! A successful try goes through `try_to_send`, `on_accepted`, then `pause` and `on_poll_response` in turns, then
+//! A successful try goes through `try_to_send`, `on_accepted`, then `pause_before_poll` and `on_poll_response` in turns, then
 //! `on_request_ended`, `read_attributes` and `succeed`. A failed one ends in `fail`. The argument `tries` counts the
 //! earlier tries of the same request, so it begins with 0.
 //!
@@ -38,13 +38,13 @@ use crate::{schema, stack_plan};
 /// How often a read from AWS is repeated if it is throttled or not answered.
 const MAX_READ_RETRIES: u32 = 5;
 /// How often a call that may have arrived is sent again if it is denied.
-const MAX_DENIALS: u32 = 2;
+const MAX_RETRIES_IF_DENIED: u32 = 2;
 /// The first wait for an outcome. Each wait is 1.5 times as long as the one before, up to
-/// `LONGEST_POLL`.
-const FIRST_POLL: Duration = Duration::from_millis(100);
-const LONGEST_POLL: Duration = Duration::from_millis(250);
+/// `LONGEST_POLL_PAUSE`.
+const FIRST_POLL_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_POLL_PAUSE: Duration = Duration::from_millis(250);
 /// The longest wait that Cloud Control's `RetryAfter` can cause.
-const LONGEST_HINT: Duration = Duration::from_secs(30);
+const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(30);
 /// The margin for clocks that differ when a request is looked for by its time (requirement L9).
 const CLOCK_SKEW: Duration = Duration::from_mins(1);
 
@@ -95,7 +95,7 @@ enum CarryState {
         tries: u32,
     },
     StoringToken(AcceptedRequest),
-    Pausing(AcceptedRequest),
+    PausingToPoll(AcceptedRequest),
     Polling(AcceptedRequest),
     /// Reads a resource on which AWS still works.
     ReadingEarly(AcceptedRequest),
@@ -123,18 +123,18 @@ enum CarryState {
         tries: u32,
     },
     /// Stores a failure. `leftover` is a resource that a failed create may have left, which is deleted next.
-    Failing {
+    StoringFailure {
         error: Error,
         leftover: Option<Box<PendingDelete>>,
     },
     /// Deletes the `leftover`, and then fails with the error of the create.
     Discarding(Error),
     /// Warns that AWS has refused a delete for an expected reason. The resource then counts as deleted.
-    Leaving {
+    WarningOfRefusedDelete {
         identifier: PhysicalId,
     },
     /// Stores the outcome.
-    Ending(Carried),
+    StoringOutcome(Carried),
 }
 
 /// A request that Cloud Control has accepted.
@@ -143,7 +143,7 @@ struct AcceptedRequest {
     request_token: String,
     identifier: Option<PhysicalId>,
     /// The pause before the next poll.
-    wait: Duration,
+    poll_pause: Duration,
     /// How many times in a row the status could not be read.
     failed_polls: u32,
     /// How many times the resource was read before its create has ended, and when it is read next.
@@ -156,7 +156,7 @@ impl AcceptedRequest {
         Self {
             request_token,
             identifier,
-            wait: FIRST_POLL,
+            poll_pause: FIRST_POLL_PAUSE,
             failed_polls: 0,
             early_reads: 0,
             next_early_read: Timestamp::EPOCH,
@@ -184,20 +184,20 @@ impl Carry {
 
     /// Continues a call that an earlier invocation has left open.
     pub fn resume(budget: TimeBudget, open: &Open, now: Timestamp) -> Self {
-        let new = Self::send(budget, open.intent.clone());
+        let first_try = Self::send(budget, open.intent.clone());
         match next_recovery_step(open, now) {
             RecoveryStep::Poll { request_token } => Self {
                 state: CarryState::Follow(AcceptedRequest::new(request_token, open.identifier.clone())),
-                ..new
+                ..first_try
             },
-            RecoveryStep::SendAgain => Self { may_have_arrived: true, ..new },
-            RecoveryStep::FindRequest => Self { state: CarryState::Find, ..new },
-            RecoveryStep::Inspect => Self { state: CarryState::Inspect, ..new },
+            RecoveryStep::SendAgain => Self { may_have_arrived: true, ..first_try },
+            RecoveryStep::FindRequest => Self { state: CarryState::Find, ..first_try },
+            RecoveryStep::Inspect => Self { state: CarryState::Inspect, ..first_try },
         }
     }
 
     /// Enters a state, and requests the effect whose reply that state handles.
-    fn wait_in(self, state: CarryState, effect: Effect) -> Next<Self> {
+    fn enter_state(self, state: CarryState, effect: Effect) -> Next<Self> {
         Next::go(Self { state, ..self }, effect)
     }
 
@@ -211,16 +211,17 @@ impl Carry {
 
     fn try_to_send(self, tries: u32) -> Next<Self> {
         let send = Effect::Send(Box::new(self.intent.clone()));
-        self.wait_in(CarryState::Sending { tries }, send)
+        self.enter_state(CarryState::Sending { tries }, send)
     }
 
     /// Handles an error response to the call, or the lack of a response. If the call may have arrived, it is resent with the same token.
     fn send_again_or_fail(mut self, now: Timestamp, refused: Refused, tries: u32) -> Next<Self> {
+        // A call whose outcome is `unknown` may have arrived, unless it was throttled.
         self.may_have_arrived |= refused.unknown && !refused.throttled;
 
         // Only a repeat with the same token finds what an earlier try has created, so a denied repeat is tried again.
         let is_worth_retrying =
-            refused.is_retryable() || refused.code.contains("AccessDenied") && tries < MAX_DENIALS;
+            refused.is_retryable() || refused.code.contains("AccessDenied") && tries < MAX_RETRIES_IF_DENIED;
         if !(self.may_have_arrived && is_worth_retrying) {
             let may_have_changed = self.may_have_arrived;
             return self.fail(None, &refused.code, &refused.message, may_have_changed);
@@ -234,7 +235,7 @@ impl Carry {
             return Next::failed(refused.error);
         }
 
-        self.wait_in(
+        self.enter_state(
             CarryState::PausingToSend { tries },
             Effect::Pause { duration: backoff(tries), jitter: true },
         )
@@ -261,15 +262,15 @@ impl Carry {
             && let Some(changes) = self.changes_for_early_use(&request, model)
         {
             entries.extend(changes.into_iter().map(Entry::Change));
-            return self.wait_in(CarryState::PuttingOnRecord(request), Effect::Append(entries));
+            return self.enter_state(CarryState::PuttingOnRecord(request), Effect::Append(entries));
         }
-        self.wait_in(CarryState::StoringToken(request), Effect::Append(entries))
+        self.enter_state(CarryState::StoringToken(request), Effect::Append(entries))
     }
 
     /// Waits until the next poll.
-    fn pause(self, request: AcceptedRequest) -> Next<Self> {
-        let pause = Effect::Pause { duration: request.wait, jitter: false };
-        self.wait_in(CarryState::Pausing(request), pause)
+    fn pause_before_poll(self, request: AcceptedRequest) -> Next<Self> {
+        let pause = Effect::Pause { duration: request.poll_pause, jitter: false };
+        self.enter_state(CarryState::PausingToPoll(request), pause)
     }
 
     /// Handles the response to [`Effect::Poll`]. If the status could not be read, only the poll is repeated,
@@ -287,9 +288,9 @@ impl Carry {
 
         if refused.is_retryable() {
             request.failed_polls += 1;
-            request.wait = backoff(request.failed_polls);
-            let pause = Effect::Pause { duration: request.wait, jitter: true };
-            return self.wait_in(CarryState::Pausing(request), pause);
+            request.poll_pause = backoff(request.failed_polls);
+            let pause = Effect::Pause { duration: request.poll_pause, jitter: true };
+            return self.enter_state(CarryState::PausingToPoll(request), pause);
         }
         if refused.code != "RequestTokenNotFoundException" {
             return Next::failed(refused.error);
@@ -324,16 +325,18 @@ impl Carry {
             if progress.request_token != request.request_token {
                 return self.on_accepted(progress);
             }
-            request.wait = match progress.retry_after {
+            request.poll_pause = match progress.retry_after {
                 Some(next_poll) if next_poll >= now => next_poll.since(now),
-                _ => FIRST_POLL,
+                _ => FIRST_POLL_PAUSE,
             };
         } else {
             // `RetryAfter` estimates when the resource is complete. It may be usable sooner.
-            let hint = if self.may_be_used_early() { None } else { progress.retry_after };
-            let hint = hint.map_or(Duration::ZERO, |complete| complete.since(now)).min(LONGEST_HINT);
-            let longer = Duration::from_millis(millis(request.wait).unsigned_abs() * 3 / 2);
-            request.wait = longer.min(LONGEST_POLL).max(hint);
+            let retry_after = if self.may_be_used_early() { None } else { progress.retry_after };
+            let retry_after = retry_after
+                .map_or(Duration::ZERO, |completion| completion.since(now))
+                .min(LONGEST_RETRY_AFTER);
+            let longer_pause = Duration::from_millis(millis(request.poll_pause).unsigned_abs() * 3 / 2);
+            request.poll_pause = longer_pause.min(LONGEST_POLL_PAUSE).max(retry_after);
         }
 
         // From time to time, the unfinished resource is read, to see whether others can use it already.
@@ -344,9 +347,9 @@ impl Carry {
             request.next_early_read = now + backoff(request.early_reads);
             request.early_reads += 1;
             let read = Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier };
-            return self.wait_in(CarryState::ReadingEarly(request), read);
+            return self.enter_state(CarryState::ReadingEarly(request), read);
         }
-        self.pause(request)
+        self.pause_before_poll(request)
     }
 
     /// Continues a create or an update that AWS no longer remembers. An update is treated as having failed halfway, so the next
@@ -386,12 +389,12 @@ impl Carry {
     /// would overwrite the recorded state of the old resource, which is still needed if the create fails.
     fn may_be_used_early(&self) -> bool {
         // The generation counts replacements, so 0 is the first resource of its logical id.
-        let is_first =
+        let puts_first_generation =
             |change: &Change| matches!(change, Change::Put { state, .. } if state.generation() == 0);
         !self.is_on_record
             && self.intent.operation == Operation::Create
             && self.intent.part.is_empty()
-            && self.intent.then.iter().all(is_first)
+            && self.intent.then.iter().all(puts_first_generation)
             && stack_plan::is_usable_early(&self.intent.type_name)
             && !direct_calls::may_have_to_be_made_again(&self.intent.type_name, &self.intent.body)
     }
@@ -402,16 +405,18 @@ impl Carry {
     /// about to fail. In both cases, polling continues.
     fn on_early_model(self, request: AcceptedRequest, response: ProviderResult<Option<Value>>) -> Next<Self> {
         let (Ok(Some(model)), Some(identifier)) = (response, &request.identifier) else {
-            return self.pause(request);
+            return self.pause_before_poll(request);
         };
-        let Some(changes) = self.changes_for_early_use(&request, &model) else { return self.pause(request) };
+        let Some(changes) = self.changes_for_early_use(&request, &model) else {
+            return self.pause_before_poll(request);
+        };
 
         if self.wait == Wait::Usable {
             let outcome = Outcome::Done { identifier: identifier.clone() };
             return self.end(Carried::Done, outcome, changes);
         }
         let entries = changes.into_iter().map(Entry::Change).collect();
-        self.wait_in(CarryState::PuttingOnRecord(request), Effect::Append(entries))
+        self.enter_state(CarryState::PuttingOnRecord(request), Effect::Append(entries))
     }
 
     /// Returns the changes that record a resource which AWS is still creating, if its model has the mark of this create. It is recorded
@@ -484,7 +489,7 @@ impl Carry {
     fn read(self, identifier: PhysicalId, tries: u32) -> Next<Self> {
         let read =
             Effect::ReadModel { type_name: self.intent.type_name.clone(), identifier: identifier.clone() };
-        self.wait_in(CarryState::Reading { identifier, tries }, read)
+        self.enter_state(CarryState::Reading { identifier, tries }, read)
     }
 
     fn find_delete(self, tries: u32) -> Next<Self> {
@@ -493,7 +498,7 @@ impl Carry {
             identifier: self.target_identifier(),
             since: self.intent.at - CLOCK_SKEW,
         };
-        self.wait_in(CarryState::FindingDelete { tries }, find)
+        self.enter_state(CarryState::FindingDelete { tries }, find)
     }
 
     fn check_existence(self, tries: u32) -> Next<Self> {
@@ -501,7 +506,7 @@ impl Carry {
             type_name: self.intent.type_name.clone(),
             identifier: self.target_identifier(),
         };
-        self.wait_in(CarryState::CheckingExistence { tries }, read)
+        self.enter_state(CarryState::CheckingExistence { tries }, read)
     }
 
     /// Handles the model of a resource after a create or an update. AWS may not find a new resource at once
@@ -520,7 +525,7 @@ impl Carry {
         };
 
         if let Some((tries, pause)) = self.retry_read(now, is_transient, tries) {
-            return self.wait_in(CarryState::PausingToRead { identifier, tries }, pause);
+            return self.enter_state(CarryState::PausingToRead { identifier, tries }, pause);
         }
 
         let model = response.ok().flatten();
@@ -563,7 +568,7 @@ impl Carry {
     /// Stores the outcome and the changes of the record. The machine then returns `carried`.
     fn end(self, carried: Carried, outcome: Outcome, changes: Vec<Change>) -> Next<Self> {
         let entries = self.outcome_entries(outcome, changes);
-        self.wait_in(CarryState::Ending(carried), Effect::Append(entries))
+        self.enter_state(CarryState::StoringOutcome(carried), Effect::Append(entries))
     }
 
     /// Returns the journal entries for an outcome and its changes of the record.
@@ -591,7 +596,7 @@ impl Carry {
             }
             if let Some(error) = stays_by_design(&self.intent, message) {
                 let warn = Effect::Warn { address: address.clone(), identifier: identifier.clone(), error };
-                return self.wait_in(CarryState::Leaving { identifier }, warn);
+                return self.enter_state(CarryState::WarningOfRefusedDelete { identifier }, warn);
             }
         }
 
@@ -613,13 +618,13 @@ impl Carry {
         let mut error = failed_call(&self.budget.key, *operation, address, type_name, code, message);
 
         // The handler has reported a new physical id. Nothing proves that it has created that resource, so the resource is not deleted.
-        if let Some(other) =
+        if let Some(new_physical_id) =
             reported_id.filter(|reported_id| self.intent.identifier.as_ref() != Some(reported_id))
             && *operation == Operation::Update
             && schema::is_custom(type_name)
         {
             let message = format!(
-                "{}; its handler reported the new physical id `{other}`, and may have left that \
+                "{}; its handler reported the new physical id `{new_physical_id}`, and may have left that \
                  resource in AWS; delete it yourself if it exists and nothing needs it",
                 error.message()
             );
@@ -628,7 +633,10 @@ impl Carry {
 
         let entries = self
             .outcome_entries(Outcome::Failed { code: code.to_owned(), message: message.to_owned() }, changes);
-        self.wait_in(CarryState::Failing { error, leftover: leftover.map(Box::new) }, Effect::Append(entries))
+        self.enter_state(
+            CarryState::StoringFailure { error, leftover: leftover.map(Box::new) },
+            Effect::Append(entries),
+        )
     }
 }
 
@@ -640,7 +648,7 @@ impl Machine for Carry {
         // The states in which the machine begins have no reply to handle.
         match state {
             CarryState::Send => return self.try_to_send(0),
-            CarryState::Follow(request) => return self.pause(request),
+            CarryState::Follow(request) => return self.pause_before_poll(request),
             CarryState::Find => return self.find_delete(0),
             CarryState::Inspect => return self.inspect(),
             _ => {}
@@ -658,13 +666,13 @@ impl Machine for Carry {
                 self.send_again_or_fail(now, *refused, tries)
             }
             (CarryState::PausingToSend { tries }, Reply::Done) => self.try_to_send(tries),
-            (CarryState::StoringToken(request), Reply::Done) => self.pause(request),
-            (CarryState::Pausing(_), Reply::Done) if self.is_out_of_time(now) => {
+            (CarryState::StoringToken(request), Reply::Done) => self.pause_before_poll(request),
+            (CarryState::PausingToPoll(_), Reply::Done) if self.is_out_of_time(now) => {
                 Next::End(Ok(Carried::Unfinished))
             }
-            (CarryState::Pausing(request), Reply::Done) => {
+            (CarryState::PausingToPoll(request), Reply::Done) => {
                 let poll = Effect::Poll { request_token: request.request_token.clone() };
-                self.wait_in(CarryState::Polling(request), poll)
+                self.enter_state(CarryState::Polling(request), poll)
             }
             (CarryState::Polling(request), Reply::ProviderResult(response)) => {
                 self.on_poll_response(now, request, response)
@@ -673,7 +681,7 @@ impl Machine for Carry {
                 self.on_early_model(request, response)
             }
             (CarryState::PuttingOnRecord(request), Reply::Done) => {
-                Self { is_on_record: true, ..self }.pause(request)
+                Self { is_on_record: true, ..self }.pause_before_poll(request)
             }
             (CarryState::Reading { identifier, tries }, Reply::Model(response)) => {
                 self.on_model(now, identifier, tries, response)
@@ -689,7 +697,7 @@ impl Machine for Carry {
             (CarryState::FindingDelete { .. }, Reply::Found(Ok(_))) => self.check_existence(0),
             (CarryState::FindingDelete { tries }, Reply::Found(Err(refused))) => {
                 match self.retry_read(now, refused.is_retryable(), tries) {
-                    Some((tries, pause)) => self.wait_in(CarryState::PausingToFind { tries }, pause),
+                    Some((tries, pause)) => self.enter_state(CarryState::PausingToFind { tries }, pause),
                     None => Next::failed(refused.error),
                 }
             }
@@ -699,24 +707,26 @@ impl Machine for Carry {
             }
             (CarryState::CheckingExistence { tries }, Reply::Model(Err(refused))) => {
                 match self.retry_read(now, refused.is_retryable(), tries) {
-                    Some((tries, pause)) => self.wait_in(CarryState::PausingToCheck { tries }, pause),
+                    Some((tries, pause)) => self.enter_state(CarryState::PausingToCheck { tries }, pause),
                     None if refused.is_retryable() => Next::failed(refused.error),
                     None if self.intent.operation == Operation::Delete => self.end_as_not_sent(),
                     None => Next::failed(unknown_outcome_error(&self.intent)),
                 }
             }
             (CarryState::PausingToCheck { tries }, Reply::Done) => self.check_existence(tries),
-            (CarryState::Failing { error, leftover: Some(leftover) }, Reply::Done) => {
-                self.wait_in(CarryState::Discarding(error), Effect::Discard(*leftover))
+            (CarryState::StoringFailure { error, leftover: Some(leftover) }, Reply::Done) => {
+                self.enter_state(CarryState::Discarding(error), Effect::Discard(*leftover))
             }
-            (CarryState::Failing { error, .. } | CarryState::Discarding(error), reply) => {
+            (CarryState::StoringFailure { error, .. } | CarryState::Discarding(error), reply) => {
                 // `Effect::Discard` replies with `false` if the leftover could not be deleted.
                 let is_on_record = self.is_on_record || reply == Reply::Discarded(false);
-                let carried = if is_on_record { Carried::FailedOnRecord } else { Carried::Failed };
-                Next::End(Ok(carried(error)))
+                let failure_variant = if is_on_record { Carried::FailedOnRecord } else { Carried::Failed };
+                Next::End(Ok(failure_variant(error)))
             }
-            (CarryState::Leaving { identifier }, Reply::Done) => self.succeed(&identifier, None),
-            (CarryState::Ending(carried), Reply::Done) => Next::End(Ok(carried)),
+            (CarryState::WarningOfRefusedDelete { identifier }, Reply::Done) => {
+                self.succeed(&identifier, None)
+            }
+            (CarryState::StoringOutcome(carried), Reply::Done) => Next::End(Ok(carried)),
             _ => Next::failed(out_of_step()),
         }
     }

@@ -94,9 +94,9 @@ fn physical_id(state: &ResourceState, identifier: &PhysicalId) -> PhysicalId {
     let type_name = state.type_name();
 
     // For a few types, what `Ref` returns depends on whether a property is set. Such a value may not identify the resource.
-    let is_reference =
+    let is_identified_by_ref =
         !schema::is_custom(type_name) && facts(type_name).attributes.reference_without.is_none();
-    if state.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_reference {
+    if state.provisioned_by() == Some(&ProvisionedBy::Sdk) && is_identified_by_ref {
         schema::reference(type_name, identifier, &state.model()).into()
     } else {
         identifier.to_owned()
@@ -117,11 +117,11 @@ pub(crate) fn tainted_resource(
 
     // A reported id normally proves that the call has made the resource. The exceptions are Cloud Control, which also reports the id
     // of a duplicate, and a service that could not tell who owns the resource.
-    let is_made = reported_id.is_some()
+    let is_proven_by_reported_id = reported_id.is_some()
         && code != crate::direct_calls::UNKNOWN_OWNER
         && !intent.provider.is_some_and(ProviderKind::refuses_duplicates);
     let has_collided = Fault::from_code(code) == Fault::AlreadyExists || code == "ResourceConflict";
-    if intent.operation != Operation::Create || has_collided && !is_made {
+    if intent.operation != Operation::Create || has_collided && !is_proven_by_reported_id {
         return None;
     }
 
@@ -138,7 +138,7 @@ pub(crate) fn tainted_resource(
     state.set_physical_id(identifier);
 
     // A name that was unused before the call, or a name that AWS has generated, also proves that the call has made the resource.
-    let is_proven = is_made
+    let is_proven = is_proven_by_reported_id
         || intent.unused_name.as_ref().is_some_and(|name| identifier.contains(name.as_str()))
         || schema::lookup(&intent.type_name)
             .is_some_and(|schema| is_generated(&schema, identifier, state.properties()));
@@ -179,11 +179,11 @@ pub(crate) fn failed_update(intent: &Intent, code: &str) -> Vec<Change> {
     let mut changes = Vec::new();
     for change in &intent.then {
         if let Change::Put { address, state } = change {
-            let call = intent.client_token.clone();
+            let client_token = intent.client_token.clone();
             changes.push(Change::FailedUpdate {
                 address: address.clone(),
                 state: state.clone(),
-                call,
+                call: client_token,
                 unanswered,
             });
         }

@@ -23,24 +23,24 @@ use crate::schema::{self, ADDED_LATER, TypeSchema, names_of_attributes};
 /// Returns the attributes to record for a resource: its read-only properties and the properties that identify it.
 /// Secrets that AWS generated are masked.
 pub fn attributes(schema: &TypeSchema, model: &Value) -> Map<String, Value> {
-    let mut kept = Map::new();
+    let mut recorded = Map::new();
     for name in names_of_attributes(schema) {
-        let hidden = schema.is_write_only(&schema::PropertyPath::new([name]));
+        let is_write_only = schema.is_write_only(&schema::PropertyPath::new([name]));
         // A VPC gets this attribute only after its create, from another resource. So an empty value is not recorded, and is read later.
-        let is_early = name == ADDED_LATER && model[name].as_array().is_some_and(Vec::is_empty);
+        let is_not_set_yet = name == ADDED_LATER && model[name].as_array().is_some_and(Vec::is_empty);
         if let Some(value) = model.get(name)
-            && !hidden
-            && !is_early
+            && !is_write_only
+            && !is_not_set_yet
         {
-            kept.entry(name.to_owned()).or_insert_with(|| value.clone());
+            recorded.entry(name.to_owned()).or_insert_with(|| value.clone());
         }
     }
     for name in schema::minted_secrets(&schema.type_name) {
-        if let Some(value) = kept.get_mut(*name) {
+        if let Some(value) = recorded.get_mut(*name) {
             *value = json!("***");
         }
     }
-    kept
+    recorded
 }
 
 /// Returns the [`attributes`] of a resource if its identifier contains all of them.
@@ -61,9 +61,11 @@ pub(super) fn model_of_identifier(schema: &TypeSchema, identifier: &PhysicalId) 
 
 /// Returns a warning if AWS refuses a delete for an expected reason that needs no action. The resource is then treated as deleted.
 pub(super) fn stays_by_design(intent: &Intent, message: &str) -> Option<Error> {
-    let kept =
-        facts(&intent.type_name).delete.stays_by_design.filter(|kept| message.contains(kept.refusal))?;
-    Some(Error::new(Code::ProvisioningFailed, (kept.warning)(&intent.address)))
+    let expected_refusal = facts(&intent.type_name)
+        .delete
+        .stays_by_design
+        .filter(|expected_refusal| message.contains(expected_refusal.refusal))?;
+    Some(Error::new(Code::ProvisioningFailed, (expected_refusal.warning)(&intent.address)))
 }
 
 /// Why a failed call is worth retrying, or `No` if it is not.
@@ -88,7 +90,7 @@ pub(super) enum RetryReason {
 }
 
 /// Words that indicate missing permissions. Each service phrases this differently.
-const PERMISSIONS: &[&str] = &[
+const PERMISSION_WORDS: &[&str] = &[
     "access",
     "assume",
     "authoriz",
@@ -109,7 +111,7 @@ const PERMISSIONS: &[&str] = &[
 
 /// Phrases that indicate that a service does not see a new role or permission yet. terraform-provider-aws retries after
 /// such messages too.
-const UNSEEN_ROLES: &[&str] = &[
+const UNSEEN_ROLE_PHRASES: &[&str] = &[
     "cannot assume",
     "cannot be assumed",
     "could not assume",
@@ -122,7 +124,7 @@ const UNSEEN_ROLES: &[&str] = &[
 ];
 
 /// What AWS says if two calls change the same function, API or bucket.
-const CONFLICTS: &[&str] = &[
+const CONFLICT_PHRASES: &[&str] = &[
     "concurrent modification",
     "concurrent update",
     "conflicting conditional operation",
@@ -138,7 +140,7 @@ const CONFLICTS: &[&str] = &[
 ];
 
 /// What AWS says about a resource that it does not find.
-const MISSING: &[&str] = &[
+const NOT_FOUND_PHRASES: &[&str] = &[
     "cannot be found",
     "does not exist",
     "doesn't exist",
@@ -149,7 +151,7 @@ const MISSING: &[&str] = &[
 ];
 
 /// What AWS says about a resource that others still use.
-const IN_USE: &[&str] = &[
+const IN_USE_PHRASES: &[&str] = &[
     "dependencyviolation",
     "has a dependent object",
     "has dependencies and cannot be deleted",
@@ -158,7 +160,8 @@ const IN_USE: &[&str] = &[
 ];
 
 /// Phrases that indicate throttling. Resource handlers report it with the code of an invalid request (aws-cdk issue 9521).
-const TOO_MANY: &[&str] = &["rate exceeded", "status code: 429", "throttled by ec2", "too many requests"];
+const THROTTLING_PHRASES: &[&str] =
+    &["rate exceeded", "status code: 429", "throttled by ec2", "too many requests"];
 
 /// The facts about a failed call that decide whether it is retried.
 #[derive(Clone, Copy, Debug, Default)]
@@ -175,10 +178,11 @@ pub(super) struct FailedCall<'a> {
 /// Whether a service has refused a call because there were too many.
 pub fn is_refused_as_too_many(code: &str, message: &str) -> bool {
     let message = message.to_lowercase();
-    let is_of_service =
+    let is_handler_error_code =
         ["GeneralServiceException", "InvalidRequest", "ServiceInternalError", "ServiceLimitExceeded"]
             .contains(&code);
-    is_throttled(code) || is_of_service && TOO_MANY.iter().any(|phrase| message.contains(phrase))
+    is_throttled(code)
+        || is_handler_error_code && THROTTLING_PHRASES.iter().any(|phrase| message.contains(phrase))
 }
 
 /// Decides whether a failed call is tried again, by the error code of the call or of its request.
@@ -195,14 +199,15 @@ pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> R
         // S3 is strongly consistent, so a missing object will not appear later.
         _ if message.contains("s3 error code: nosuchkey") => RetryReason::No,
         "GeneralServiceException" | "InvalidRequest" | "NotFound"
-            if call.has_new_dependencies && MISSING.iter().any(|phrase| message.contains(phrase)) =>
+            if call.has_new_dependencies
+                && NOT_FOUND_PHRASES.iter().any(|phrase| message.contains(phrase)) =>
         {
             RetryReason::NotKnownYet
         }
         "AlreadyExists" | "NotFound" => RetryReason::No,
         _ if is_inactive_function(code) => RetryReason::Inactive,
         _ if call.is_delete
-            && (IN_USE.iter().any(|phrase| message.contains(phrase))
+            && (IN_USE_PHRASES.iter().any(|phrase| message.contains(phrase))
                 || message.contains("certificate") && message.contains("is in use")) =>
         {
             RetryReason::InUse
@@ -211,7 +216,7 @@ pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> R
         "ResourceConflict" | "ResourceConflictException" if !message.contains("already exist") => {
             RetryReason::Conflict
         }
-        _ if CONFLICTS.iter().any(|phrase| message.contains(phrase)) => RetryReason::Conflict,
+        _ if CONFLICT_PHRASES.iter().any(|phrase| message.contains(phrase)) => RetryReason::Conflict,
         "InvalidRequest"
         | "AccessDenied"
         | "AccessDeniedException"
@@ -226,7 +231,7 @@ pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> R
             RetryReason::Propagating
         }
         "InvalidRequest" | "AccessDenied" | "GeneralServiceException"
-            if UNSEEN_ROLES.iter().any(|phrase| message.contains(phrase)) =>
+            if UNSEEN_ROLE_PHRASES.iter().any(|phrase| message.contains(phrase)) =>
         {
             RetryReason::MayPropagate
         }
@@ -237,7 +242,7 @@ pub(super) fn retry_reason(code: &str, message: &str, call: FailedCall<'_>) -> R
 /// Whether a message reports missing permissions that may still be propagating. The permissions of the role with which Cloud
 /// Control acts do not change during a run, so waiting for those would not help.
 fn lacks_permissions(message: &str, acting_role: &str) -> bool {
-    !names_caller(message, acting_role) && PERMISSIONS.iter().any(|word| message.contains(word))
+    !names_caller(message, acting_role) && PERMISSION_WORDS.iter().any(|word| message.contains(word))
 }
 
 /// Whether access was denied to the calling role itself, and not to a role that the service tried to use.
@@ -261,11 +266,11 @@ pub(crate) fn failed_call(
 ) -> Error {
     let (path, logical_id) = address.parts();
     let stack = key.stack.root();
-    let retain = NextCommand::destroy([key]).retaining(&logical_id);
+    let destroy_but_retain = NextCommand::destroy([key]).retaining(&logical_id);
 
     let hint: &str = match code {
         _ if operation == Operation::Delete && message.contains("not empty") => &format!(
-            "empty it and run the same command again, or keep it with `RemovalPolicy.RETAIN`; to destroy the whole stack but keep this resource, run {retain}"
+            "empty it and run the same command again, or keep it with `RemovalPolicy.RETAIN`; to destroy the whole stack but keep this resource, run {destroy_but_retain}"
         ),
         _ if operation == Operation::Update && message.contains("is in DELETE_FAILED state") => &format!(
             "an earlier delete of this resource failed, so it cannot be updated; replace it by deploying \
@@ -292,7 +297,7 @@ pub(crate) fn failed_call(
         }
         "HandlerNotAsked" if operation == Operation::Delete => &format!(
             "cdkd could not invoke the custom resource's provider; deploy the provider again. To destroy the \
-             whole stack but leave this resource behind, run {retain}"
+             whole stack but leave this resource behind, run {destroy_but_retain}"
         ),
         "HandlerFailed" | "HandlerSilent" | "HandlerNotAsked" => {
             "this error comes from the handler of the custom resource; see its log in CloudWatch, fix \
@@ -316,9 +321,9 @@ pub(crate) fn failed_call(
     };
 
     // The error names a nested stack by its record (requirement E8).
-    let nested = (!path.is_empty()).then(|| path.record_key(key).stack);
+    let nested_stack = (!path.is_empty()).then(|| path.record_key(key).stack);
     let of_nested_stack =
-        nested.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
+        nested_stack.as_ref().map(|stack| format!(" of nested stack `{stack}`")).unwrap_or_default();
 
     // The message of a direct service call begins with the error code, which must not appear twice.
     let message = message.strip_prefix(&format!("{code}: ")).unwrap_or(message);
@@ -335,7 +340,7 @@ pub(crate) fn failed_call(
     .detail("type", type_name)
     .detail("operation", operation.name())
     .detail("awsCode", code);
-    match nested {
+    match nested_stack {
         Some(stack) => error.detail("nestedStack", stack.as_str()),
         None => error,
     }
