@@ -41,7 +41,7 @@ struct DeletedResource {
 
 impl DeletedResource {
     fn occurs_in(&self, text: &str) -> bool {
-        self.identifying_texts.iter().any(|name| contains_name(text, name))
+        self.identifying_texts.iter().any(|identifying_text| contains_name(text, identifying_text))
     }
 }
 
@@ -78,25 +78,29 @@ impl DeletedResources {
     #[must_use]
     pub fn with_withdrawn_exports(mut self, withdrawals: &[Withdrawal]) -> Self {
         for Withdrawal { name, why } in withdrawals {
-            if let Why::RefersTo(id) = why {
-                self.exports.insert(name.clone(), id.clone());
+            if let Why::RefersTo(address) = why {
+                self.exports.insert(name.clone(), address.clone());
             }
         }
         self
     }
 
     /// Adds the exports that move between a stack and its nested stacks, if they refer to a deleted resource.
-    /// `inferred` has the provenances that the plan has worked out for values whose record has none.
+    /// `inferred_provenances` has the provenances that the plan has worked out for values whose record has none.
     #[must_use]
-    pub fn with_moved_exports(mut self, withdrawals: &[Withdrawal], inferred: &Provenances) -> Self {
+    pub fn with_moved_exports(
+        mut self,
+        withdrawals: &[Withdrawal],
+        inferred_provenances: &Provenances,
+    ) -> Self {
         for Withdrawal { name, why } in withdrawals {
             if *why != Why::Moves {
                 continue;
             }
-            let Some(provenances) = inferred.get(name) else { continue };
+            let Some(provenances) = inferred_provenances.get(name) else { continue };
 
-            let source = provenances.iter().find_map(|provenance| self.first_source_of(provenance));
-            if let Some(address) = source.cloned() {
+            let deleted_source = provenances.iter().find_map(|provenance| self.first_listed_in(provenance));
+            if let Some(address) = deleted_source.cloned() {
                 self.exports.insert(name.clone(), address);
             }
         }
@@ -130,28 +134,28 @@ impl DeletedResources {
     }
 
     /// Returns the first deleted resource that a provenance lists.
-    fn first_source_of<'r>(&'r self, provenance: &'r Provenance) -> Option<&'r ResourceAddress> {
+    fn first_listed_in<'r>(&'r self, provenance: &'r Provenance) -> Option<&'r ResourceAddress> {
         let (address, _) = self.listed_in(provenance).next()?;
         Some(address)
     }
 
-    /// Returns a deleted resource that the value of one of this stack's exports refers to. `references` are the
+    /// Returns a deleted resource that the value of one of this stack's exports refers to. `named_in_template` are the
     /// resources that the output's expression names in the template.
     pub(crate) fn referred_to_by<'r>(
         &'r self,
         value: &Value,
         provenance: Option<&'r Provenance>,
-        mut references: impl Iterator<Item = &'r ResourceAddress>,
+        mut named_in_template: impl Iterator<Item = &'r ResourceAddress>,
     ) -> Option<&'r ResourceAddress> {
         if let Some(provenance) = provenance {
-            let source = self.first_source_of(provenance);
-            if source.is_some() || !provenance.is_partial {
-                return source;
+            let deleted_source = self.first_listed_in(provenance);
+            if deleted_source.is_some() || !provenance.is_partial {
+                return deleted_source;
             }
         }
 
         // The provenance is missing or incomplete, so the template and then the text of the value decide.
-        if let Some(address) = references.find(|address| self.addresses.contains(*address)) {
+        if let Some(address) = named_in_template.find(|address| self.addresses.contains(*address)) {
             return Some(address);
         }
         self.found_in(value).next()

@@ -42,16 +42,16 @@ impl Edge {
             .imports
             .iter()
             .map(|import| (EdgeKind::Import, &import.source_stack, &import.source_region));
-        let outputs =
+        let output_reads =
             reads.output_reads.iter().map(|read| (EdgeKind::Read, &read.source_stack, &read.source_region));
-        let others = reads
+        let order_dependencies = reads
             .depends_on
             .iter()
             .map(|dependency| (EdgeKind::Order, &dependency.source_stack, &dependency.source_region));
 
         let consumer = root_stack_of(key);
         let mut edges = BTreeSet::new();
-        for (kind, stack, region) in imports.chain(outputs).chain(others) {
+        for (kind, stack, region) in imports.chain(output_reads).chain(order_dependencies) {
             // Another tool may have hidden a name that has a secret in it.
             let Ok(source) = RecordKey::parse(stack, region) else { continue };
             let producer = root_stack_of(&source);
@@ -111,20 +111,20 @@ impl Edges {
     /// Returns the stacks that depend on one of these, directly or through others.
     pub fn dependents<'k>(&self, stacks: impl IntoIterator<Item = &'k RecordKey>) -> BTreeSet<RecordKey> {
         let mut to_visit: Vec<&Edge> = stacks.into_iter().flat_map(|stack| self.to(stack)).collect();
-        let mut found = BTreeSet::new();
+        let mut dependents = BTreeSet::new();
         while let Some(edge) = to_visit.pop() {
-            if found.insert(edge.consumer.clone()) {
+            if dependents.insert(edge.consumer.clone()) {
                 to_visit.extend(self.to(&edge.consumer));
             }
         }
-        found
+        dependents
     }
 
     /// Returns the indirect dependencies among `stacks` that lead only through other stacks. If C depends on B and B on
     /// A, the result for A and C is one edge from C to A.
     pub fn shortcuts(&self, stacks: &[RecordKey]) -> Vec<Edge> {
         let given_stacks: BTreeSet<&RecordKey> = stacks.iter().collect();
-        let mut found = Vec::new();
+        let mut shortcuts = Vec::new();
         for producer in stacks {
             let mut to_visit: Vec<&Edge> =
                 self.to(producer).filter(|edge| !given_stacks.contains(&edge.consumer)).collect();
@@ -134,7 +134,7 @@ impl Edges {
                     continue;
                 }
                 if given_stacks.contains(consumer) {
-                    found.push(Edge {
+                    shortcuts.push(Edge {
                         kind: EdgeKind::Order,
                         consumer: consumer.clone(),
                         producer: producer.clone(),
@@ -144,7 +144,7 @@ impl Edges {
                 }
             }
         }
-        found
+        shortcuts
     }
 
     /// Returns the edges along which a value of `origin` may have spread without protection. Only a chain of imports
@@ -154,7 +154,7 @@ impl Edges {
         // Each item is a stack, and whether the path to it has passed an `Fn::GetStackOutput` edge.
         let mut to_visit = vec![(origin, false)];
         let mut visited = BTreeSet::new();
-        let mut found = BTreeSet::new();
+        let mut unprotected_edges = BTreeSet::new();
         while let Some((stack, is_after_read)) = to_visit.pop() {
             if !visited.insert((stack, is_after_read)) {
                 continue;
@@ -165,12 +165,12 @@ impl Edges {
                 }
                 let is_unprotected = is_after_read || edge.kind == EdgeKind::Read;
                 if is_unprotected {
-                    found.insert(edge);
+                    unprotected_edges.insert(edge);
                 }
                 to_visit.push((&edge.consumer, is_unprotected));
             }
         }
-        found
+        unprotected_edges
     }
 }
 

@@ -36,9 +36,9 @@ use crate::value::strictly_equal;
 pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n ExportName>) -> Vec<ExportName> {
     let importable = record.importable();
     let mut outputs = record.outputs();
-    let mut exports = record.exported_names();
+    let mut export_names = record.exported_names();
     let mut withdrawing = record.withdrawing();
-    let mut moved = Vec::new();
+    let mut withdrawn_names = Vec::new();
 
     for name in names {
         if !importable.contains_key(name) {
@@ -46,17 +46,17 @@ pub fn withdraw<'n>(record: &mut Record, names: impl IntoIterator<Item = &'n Exp
         }
         if let Some(value) = outputs.shift_remove(name) {
             withdrawing.insert(name.to_string(), value);
-            exports.retain(|known| known != name);
-            moved.push(name.to_owned());
+            export_names.retain(|exported| exported != name);
+            withdrawn_names.push(name.to_owned());
         }
     }
 
-    if !moved.is_empty() {
+    if !withdrawn_names.is_empty() {
         record.set_published(outputs);
-        record.set_export_names(&exports);
+        record.set_export_names(&export_names);
         record.set_withdrawing(withdrawing);
     }
-    moved
+    withdrawn_names
 }
 
 /// Whether other stacks can import something from this one, or may still have a value that they imported.
@@ -80,41 +80,47 @@ pub fn republish(record: &mut Record) -> Vec<ExportName> {
 /// Publishes the exports again that this run has withdrawn, and returns their names. This is for a run that was
 /// refused, or rolled back before any delete.
 ///
-/// `earlier` are the exports that an earlier run has withdrawn. That run may have deleted their resources, so they stay
+/// `withdrawn_by_earlier_run` are the exports that an earlier run has withdrawn. That run may have deleted their resources, so they stay
 /// withdrawn until a deploy publishes new values (requirement E26).
-pub fn republish_except(record: &mut Record, earlier: &[ExportName]) -> Vec<ExportName> {
-    let (still_withdrawn, returning): (Map<String, Value>, Map<String, Value>) =
-        record.withdrawing().into_iter().partition(|(name, _)| earlier.contains(ExportName::borrowed(name)));
-    if returning.is_empty() {
+pub fn republish_except(record: &mut Record, withdrawn_by_earlier_run: &[ExportName]) -> Vec<ExportName> {
+    let (still_withdrawn, to_republish): (Map<String, Value>, Map<String, Value>) = record
+        .withdrawing()
+        .into_iter()
+        .partition(|(name, _)| withdrawn_by_earlier_run.contains(ExportName::borrowed(name)));
+    if to_republish.is_empty() {
         return Vec::new();
     }
 
     let mut outputs = record.outputs();
-    let mut exports = record.exported_names();
-    let names: Vec<ExportName> = returning.keys().map(ExportName::borrowed).cloned().collect();
-    for (name, value) in returning {
+    let mut export_names = record.exported_names();
+    let republished_names: Vec<ExportName> = to_republish.keys().map(ExportName::borrowed).cloned().collect();
+    for (name, value) in to_republish {
         outputs.entry(name.clone()).or_insert(value);
-        if record.says_exports() && !exports.contains(ExportName::borrowed(&name)) {
-            exports.push(name.into());
+        if record.says_exports() && !export_names.contains(ExportName::borrowed(&name)) {
+            export_names.push(name.into());
         }
     }
 
     record.set_published(outputs);
-    record.set_export_names(&exports);
+    record.set_export_names(&export_names);
     record.set_withdrawing(still_withdrawn);
-    names
+    republished_names
 }
 
 /// Undoes the withdrawals and claims of a run that was refused before its first call to AWS. `at_start` is the record at
-/// the start of the run. Unchanged exports and outputs also get their original order back (requirement E28). `earlier`
+/// the start of the run. Unchanged exports and outputs also get their original order back (requirement E28). `withdrawn_by_earlier_run`
 /// is the same as for [`republish_except`].
-pub fn roll_back_intent(record: &mut Record, at_start: Option<&Record>, earlier: &[ExportName]) {
-    republish_except(record, earlier);
+pub fn roll_back_intent(
+    record: &mut Record,
+    at_start: Option<&Record>,
+    withdrawn_by_earlier_run: &[ExportName],
+) {
+    republish_except(record, withdrawn_by_earlier_run);
     unclaim(record);
     let Some(at_start) = at_start else { return };
 
-    let names_in = |record: &Record| record.exported_names().into_iter().collect::<BTreeSet<_>>();
-    if names_in(record) == names_in(at_start) {
+    let export_names_of = |record: &Record| record.exported_names().into_iter().collect::<BTreeSet<_>>();
+    if export_names_of(record) == export_names_of(at_start) {
         record.set_export_names(&at_start.exported_names());
     }
     if record.outputs() == at_start.outputs() {
@@ -128,8 +134,8 @@ pub fn roll_back_intent(record: &mut Record, at_start: Option<&Record>, earlier:
 pub(crate) fn remember_old_values(record: &mut Record, published: &Published, untraced: &[UntracedValue]) {
     let mut superseded = record.superseded();
     for (name, value) in record.importable().into_iter().chain(record.withdrawing()) {
-        let stays = published.outputs.get(&name).is_some_and(|new| strictly_equal(new, &value));
-        if !stays && untraced.iter().any(|held| held.is(ExportName::borrowed(&name), &value)) {
+        let keeps_value = published.outputs.get(&name).is_some_and(|new| strictly_equal(new, &value));
+        if !keeps_value && untraced.iter().any(|imported| imported.is(ExportName::borrowed(&name), &value)) {
             add_superseded(&mut superseded, ExportName::borrowed(&name), &value);
         }
     }
@@ -148,19 +154,19 @@ fn add_superseded(superseded: &mut Map<String, Value>, name: &ExportName, value:
 /// Removes the earlier values of exports from the record, except those that are still `untraced`: a consumer has imported the value,
 /// and does not know which resources it refers to.
 pub fn forget_superseded(record: &mut Record, untraced: &[UntracedValue]) {
-    let mut superseded = Map::new();
-    let current = record.importable();
+    let mut still_needed = Map::new();
+    let importable = record.importable();
 
-    for (name, values) in record.superseded() {
+    for (name, earlier_values) in record.superseded() {
         let export = ExportName::borrowed(&name);
-        for value in values.as_array().into_iter().flatten() {
-            let is_earlier = current.get(&name) != Some(value);
-            if is_earlier && untraced.iter().any(|held| held.is(export, value)) {
-                add_superseded(&mut superseded, export, value);
+        for value in earlier_values.as_array().into_iter().flatten() {
+            let is_earlier = importable.get(&name) != Some(value);
+            if is_earlier && untraced.iter().any(|imported| imported.is(export, value)) {
+                add_superseded(&mut still_needed, export, value);
             }
         }
     }
-    record.set_superseded(superseded);
+    record.set_superseded(still_needed);
 }
 
 /// Makes the outputs and exports of a deploy visible to other stacks, and clears what was claimed or withdrawn.
@@ -175,9 +181,9 @@ pub fn publish<'n>(
 ) {
     let importable = record.importable();
     let withdrawn = record.withdrawing();
-    let recorded_names = record.exported_names();
+    let recorded_export_names = record.exported_names();
     let mut outputs = published.outputs.clone();
-    let mut exports = published.export_names.clone();
+    let mut export_names = published.export_names.clone();
     let mut superseded = record.superseded();
 
     for name in held_exports {
@@ -187,7 +193,7 @@ pub fn publish<'n>(
         match (importable.get(name), withdrawn.get(name)) {
             (Some(value), _) if !published.outputs.contains_key(name) => {
                 outputs.insert(name.to_string(), value.clone());
-                exports.push(name.to_owned());
+                export_names.push(name.to_owned());
             }
             (Some(value), _) | (None, Some(value)) => add_superseded(&mut superseded, name, value),
             (None, None) => {}
@@ -196,8 +202,8 @@ pub fn publish<'n>(
 
     // Another order of the same names is no change (requirement E6).
     let as_set = |names: &[ExportName]| names.iter().cloned().collect::<BTreeSet<_>>();
-    if as_set(&recorded_names) != as_set(&exports) {
-        record.set_export_names(&exports);
+    if as_set(&recorded_export_names) != as_set(&export_names) {
+        record.set_export_names(&export_names);
     }
 
     // The notes about secrets in held exports are kept.

@@ -76,22 +76,24 @@ pub fn listing(outputs: &IndexMap<String, OutputValue>) -> OutputEntries {
         let is_exported_under_own_name = output.export_name.as_ref() == Some(ExportName::borrowed(name));
         listing.entries.insert(name.clone(), entry(is_exported_under_own_name));
 
-        if let Some(masked) = &output.masked_export_name {
+        if let Some(masked_name) = &output.masked_export_name {
             listing.warnings.push(format!(
-                "output `{name}` is not exported as `{masked}`: that name contains a secret, which would be stored \
+                "output `{name}` is not exported as `{masked_name}`: that name contains a secret, which would be stored \
                  in plain text; choose an export name without a secret"
             ));
         }
 
-        let Some(export) = output.export_name.as_ref().filter(|export| *export != name) else { continue };
-        if outputs.contains_key(export) {
+        let Some(export_name) = output.export_name.as_ref().filter(|export_name| *export_name != name) else {
+            continue;
+        };
+        if outputs.contains_key(export_name) {
             listing.warnings.push(format!(
-                "output `{name}` is not exported as `{export}`: the stack also has an output \
-                 `{export}`, and cdkd stores outputs and exports under the same names. Other stacks \
+                "output `{name}` is not exported as `{export_name}`: the stack also has an output \
+                 `{export_name}`, and cdkd stores outputs and exports under the same names. Other stacks \
                  cannot import the value until you rename the export or that output"
             ));
         } else {
-            listing.entries.insert(export.to_string(), entry(true));
+            listing.entries.insert(export_name.to_string(), entry(true));
         }
     }
     listing
@@ -145,25 +147,25 @@ impl OutputEntries {
     /// record below version 9 only the outputs are compared, because others can import all of them.
     pub fn differs(&self, record: &Record) -> bool {
         let outputs = record.outputs();
-        let has_same_value =
+        let matches_record =
             |key: &String, entry: &OutputEntry| match (entry.value.stored(), outputs.get(key)) {
                 (Ok(new), Some(old)) => strictly_equal(&new, old),
                 _ => false,
             };
-        let has_same_values = self.entries.len() == outputs.len()
-            && self.entries.iter().all(|(key, entry)| has_same_value(key, entry));
+        let are_all_values_same = self.entries.len() == outputs.len()
+            && self.entries.iter().all(|(key, entry)| matches_record(key, entry));
 
-        let exported: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
-        let names = self.export_names().cloned().collect();
-        !has_same_values || (record.says_exports() && exported != names)
+        let recorded_export_names: BTreeSet<ExportName> = record.exported_names().into_iter().collect();
+        let new_export_names = self.export_names().cloned().collect();
+        !are_all_values_same || (record.says_exports() && recorded_export_names != new_export_names)
     }
 
-    /// Returns the logical ids to which the value of each key refers. `outputs` has the ids for each output
+    /// Returns the logical ids to which the value of each key refers. `ids_by_output` has the ids for each output
     /// ([`crate::template::Template::output_references`]).
-    pub fn references(&self, outputs: &IndexMap<&str, BTreeSet<&LogicalId>>) -> References {
+    pub fn references(&self, ids_by_output: &IndexMap<&str, BTreeSet<&LogicalId>>) -> References {
         let mut by_key = IndexMap::new();
         for (key, entry) in &self.entries {
-            if let Some(ids) = outputs.get(entry.output.as_str()) {
+            if let Some(ids) = ids_by_output.get(entry.output.as_str()) {
                 by_key.insert(key.clone(), ids.iter().map(|id| ResourceAddress::from(*id)).collect());
             }
         }
@@ -190,9 +192,9 @@ impl References {
     /// [`crate::state::tree`]).
     #[must_use]
     pub fn within(self, path: &StackPath) -> Self {
-        let inside =
+        let with_path =
             |ids: BTreeSet<ResourceAddress>| ids.iter().map(|logical_id| path.join(logical_id)).collect();
-        Self(self.0.into_iter().map(|(key, ids)| (key, inside(ids))).collect())
+        Self(self.0.into_iter().map(|(key, ids)| (key, with_path(ids))).collect())
     }
 
     /// Returns the resources that the value under a key refers to.
@@ -268,14 +270,14 @@ impl Difference {
 
     /// Marks every export whose value changes as a forbidden change, for `onExportChange: refuse` (requirement T20).
     pub fn refuse_changes(&mut self) {
-        let replaced = self
+        let with_replaced_resource = self
             .withdrawn
             .iter()
             .filter(|withdrawal| !withdrawal.affects_all_importers())
             .map(|withdrawal| &withdrawal.name);
-        let changed = self.changed.iter().chain(replaced);
+        let changing_names = self.changed.iter().chain(with_replaced_resource);
         self.forbidden_changes =
-            changed.map(|name| Withdrawal { name: name.clone(), why: Why::Changes }).collect();
+            changing_names.map(|name| Withdrawal { name: name.clone(), why: Why::Changes }).collect();
     }
 
     /// Returns the names of the withdrawn exports.
@@ -294,70 +296,78 @@ impl Difference {
 /// `references` has to contain those of the deployed template and of the new one. `deleted` is what the plan
 /// replaces or deletes.
 pub fn difference(
-    before: &Record,
-    now: &OutputEntries,
+    record: &Record,
+    new_outputs: &OutputEntries,
     references: &References,
     deleted: &DeletedResources,
 ) -> Difference {
-    let exported = before.importable();
+    let recorded_exports = record.importable();
     // `origins` has the provenance of each exported value: the resources that it was computed from.
-    let origins = before.origins();
+    let origins = record.origins();
 
     // A name that an interrupted run was withdrawing is not owned. It is claimed again if the template still has it.
     let mut owned_names: BTreeSet<ExportName> =
-        if before.says_exports() { before.exported_names().into_iter().collect() } else { BTreeSet::new() };
+        if record.says_exports() { record.exported_names().into_iter().collect() } else { BTreeSet::new() };
     // A held export stays only until its consumers are deployed. Another stack may have taken its name, so that name is
     // claimed again too.
-    for held in before.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
+    for held in record.deploy().into_iter().flat_map(|deploy| deploy.held_exports) {
         owned_names.remove(held.as_str());
     }
 
-    let names: IndexSet<&ExportName> = now.export_names().collect();
+    let new_export_names: IndexSet<&ExportName> = new_outputs.export_names().collect();
     let mut difference = Difference::default();
-    for name in &names {
+    for name in &new_export_names {
         if !owned_names.contains(*name) {
             difference.claims.push((*name).to_owned());
         }
-        if !exported.contains_key(*name) {
+        if !recorded_exports.contains_key(*name) {
             difference.added.push((*name).to_owned());
         }
     }
 
     // Each export on record is withdrawn, demoted, changed, or stays as it is.
-    for (name, value) in &exported {
+    for (name, recorded_value) in &recorded_exports {
         let name = ExportName::borrowed(name);
-        let deleted_resource =
-            deleted.referred_to_by(value, origins::find(origins, name, value), references.named_by(name));
-        let why = if !names.contains(&name) {
+        let deleted_resource = deleted.referred_to_by(
+            recorded_value,
+            origins::find(origins, name, recorded_value),
+            references.named_by(name),
+        );
+        let why = if !new_export_names.contains(&name) {
             // A record below version 9 does not say which outputs are exports, so this name may have been a plain output.
-            let stays_as_output =
-                !before.says_exports() && now.entries.contains_key(name) && deleted_resource.is_none();
+            let stays_as_output = !record.says_exports()
+                && new_outputs.entries.contains_key(name)
+                && deleted_resource.is_none();
             if stays_as_output {
                 difference.demoted.push(Withdrawal { name: name.clone(), why: Why::NotExported });
                 continue;
             }
             Why::NotExported
-        } else if let Some(id) = deleted_resource {
-            Why::RefersTo(id.to_owned())
+        } else if let Some(address) = deleted_resource {
+            Why::RefersTo(address.to_owned())
         } else {
-            let stored = now.entries.get(name).and_then(|entry| entry.value.stored().ok());
-            let is_same_value = stored.is_some_and(|stored| strictly_equal(&stored, value));
+            let new_value = new_outputs.entries.get(name).and_then(|entry| entry.value.stored().ok());
+            let is_same_value = new_value.is_some_and(|new_value| strictly_equal(&new_value, recorded_value));
 
             // An earlier run may have replaced the resource, and ended before it published the new value. So a changing value without a
             // provenance is taken to refer to an old resource that is still to be deleted, if its output names that address.
-            let replaced = if is_same_value || origins::find(origins, name, value).is_some() {
-                None
-            } else {
-                references.named_by(name).find(|id| deleted.addresses_of_deleted().any(|old| old == *id))
-            };
-            let Some(id) = replaced else {
-                let is_likely_to_change = now.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
+            let replaced_by_earlier_run =
+                if is_same_value || origins::find(origins, name, recorded_value).is_some() {
+                    None
+                } else {
+                    references.named_by(name).find(|address| {
+                        deleted.addresses_of_deleted().any(|deleted_address| deleted_address == *address)
+                    })
+                };
+            let Some(address) = replaced_by_earlier_run else {
+                let is_likely_to_change =
+                    new_outputs.may_change.get(name) == Some(&ChangeLikelihood::OnUpdate);
                 if !is_same_value || is_likely_to_change {
                     difference.changed.push(name.clone());
                 }
                 continue;
             };
-            Why::RefersTo(id.clone())
+            Why::RefersTo(address.clone())
         };
         difference.withdrawn.push(Withdrawal { name: name.clone(), why });
     }

@@ -119,7 +119,8 @@ impl RecordReferences {
         let others = record.reserved_names().into_iter().filter(|name| !is_listed_elsewhere(name)).collect();
 
         let Deploy { built_on, app, expires_at, held_exports, .. } = record.deploy().unwrap_or_default();
-        let as_text = |(name, digest): (String, Value)| Some((name.into(), digest.as_str()?.to_owned()));
+        let with_digest_as_text =
+            |(name, digest): (String, Value)| Some((name.into(), digest.as_str()?.to_owned()));
 
         let mut former_outputs = ReadValues::new();
         for (_, state) in record.resource_states().chain(record.pending_resources()) {
@@ -159,7 +160,7 @@ impl RecordReferences {
             has_proxy: record.proxy().has_any(),
             app: app.map(|app| app.name),
             expires_at: expires_at.map(Timestamp::from_millis),
-            built_on: built_on.into_iter().filter_map(as_text).collect(),
+            built_on: built_on.into_iter().filter_map(with_digest_as_text).collect(),
         }
     }
 
@@ -234,15 +235,15 @@ impl References {
 
     /// Returns the stacks that export a name which is not among the `indexed` ones.
     pub fn unindexed(&self, region: &Region, indexed: &BTreeSet<String>) -> Vec<UnindexedRecord> {
-        let mut lacking = Vec::new();
+        let mut unindexed_records = Vec::new();
 
         for (stack, (etag, extract)) in &self.entries {
             if extract.exports.keys().any(|name| !indexed.contains(name)) {
                 let key = RecordKey::new(stack.clone(), region.clone());
-                lacking.push(UnindexedRecord { key, etag: etag.clone() });
+                unindexed_records.push(UnindexedRecord { key, etag: etag.clone() });
             }
         }
-        lacking
+        unindexed_records
     }
 
     /// Removes a stack that no longer exists. Returns whether it had an entry.
@@ -252,10 +253,10 @@ impl References {
 
     /// Removes all stacks except these. Returns whether any was removed.
     pub fn retain<'n>(&mut self, stacks: impl IntoIterator<Item = &'n StackName>) -> bool {
-        let before = self.len();
+        let count_before = self.len();
         let stacks = stacks.into_iter().collect::<BTreeSet<_>>();
         self.entries.retain(|stack, _| stacks.contains(stack));
-        self.len() < before
+        self.len() < count_before
     }
 
     pub fn len(&self) -> usize {

@@ -72,36 +72,38 @@ pub(super) fn with(
 
     // Carry the earlier values over, unless no resource can have them any more.
     for name in imported_names(record) {
-        let earlier = earlier_holds.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
-        let values = combined.entry(name.into()).or_default();
+        let earlier_values = earlier_holds.remove(&name).unwrap_or_else(|| vec![Provenance::unknown(None)]);
+        let combined_values = combined.entry(name.into()).or_default();
 
-        for mut held in earlier {
+        for mut earlier_value in earlier_values {
             if let Some(leftovers) = leftovers {
-                if let Some(users) = &mut held.users {
+                if let Some(users) = &mut earlier_value.users {
                     users.retain(|user| leftovers.contains(user.as_str()));
                 }
 
                 // If the users of a value are unknown, any leftover resource may still have it.
-                if held.users.as_ref().map_or(leftovers.is_empty(), BTreeSet::is_empty) {
+                if earlier_value.users.as_ref().map_or(leftovers.is_empty(), BTreeSet::is_empty) {
                     continue;
                 }
             }
 
-            let Some(same_value) = values.iter_mut().find(|known| known.value == held.value) else {
-                values.push(held);
+            let Some(same_value) =
+                combined_values.iter_mut().find(|candidate| candidate.value == earlier_value.value)
+            else {
+                combined_values.push(earlier_value);
                 continue;
             };
 
             // `None` stands for unknown users, so the union is known only if both sets are.
-            same_value.users = match (same_value.users.take(), held.users) {
-                (Some(one), Some(other)) => Some(&one | &other),
+            same_value.users = match (same_value.users.take(), earlier_value.users) {
+                (Some(current_users), Some(earlier_users)) => Some(&current_users | &earlier_users),
                 _ => None,
             };
 
             // Until the deploy is applied, the value also keeps the source resources that it had before.
             if leftovers.is_none() {
-                for (fingerprint, chain) in held.resources {
-                    same_value.resources.entry(fingerprint).or_insert(chain);
+                for (fingerprint, via_stacks) in earlier_value.resources {
+                    same_value.resources.entry(fingerprint).or_insert(via_stacks);
                 }
             }
         }
@@ -119,13 +121,13 @@ pub(super) fn set(record: &mut Record, mut holds: Provenances) {
 
     // [`on_record`] falls back on the older field `builtOn`, so a removed value has to be removed there too.
     if let Some(mut deploy) = record.deploy() {
-        let count = deploy.built_on.len();
+        let count_before = deploy.built_on.len();
         deploy.built_on.retain(|name, digest| {
             holds
                 .get(name)
                 .is_some_and(|values| values.iter().any(|held| held.value.as_deref() == digest.as_str()))
         });
-        if deploy.built_on.len() < count {
+        if deploy.built_on.len() < count_before {
             record.set_deploy(&deploy);
         }
     }

@@ -22,20 +22,20 @@ pub(super) struct KeptResources(Vec<(ResourceAddress, String)>);
 impl KeptResources {
     /// Collects the ids of the resources in `record` that are not removed.
     pub fn new(record: &Record, is_removed: impl Fn(&ResourceAddress) -> bool) -> Self {
-        let mut ids = Vec::new();
+        let mut kept_ids = Vec::new();
         // Custom resources are skipped, because a handler may respond with the id of any other resource.
-        for (id, state) in record
+        for (address, state) in record
             .resource_states()
-            .filter(|(id, state)| !is_removed(id) && !schema::is_custom(state.type_name()))
+            .filter(|(address, state)| !is_removed(address) && !schema::is_custom(state.type_name()))
         {
             let arn = state.stored_attributes().and_then(|attributes| attributes["Arn"].as_str());
             for text in [state.id().as_str()].into_iter().chain(arn) {
                 if !is_borrowed_text(state, text) {
-                    ids.push((id.to_owned(), text.to_owned()));
+                    kept_ids.push((address.to_owned(), text.to_owned()));
                 }
             }
         }
-        Self(ids)
+        Self(kept_ids)
     }
 
     /// Returns the texts that identify a deleted resource and no other: its physical id, the ids of its parts, and its
@@ -92,8 +92,9 @@ fn is_distinctive(text: &str) -> bool {
 /// `Bucket` of a bucket policy is such a text.
 fn is_borrowed_text(state: &ResourceState, text: &str) -> bool {
     let properties = state.properties().as_object().into_iter().flatten();
-    let mut with_text = properties.filter(|(_, value)| has_text(value, text)).peekable();
-    with_text.peek().is_some() && with_text.all(|(property, _)| !is_own_name(state.type_name(), property))
+    let mut properties_with_text = properties.filter(|(_, value)| has_text(value, text)).peekable();
+    properties_with_text.peek().is_some()
+        && properties_with_text.all(|(property, _)| !is_own_name(state.type_name(), property))
 }
 
 fn has_text(value: &Value, text: &str) -> bool {

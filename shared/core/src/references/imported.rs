@@ -146,45 +146,58 @@ impl Imported {
     }
 
     /// Returns the imports and reads to store in the record of one stack or nested stack. `self` may have the values for a whole
-    /// tree of stacks, and `read` says which of them this template uses. Outputs of accounts other than `account` are not
+    /// tree of stacks, and `template_reads` says which of them this template uses. Outputs of accounts other than `account` are not
     /// recorded (requirement G7).
-    pub fn reads_to_record(&self, read: &template::Reads, account: &str) -> Reads {
+    pub fn reads_to_record(&self, template_reads: &template::Reads, account: &str) -> Reads {
         // For each import: where its value comes from, and which resources use it.
         let mut holds = BTreeMap::new();
-        for (name, locations) in &read.exports {
+        for (name, locations) in &template_reads.exports {
             if let Some(provenance) = self.provenance(name) {
-                holds.insert(name.to_string(), vec![Provenance { users: users(locations), ..provenance }]);
+                holds.insert(
+                    name.to_string(),
+                    vec![Provenance { users: resources_using(locations), ..provenance }],
+                );
             }
         }
 
-        let exports = self.exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
-        let foreign = self.foreign_exports.iter().filter(|(name, _)| read.exports.contains_key(*name));
+        let used_exports = self.exports.iter().filter(|(name, _)| template_reads.exports.contains_key(*name));
+        let used_foreign_exports =
+            self.foreign_exports.iter().filter(|(name, _)| template_reads.exports.contains_key(*name));
 
         // For each output that is read: its entry in the record, with the digest of its value. `crate::state::OutputRead` is the form
         // in the record, which has no role.
-        let entry = |output: &OutputRead| {
-            let is_recorded = read.outputs.contains_key(output) && output.other_account(account).is_none();
+        let entry_to_record = |output: &OutputRead| {
+            let is_recorded =
+                template_reads.outputs.contains_key(output) && output.other_account(account).is_none();
             is_recorded.then(|| crate::state::OutputRead {
                 source_stack: output.source.stack.to_string(),
                 source_region: output.source.region.to_string(),
                 output_name: output.output.clone(),
             })
         };
-        let own_values = self.outputs.iter().map(|(output, found)| (output, digest(&found.value)));
-        let foreign_values =
+        let cdkd_digests = self.outputs.iter().map(|(output, found)| (output, digest(&found.value)));
+        let foreign_digests =
             self.foreign_outputs.iter().map(|(output, value)| (output, digest(&value.as_str().into())));
-        let outputs: BTreeMap<_, _> = own_values
-            .chain(foreign_values)
-            .filter_map(|(output, value)| Some((entry(output)?, value)))
+        let digest_by_entry: BTreeMap<_, _> = cdkd_digests
+            .chain(foreign_digests)
+            .filter_map(|(output, value)| Some((entry_to_record(output)?, value)))
             .collect();
         Reads {
             holds,
-            imports: exports.map(|(name, found)| found.import(name)).collect(),
-            read_values: outputs.iter().map(|(read, value)| (read.id(), [value.clone()].into())).collect(),
-            output_reads: outputs.into_keys().collect(),
-            cfn_output_reads: self.foreign_outputs.keys().filter_map(entry).map(CfnOutputRead).collect(),
+            imports: used_exports.map(|(name, found)| found.import(name)).collect(),
+            read_values: digest_by_entry
+                .iter()
+                .map(|(read, value)| (read.id(), [value.clone()].into()))
+                .collect(),
+            output_reads: digest_by_entry.into_keys().collect(),
+            cfn_output_reads: self
+                .foreign_outputs
+                .keys()
+                .filter_map(entry_to_record)
+                .map(CfnOutputRead)
+                .collect(),
             depends_on: BTreeSet::new(),
-            cfn_imports: foreign
+            cfn_imports: used_foreign_exports
                 .map(|(name, foreign)| CfnImport {
                     export_name: name.to_string(),
                     source_region: foreign.region.to_string(),
@@ -196,14 +209,15 @@ impl Imported {
     /// Returns the `dependencies` from which this stack reads no value, as after CDK's `addDependency`. The record of the root stack
     /// lists them separately, because no import or read shows them.
     pub fn unread(&self, dependencies: &BTreeSet<RecordKey>) -> BTreeSet<Dependency> {
-        let found = self.exports.values().chain(self.outputs.values()).map(|found| &found.producer);
-        let later = self.later_exports.values().chain(self.later_outputs.values());
-        let producers: BTreeSet<RecordKey> = found.chain(later).map(root_stack_of).collect();
-        let entry = |key: &RecordKey| Dependency {
+        let known_producers = self.exports.values().chain(self.outputs.values()).map(|found| &found.producer);
+        let later_producers = self.later_exports.values().chain(self.later_outputs.values());
+        let producers: BTreeSet<RecordKey> =
+            known_producers.chain(later_producers).map(root_stack_of).collect();
+        let to_dependency = |key: &RecordKey| Dependency {
             source_stack: key.stack.to_string(),
             source_region: key.region.to_string(),
         };
-        dependencies.difference(&producers).map(entry).collect()
+        dependencies.difference(&producers).map(to_dependency).collect()
     }
 
     /// Returns the digest of an imported value, and the resources from which the value was computed.
@@ -230,7 +244,7 @@ impl Imported {
 
 /// Returns the logical ids of the resources that use a value at these locations of the templates. Returns `None` if an
 /// output of a nested stack passes the value on, because any resource may then have it.
-fn users(locations: &[TemplateLocation]) -> Option<BTreeSet<String>> {
+fn resources_using(locations: &[TemplateLocation]) -> Option<BTreeSet<String>> {
     let is_passed_on = |location: &TemplateLocation| {
         location.logical_id.is_none()
             && location.stack.as_ref().is_some_and(|stack| split_parent(stack).is_some())

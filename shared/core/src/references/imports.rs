@@ -117,11 +117,11 @@ pub enum RecordAction {
 pub fn record_imports(record: &mut Record, now: &Reads, save: Save<'_>) -> RecordAction {
     match save {
         Save::AsFound { found: Some(found) } => {
-            restore::<Import>(record, found);
-            restore::<OutputRead>(record, found);
-            restore::<CfnOutputRead>(record, found);
-            restore::<CfnImport>(record, found);
-            restore::<Dependency>(record, found);
+            restore_list::<Import>(record, found);
+            restore_list::<OutputRead>(record, found);
+            restore_list::<CfnOutputRead>(record, found);
+            restore_list::<CfnImport>(record, found);
+            restore_list::<Dependency>(record, found);
             record.set_holds(found.holds());
             read_values::set(record, found.read_values());
         }
@@ -163,8 +163,8 @@ fn passes_on_through_retired_export(record: &Record) -> bool {
     let retired = record.retired_exports();
 
     // Each value lists the resources from which it comes, each with the stacks through which it has come. An own resource has none.
-    let mut values = retired.keys().filter_map(|name| origins.get(name)).flatten();
-    values.any(|value| value.resources.values().any(|stacks| !stacks.is_empty()))
+    let mut provenances = retired.keys().filter_map(|name| origins.get(name)).flatten();
+    provenances.any(|provenance| provenance.resources.values().any(|via_stacks| !via_stacks.is_empty()))
 }
 
 /// Records what the stack reads `now`, with the values. `leftovers` are the resources that may still have earlier
@@ -177,24 +177,24 @@ fn update_lists(
 ) {
     // The values are computed before the lists change, because they depend on which entries were there
     // before.
-    let held = holds::with(record, now, leftovers);
-    let values = read_values::with(record, now, leftovers.is_some());
+    let imported_values = holds::with(record, now, leftovers);
+    let output_values = read_values::with(record, now, leftovers.is_some());
 
     merge_lists(record, now, old_entries);
 
-    holds::set(record, held);
-    read_values::set(record, values);
+    holds::set(record, imported_values);
+    read_values::set(record, output_values);
 }
 
 /// Lists what the stack reads now, and of its earlier imports only those whose values these `users` were given. For example, a
 /// function no longer imports the name of a table, but its published version still has that name in its environment.
 fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddress>) {
-    let held = holds::with(record, now, Some(users));
+    let imported_values = holds::with(record, now, Some(users));
 
     let is_only_captured = |name: &ExportName| {
         let is_imported = now.imports.iter().any(|import| import.export_name == *name)
             || now.cfn_imports.iter().any(|import| import.export_name == *name);
-        !is_imported && held.get(name).is_some_and(|values| !values.is_empty())
+        !is_imported && imported_values.get(name).is_some_and(|values| !values.is_empty())
     };
 
     // If the lists on record cannot be read, all their entries stay.
@@ -204,50 +204,50 @@ fn keep_captured(record: &mut Record, now: &Reads, users: &BTreeSet<ResourceAddr
     kept.imports.retain(|import| is_only_captured(import.export()));
     kept.cfn_imports.retain(|import| is_only_captured(import.export()));
 
-    merge(record, &(&kept.imports | &now.imports), OldEntries::Remove);
-    merge(record, &(&kept.cfn_imports | &now.cfn_imports), OldEntries::Remove);
+    merge_list(record, &(&kept.imports | &now.imports), OldEntries::Remove);
+    merge_list(record, &(&kept.cfn_imports | &now.cfn_imports), OldEntries::Remove);
 
     // The record does not say which resources have read an output.
     merge_output_reads(record, now, OldEntries::Keep);
-    holds::set(record, held);
+    holds::set(record, imported_values);
 }
 
-/// Applies [`merge`] to all five lists.
+/// Applies [`merge_list`] to all five lists.
 fn merge_lists(record: &mut Record, now: &Reads, old_entries: OldEntries) {
-    merge(record, &now.imports, old_entries);
+    merge_list(record, &now.imports, old_entries);
     merge_output_reads(record, now, old_entries);
-    merge(record, &now.cfn_imports, old_entries);
-    merge(record, &now.depends_on, old_entries);
+    merge_list(record, &now.cfn_imports, old_entries);
+    merge_list(record, &now.depends_on, old_entries);
 }
 
 fn merge_output_reads(record: &mut Record, now: &Reads, old_entries: OldEntries) {
     let from_cdkd = now.output_reads.iter().filter(|read| !now.is_from_cloudformation(read));
-    merge(record, &from_cdkd.cloned().collect(), old_entries);
-    merge(record, &now.cfn_output_reads, old_entries);
+    merge_list(record, &from_cdkd.cloned().collect(), old_entries);
+    merge_list(record, &now.cfn_output_reads, old_entries);
 }
 
 /// Adds the entries `now` to a list. Existing entries keep their position and the fields that this version of cdkd does
 /// not know, so that an unchanged list stays the same. New entries are appended in sorted order.
-fn merge<E: Entry>(record: &mut Record, now: &BTreeSet<E>, old_entries: OldEntries) {
+fn merge_list<E: Entry>(record: &mut Record, now: &BTreeSet<E>, old_entries: OldEntries) {
     let keeps_old = old_entries == OldEntries::Keep;
-    let mut missing: BTreeSet<&E> = now.iter().collect();
+    let mut not_yet_listed: BTreeSet<&E> = now.iter().collect();
     let mut list: Vec<Value> = record.raw_reads::<E>();
 
-    // Keep the entries that are still wanted. Afterwards, `missing` has only the entries that the list lacks.
-    list.retain(|raw| match E::from_value(raw) {
+    // Keep the entries that are still wanted. Afterwards, `not_yet_listed` has only the entries that the list lacks.
+    list.retain(|stored_entry| match E::from_value(stored_entry) {
         // An entry that is listed twice is kept once.
-        Some(entry) => missing.remove(&entry) || (keeps_old && !now.contains(&entry)),
+        Some(entry) => not_yet_listed.remove(&entry) || (keeps_old && !now.contains(&entry)),
         // The entry has an unknown form, but a resource may still use what it names.
         None => keeps_old,
     });
 
-    list.extend(missing.into_iter().map(Entry::to_value));
+    list.extend(not_yet_listed.into_iter().map(Entry::to_value));
     record.set_raw_reads::<E>(list);
 }
 
-/// Resets a list to its content in `found`, the record at the start of the run.
-fn restore<E: Entry>(record: &mut Record, found: &Record) {
-    record.set_raw_reads::<E>(found.raw_reads::<E>());
+/// Resets a list to its content in `record_at_start`, the record at the start of the run.
+fn restore_list<E: Entry>(record: &mut Record, record_at_start: &Record) {
+    record.set_raw_reads::<E>(record_at_start.raw_reads::<E>());
 }
 
 #[cfg(test)]

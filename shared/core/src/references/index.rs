@@ -101,8 +101,9 @@ impl Index {
             .into_iter()
             .map(|(name, entry)| Some((name.into(), Arc::new(StoredEntry::parse(entry)?))))
             .collect();
-        let is_for_region =
-            document.get("region").is_none_or(|named| named.as_str() == Some(region.as_str()));
+        let is_for_region = document
+            .get("region")
+            .is_none_or(|stored_region| stored_region.as_str() == Some(region.as_str()));
         Ok(match exports {
             Some(exports) if is_for_region => {
                 ParsedIndex::Index(Self { region: region.clone(), document, exports })
@@ -117,21 +118,21 @@ impl Index {
         region: &Region,
         records: impl IntoIterator<Item = (&'r RecordKey, &'r RecordReferences, Option<&'r str>)>,
     ) -> Self {
-        let mut exports = Vec::new();
-        for (key, record, etag) in records {
+        let mut candidates = Vec::new();
+        for (key, extract, etag) in records {
             if key.region != *region {
                 continue;
             }
-            for (name, value) in &record.exports {
-                exports.push((precedence(key, record, name), key, name, value, etag));
+            for (name, value) in &extract.exports {
+                candidates.push((precedence(key, extract, name), key, name, value, etag));
             }
         }
-        exports.sort_by_key(|(rank, ..)| *rank);
+        candidates.sort_by_key(|(rank, ..)| *rank);
 
         let mut index = Self::new(region);
 
         // The first record in the order of precedence gets the name.
-        for (_, key, name, value, etag) in exports {
+        for (_, key, name, value, etag) in candidates {
             if index.lookup(name).is_none() {
                 let etag = etag.map(str::to_owned);
                 index.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag });
@@ -168,12 +169,12 @@ impl Index {
         let stacks = stacks.iter().copied().filter(|(key, _)| key.region == self.region);
         let stacks: IndexMap<_, _> = stacks.collect();
         self.exports.retain(|name, entry| match stacks.get(&entry.parsed.producer) {
-            Some(record) => record.is_some_and(|record| record.exports.contains_key(name)),
+            Some(extract) => extract.is_some_and(|extract| extract.exports.contains_key(name)),
             None => true,
         });
-        for (key, record) in stacks {
-            if let Some(record) = record {
-                self.add_exports(key, record);
+        for (key, extract) in stacks {
+            if let Some(extract) = extract {
+                self.add_exports(key, extract);
             }
         }
     }
@@ -183,10 +184,10 @@ impl Index {
     /// A record of version 9 owns the names that it exports, so it takes them over from any other stack. An older
     /// record gets only the names that are free (requirements E1, E4), so the order of indexing does not matter. The
     /// same applies to a *held* export, which stays only until its consumers are deployed.
-    fn add_exports(&mut self, key: &RecordKey, record: &RecordReferences) {
-        for (name, value) in &record.exports {
+    fn add_exports(&mut self, key: &RecordKey, extract: &RecordReferences) {
+        for (name, value) in &extract.exports {
             let owner = self.lookup(name).map(|entry| entry.producer);
-            let takes_precedence = record.says_exports && !record.only_holds(name);
+            let takes_precedence = extract.says_exports && !extract.only_holds(name);
             if takes_precedence || owner.is_none_or(|owner| owner == *key) {
                 self.patch(name, &IndexEntry { value: value.clone(), producer: key.clone(), etag: None });
             }
@@ -208,7 +209,7 @@ impl Index {
     /// Whether both indexes say the same, whatever the order of keys and the time of the last write. Then
     /// nothing is written (requirement E6).
     pub fn says_the_same(&self, other: &Self) -> bool {
-        let header = |index: &Self| {
+        let header_without_time = |index: &Self| {
             let mut document = index.document.clone();
             document.shift_remove("lastModified");
             Value::Object(document)
@@ -219,7 +220,7 @@ impl Index {
                 .get(name)
                 .is_some_and(|other| other == entry || strictly_equal(&json!(**other), &json!(**entry)))
         };
-        strictly_equal(&header(self), &header(other))
+        strictly_equal(&header_without_time(self), &header_without_time(other))
             && self.exports.len() == other.exports.len()
             && self.exports.iter().all(is_in_other)
     }
@@ -261,9 +262,9 @@ impl StoredEntry {
     fn parse(entry: Value) -> Option<Self> {
         let Value::Object(mut fields) = entry else { return None };
         let value = fields.shift_remove("value")?;
-        let mut text = |field: &str| fields.shift_remove(field)?.as_str().map(str::to_owned);
-        let producer = RecordKey::parse(&text("producerStack")?, &text("producerRegion")?).ok()?;
-        let etag = text("producerEtag");
+        let mut take_text = |field: &str| fields.shift_remove(field)?.as_str().map(str::to_owned);
+        let producer = RecordKey::parse(&take_text("producerStack")?, &take_text("producerRegion")?).ok()?;
+        let etag = take_text("producerEtag");
         Some(Self {
             parsed: IndexEntry { value, producer, etag },
             unknown_fields: fields.into_iter().collect(),

@@ -45,7 +45,7 @@ enum Progress {
     /// The stack is not planned yet, so lookups use its record.
     NotYet,
     /// The stack is planned, and will publish these outputs and exports. Their values may have unknown parts.
-    Listing(OutputEntries),
+    Planned(OutputEntries),
     /// The resources are deployed. The stack publishes these values once the run has finished watching its alarms.
     Staged(Published),
     /// The stack is being deployed. It already offers these values to new stacks that start early. Its other values are
@@ -75,10 +75,11 @@ impl PlannedStacks {
     ) {
         let names: BTreeSet<ExportName> = names.into_iter().cloned().collect();
         // A name that the record claims was reserved by an interrupted run, and this run releases it.
-        let owned =
+        let exported_or_claimed =
             |record: &Record| by_export(record.importable()).into_keys().chain(record.claimed_names());
-        let exported: BTreeSet<ExportName> = before.into_iter().flat_map(owned).collect();
-        let dropped = exported.difference(&names).cloned().collect();
+        let names_on_record: BTreeSet<ExportName> =
+            before.into_iter().flat_map(exported_or_claimed).collect();
+        let dropped = names_on_record.difference(&names).cloned().collect();
         let origins = before.map(Record::origins).cloned().unwrap_or_default();
         self.stacks.push(PlannedStack {
             key: key.clone(),
@@ -115,7 +116,7 @@ impl PlannedStacks {
     /// Records the outputs and exports that the plan of a stack has computed. The stack has to be added first.
     pub fn plan(&mut self, key: &RecordKey, listing: &OutputEntries) {
         if let Some(stack) = self.stacks.iter_mut().find(|stack| stack.key == *key) {
-            stack.progress = Progress::Listing(listing.clone());
+            stack.progress = Progress::Planned(listing.clone());
         }
     }
 
@@ -165,7 +166,7 @@ impl PlannedStacks {
 
         owners.retain(|_, stacks| stacks.len() > 1);
         let Some(((region, _), stacks)) = owners.first_key_value() else { return Ok(()) };
-        let list: Vec<String> = owners
+        let duplicates: Vec<String> = owners
             .iter()
             .map(|((_, name), stacks)| {
                 let stacks: Vec<String> = stacks.iter().map(ToString::to_string).collect();
@@ -175,7 +176,7 @@ impl PlannedStacks {
         let owner = stacks.first().map(|key| key.stack.as_str()).unwrap_or_default();
         Err(Error::new(
             Code::ExportNameTakenError,
-            format!("several stacks of the deploy export the same name: {}", abridged(&list, 20, "; ")),
+            format!("several stacks of the deploy export the same name: {}", abridged(&duplicates, 20, "; ")),
         )
         .hint("export names must be unique in a region; rename the duplicates")
         .detail("names", owners.keys().map(|(_, name)| *name).collect::<Vec<_>>())
@@ -185,29 +186,29 @@ impl PlannedStacks {
 
     /// Returns the exports and outputs whose actual values may differ from the predicted ones, by stack and name.
     pub fn may_change(&self) -> BTreeMap<(RecordKey, String), ChangeLikelihood> {
-        let mut all = BTreeMap::new();
+        let mut likelihoods = BTreeMap::new();
         for stack in &self.stacks {
-            if let Progress::Listing(listing) = &stack.progress {
+            if let Progress::Planned(listing) = &stack.progress {
                 for (name, likelihood) in &listing.may_change {
-                    all.insert((stack.key.clone(), name.clone()), *likelihood);
+                    likelihoods.insert((stack.key.clone(), name.clone()), *likelihood);
                 }
             }
         }
-        all
+        likelihoods
     }
 
-    /// Returns what the stack `own` will import, if a stack that was planned before it exports the name. If
+    /// Returns what the stack `consumer` will import, if a stack that was planned before it exports the name. If
     /// the result is `None`, only a record can have the export.
-    pub fn export(&self, own: &RecordKey, name: &ExportName) -> Option<Ahead> {
+    pub fn export(&self, consumer: &RecordKey, name: &ExportName) -> Option<Ahead> {
         let stack = self.stacks.iter().find(|stack| {
-            stack.key != *own && stack.key.region == own.region && stack.names.contains(name)
+            stack.key != *consumer && stack.key.region == consumer.region && stack.names.contains(name)
         })?;
         match &stack.progress {
             Progress::NotYet => None,
             Progress::Failed => Some(Ahead::After(stack.key.clone())),
             Progress::Staged(published) => published_value(stack, published, name),
             Progress::Pending(offered) => Some(offered_or_later(stack, offered, name)),
-            Progress::Listing(listing) => listing
+            Progress::Planned(listing) => listing
                 .entries
                 .get(name)
                 .filter(|entry| entry.export)
@@ -215,33 +216,33 @@ impl PlannedStacks {
         }
     }
 
-    /// Returns what the stack `own` will read with `Fn::GetStackOutput` in its own account. If the result is
+    /// Returns what the stack `reader` will read with `Fn::GetStackOutput` in its own account. If the result is
     /// `None`, the record of the source decides.
     ///
     /// # Errors
     /// Returns [`Code::OutputNotFound`] if the source will not have the output after this run. The error
     /// lists those that it will have.
-    pub fn output(&self, own: &RecordKey, source: &RecordKey, name: &str) -> Result<Option<Ahead>> {
-        let Some(stack) = self.stacks.iter().find(|stack| stack.key == *source && source != own) else {
+    pub fn output(&self, reader: &RecordKey, source: &RecordKey, name: &str) -> Result<Option<Ahead>> {
+        let Some(stack) = self.stacks.iter().find(|stack| stack.key == *source && source != reader) else {
             return Ok(None);
         };
-        let (found, names): (_, Vec<&String>) = match &stack.progress {
+        let (prediction, available_outputs): (_, Vec<&String>) = match &stack.progress {
             Progress::NotYet => return Ok(None),
             Progress::Failed => return Ok(Some(Ahead::After(stack.key.clone()))),
             Progress::Pending(offered) => return Ok(Some(offered_or_later(stack, offered, &name.into()))),
             Progress::Staged(published) => {
                 (published_value(stack, published, &name.into()), published.outputs.keys().collect())
             }
-            Progress::Listing(listing) => {
-                let found = listing.entries.get(name).map(|entry| planned_value(stack, name, entry));
-                (found, listing.entries.keys().collect())
+            Progress::Planned(listing) => {
+                let prediction = listing.entries.get(name).map(|entry| planned_value(stack, name, entry));
+                (prediction, listing.entries.keys().collect())
             }
         };
 
-        let names = names.iter().map(|name| name.as_str());
+        let available_outputs = available_outputs.iter().map(|name| name.as_str());
         let lead_in =
-            format!(" in its new template, but `{}` reads that output. The template has", own.stack);
-        found.map(Some).ok_or_else(|| missing_output(source, &name.into(), &lead_in, names))
+            format!(" in its new template, but `{}` reads that output. The template has", reader.stack);
+        prediction.map(Some).ok_or_else(|| missing_output(source, &name.into(), &lead_in, available_outputs))
     }
 }
 

@@ -38,10 +38,10 @@ pub(super) const HOW_TO_END: &str = "No action is needed. To remove the proxy st
 /// The field in the metadata of a proxy stack that has the state prefix of its installation.
 const OWNER_KEY: &str = "cdkd:proxy-of";
 /// CloudFormation needs at least one resource.
-const PLACEHOLDER: &str = "CdkdProxy";
+const PLACEHOLDER_RESOURCE_ID: &str = "CdkdProxy";
 /// The key that stores [`Proxy::keeps_id`] in the metadata of that resource. CloudFormation would ignore an update that changes only
 /// the metadata of the template.
-const KEEPS_ID: &str = "cdkd:keeps-id";
+const KEEPS_STACK_ID_KEY: &str = "cdkd:keeps-id";
 
 /// What a deploy does with the proxy stack.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,13 +96,13 @@ pub fn settings(template: &Template, before: ProxySettings) -> Result<ProxySetti
 
 impl ProxyPlan {
     /// Plans the change from the settings on record to the wanted ones. `exported` are the exports of the whole tree before the
-    /// run, `difference` says how the deploy changes them, and `root` is what the root stack will publish.
+    /// run, `difference` says how the deploy changes them, and `root_outputs` is what the root stack will publish.
     pub fn new(
         before: ProxySettings,
         settings: ProxySettings,
         exported: Vec<ExportName>,
         difference: &Difference,
-        root: &OutputEntries,
+        root_outputs: &OutputEntries,
     ) -> Self {
         // If the proxy stack stops exporting, all exports leave it. Otherwise only those leave that the deploy removes or
         // changes.
@@ -111,12 +111,12 @@ impl ProxyPlan {
             (true, false) => exported,
             (true, true) => [difference.withdrawn_names(), difference.changed.clone()].concat(),
         };
-        let exports = root.entries.iter().filter(|(_, entry)| entry.export);
+        let root_exports = root_outputs.entries.iter().filter(|(_, entry)| entry.export);
         Self {
             settings,
             leaving,
             arriving: Vec::new(),
-            keys: exports.map(|(name, entry)| (name.as_str().into(), entry.output.clone())).collect(),
+            keys: root_exports.map(|(name, entry)| (name.as_str().into(), entry.output.clone())).collect(),
             added: settings.without(before),
             deployed: ProxySettings::default(),
         }
@@ -151,7 +151,8 @@ pub fn owner(template: &Value) -> Option<&str> {
 /// resources.
 pub fn is_proxy(template: &Value) -> bool {
     let mut resources = template["Resources"].as_object().into_iter().flatten();
-    owner(template).is_some() && resources.all(|(id, resource)| id == PLACEHOLDER || is_unadopted(resource))
+    owner(template).is_some()
+        && resources.all(|(id, resource)| id == PLACEHOLDER_RESOURCE_ID || is_unadopted(resource))
 }
 
 /// Returns the exports that the proxy stack may have, from the records of a stack and of its nested stacks.
@@ -171,7 +172,7 @@ pub fn output_of_import(export: &ExportName) -> String {
 
 impl Proxy {
     pub fn from_template(template: &Value) -> Self {
-        let keeps_id = template["Resources"][PLACEHOLDER]["Metadata"][KEEPS_ID] == true;
+        let keeps_id = template["Resources"][PLACEHOLDER_RESOURCE_ID]["Metadata"][KEEPS_STACK_ID_KEY] == true;
         let mut proxy = Self { keeps_id, ..Self::default() };
         for (key, output) in template["Outputs"].as_object().into_iter().flatten() {
             let export = output["Export"]["Name"].as_str().map(str::to_owned);
@@ -190,10 +191,10 @@ impl Proxy {
         let mut template = json!({
             "Description": "Stands for the stack of the same name that cdkd manages. Do not change it.",
             "Metadata": { OWNER_KEY: prefix },
-            "Resources": { PLACEHOLDER: { "Type": "AWS::CloudFormation::WaitConditionHandle" } },
+            "Resources": { PLACEHOLDER_RESOURCE_ID: { "Type": "AWS::CloudFormation::WaitConditionHandle" } },
         });
         if self.keeps_id {
-            template["Resources"][PLACEHOLDER]["Metadata"] = json!({ KEEPS_ID: true });
+            template["Resources"][PLACEHOLDER_RESOURCE_ID]["Metadata"] = json!({ KEEPS_STACK_ID_KEY: true });
         }
         for (key, ProxyOutput { value, export }) in &self.outputs {
             template["Outputs"][key] = json!({ "Value": value });
@@ -234,8 +235,9 @@ impl Proxy {
 
     /// Returns the exports that the content `next` removes or changes. CloudFormation refuses that for an imported export.
     pub fn touched_by(&self, next: &Self) -> Vec<ExportName> {
-        let after = next.exports();
-        let touched = self.exports().into_iter().filter(|(name, before)| after.get(name) != Some(before));
+        let next_exports = next.exports();
+        let touched =
+            self.exports().into_iter().filter(|(name, present)| next_exports.get(name) != Some(present));
         touched.map(|(name, _)| name.into()).collect()
     }
 
@@ -267,8 +269,10 @@ impl Proxy {
         if !plan.settings.exports {
             return self;
         }
-        let read = root.proxy_outputs();
-        for (name, value) in plain_texts(root, root.outputs()).filter(|(name, _)| read.contains(name)) {
+        let read_output_names = root.proxy_outputs();
+        for (name, value) in
+            plain_texts(root, root.outputs()).filter(|(name, _)| read_output_names.contains(name))
+        {
             self.outputs.entry(name).or_insert(ProxyOutput { value, export: None });
         }
         self
@@ -281,9 +285,9 @@ impl Proxy {
         let present_exports = self.exports();
         let mut outputs = BTreeMap::new();
 
-        let exporters = if plan.settings.exports { records } else { &[] };
+        let exporting_records = if plan.settings.exports { records } else { &[] };
         let mut exports: Vec<_> =
-            exporters.iter().flat_map(|record| plain_texts(record, record.importable())).collect();
+            exporting_records.iter().flat_map(|record| plain_texts(record, record.importable())).collect();
 
         // A retired export, which has left the template, is not added: it gets no new importers, and another tool may
         // have stored its value.
@@ -297,12 +301,13 @@ impl Proxy {
         exports.sort_by_key(|(name, _)| !present_exports.contains_key(name.as_str()));
         for (name, value) in exports {
             // The output keeps its present name, or gets that of the app's template. If the name is taken, one is generated.
-            let key = present_exports.get(name.as_str()).map(|(key, _)| (*key).to_owned());
-            let key = key
+            let output_name =
+                present_exports.get(name.as_str()).map(|(output_name, _)| (*output_name).to_owned());
+            let output_name = output_name
                 .or_else(|| plan.keys.get(name.as_str()).cloned())
-                .filter(|key| !outputs.contains_key(key));
-            let key = key.unwrap_or_else(|| format!("Export{}", digest(&json!(name))));
-            outputs.insert(key, ProxyOutput { value, export: Some(name.into()) });
+                .filter(|output_name| !outputs.contains_key(output_name));
+            let output_name = output_name.unwrap_or_else(|| format!("Export{}", digest(&json!(name))));
+            outputs.insert(output_name, ProxyOutput { value, export: Some(name.into()) });
         }
 
         // Add the outputs that other accounts read. CDK begins their names with `READ_BY_OTHERS`.
@@ -349,17 +354,18 @@ fn plain_texts(record: &Record, values: Map<String, Value>) -> impl Iterator<Ite
 /// Returns [`Code::StackHasActiveImportsError`], which names these stacks.
 pub fn refuse(producer: &RecordKey, importers: &Scan) -> Result<()> {
     let by_importer = importers.by_consumer().into_iter();
-    let list: Vec<String> =
+    let import_descriptions: Vec<String> =
         by_importer.map(|(key, names)| format!("{key} imports {}", quoted(names))).collect();
-    if list.is_empty() {
+    if import_descriptions.is_empty() {
         return Ok(());
     }
-    let list = abridged(&list, 50, "; ");
-    let message =
-        format!("{producer} cannot change or remove exports that CloudFormation stacks import: {list}");
-    let adopt = NextCommand::adopt(importers.consumers.iter().map(|consumer| &consumer.key));
+    let import_descriptions = abridged(&import_descriptions, 50, "; ");
+    let message = format!(
+        "{producer} cannot change or remove exports that CloudFormation stacks import: {import_descriptions}"
+    );
+    let adopt_command = NextCommand::adopt(importers.consumers.iter().map(|consumer| &consumer.key));
     Err(scan::refusal(producer, importers, message).hint(format!(
-        "remove the `Fn::ImportValue` from those stacks and deploy them with CloudFormation first, or adopt them with {adopt}"
+        "remove the `Fn::ImportValue` from those stacks and deploy them with CloudFormation first, or adopt them with {adopt_command}"
     )))
 }
 

@@ -34,11 +34,11 @@ impl Reads {
     /// gone.
     pub fn compare(&self, read: &OutputRead, value: Option<&Value>) -> Match {
         let Some(read_digests) = self.read_values.get(&read.id()) else { return Match::Unknown };
-        let current = value.map(digest);
+        let current_digest = value.map(digest);
         // One known value that differs decides the matter, whatever the unknown ones are.
         if read_digests
             .iter()
-            .any(|value_digest| value_digest != UNKNOWN && Some(value_digest) != current.as_ref())
+            .any(|value_digest| value_digest != UNKNOWN && Some(value_digest) != current_digest.as_ref())
         {
             Match::Other
         } else if read_digests.contains(UNKNOWN) {
@@ -48,8 +48,8 @@ impl Reads {
         }
     }
 
-    /// Whether this stack may have got one of the `values` through `read`. They are digests by the id of an output read.
-    pub fn may_have(&self, read: &OutputRead, values: &ReadValues) -> bool {
+    /// Whether this stack may have got one of the `sought_values` through `read`. They are digests by the id of an output read.
+    pub fn may_have(&self, read: &OutputRead, sought_values: &ReadValues) -> bool {
         let id = read.id();
         let read_digests = self.read_values.get(&id);
 
@@ -57,15 +57,16 @@ impl Reads {
         // an equal digest counts, and an unknown one does not.
         let any_output = OutputRead { output_name: ANY_OUTPUT.to_owned(), ..read.clone() };
         if let Some(read_digests) = read_digests
-            && let Some(digests) = values.get(&any_output.id())
-            && !read_digests.is_disjoint(digests)
+            && let Some(sought_digests) = sought_values.get(&any_output.id())
+            && !read_digests.is_disjoint(sought_digests)
         {
             return true;
         }
 
-        let Some(digests) = values.get(&id) else { return false };
-        read_digests
-            .is_none_or(|read_digests| read_digests.contains(UNKNOWN) || !read_digests.is_disjoint(digests))
+        let Some(sought_digests) = sought_values.get(&id) else { return false };
+        read_digests.is_none_or(|read_digests| {
+            read_digests.contains(UNKNOWN) || !read_digests.is_disjoint(sought_digests)
+        })
     }
 }
 
@@ -78,15 +79,15 @@ pub(super) fn on_record(record: &Record) -> ReadValues {
 /// Combines the values in the record with those that this deploy reads (`now`). Once the deploy is applied, the earlier
 /// values are dropped. Call it before the new reads are added to the record.
 pub(super) fn with(record: &Record, now: &Reads, is_applied: bool) -> ReadValues {
-    let mut before = on_record(record);
-    let mut after = now.read_values.clone();
+    let mut recorded_values = on_record(record);
+    let mut combined_values = now.read_values.clone();
     for read in recorded_reads(record) {
-        let values = after.entry(read.id()).or_default();
+        let values = combined_values.entry(read.id()).or_default();
         if !is_applied {
-            values.extend(before.remove(&read.id()).unwrap_or_else(|| [UNKNOWN.to_owned()].into()));
+            values.extend(recorded_values.remove(&read.id()).unwrap_or_else(|| [UNKNOWN.to_owned()].into()));
         }
     }
-    after
+    combined_values
 }
 
 /// Stores the values. Call it after the reads are added to the record.

@@ -23,7 +23,7 @@ use crate::state::lock::Lock;
 use crate::state::{OutputRead, ReadValues};
 
 /// How many stacks a message names.
-const NAMED: usize = 20;
+const MAX_NAMED_STACKS: usize = 20;
 
 /// The current outputs of some stacks, from their state records. A stack without a record is left out.
 pub type Outputs = BTreeMap<RecordKey, Map<String, Value>>;
@@ -87,24 +87,24 @@ pub fn all<'r>(records: &[Extract<'r>]) -> impl Iterator<Item = Reader<'r>> {
 
 /// Returns the readers of values whose resources have since moved to another stack, each with `new_owner` set.
 pub(crate) fn for_moved_resources<'r>(records: &[Extract<'r>]) -> Vec<Reader<'r>> {
-    let mut found = Vec::new();
-    for (key, record) in records {
-        let Ok(record) = record else { continue };
+    let mut readers = Vec::new();
+    for (key, extract) in records {
+        let Ok(extract) = extract else { continue };
         // `former_outputs` has the output values with which other stacks referred to resources that have since moved to this one.
-        if record.former_outputs.is_empty() {
+        if extract.former_outputs.is_empty() {
             continue;
         }
 
-        let owner = root_stack_of(key);
+        let new_root = root_stack_of(key);
         for reader in all(records) {
             let is_between_other_stacks =
-                root_stack_of(reader.key) != owner && root_stack_of(&reader.source) != owner;
-            if is_between_other_stacks && reader.may_have(&record.former_outputs) {
-                found.push(Reader { new_owner: Some(owner.clone()), ..reader });
+                root_stack_of(reader.key) != new_root && root_stack_of(&reader.source) != new_root;
+            if is_between_other_stacks && reader.may_have(&extract.former_outputs) {
+                readers.push(Reader { new_owner: Some(new_root.clone()), ..reader });
             }
         }
     }
-    found
+    readers
 }
 
 /// Returns the readers of a stack, of its nested stacks and of the resources that have moved to it.
@@ -195,7 +195,7 @@ impl<'r> Downstream<'r> {
     /// Returns the stacks that import a value which a reader exports again, and that still have an earlier value.
     fn outdated_importers(&self) -> BTreeSet<&'r RecordKey> {
         let by_key: BTreeMap<_, _> = self.records.iter().copied().collect();
-        let mut found = BTreeSet::new();
+        let mut importers = BTreeSet::new();
         for (key, reads) in readable(self.records) {
             for import in &reads.imports {
                 let Ok(source) = RecordKey::parse(&import.source_stack, &import.source_region) else {
@@ -206,14 +206,15 @@ impl<'r> Downstream<'r> {
                 }
 
                 let exporter = by_key.get(&source).and_then(|record| record.ok());
-                let current = exporter.and_then(|record| record.exports.get(import.export())).map(digest);
-                let mut held = reads.holds.get(import.export()).into_iter().flatten();
-                if held.any(|held| held.value != current) {
-                    found.insert(key);
+                let current_digest =
+                    exporter.and_then(|record| record.exports.get(import.export())).map(digest);
+                let mut held_values = reads.holds.get(import.export()).into_iter().flatten();
+                if held_values.any(|held| held.value != current_digest) {
+                    importers.insert(key);
                 }
             }
         }
-        found
+        importers
     }
 
     /// Refuses the deletes of the producer while one of the stacks may have an old value.
@@ -236,7 +237,7 @@ impl<'r> Downstream<'r> {
             "the old resources of {} were not deleted. Its outputs have changed, and these stacks may still \
              use the old values: {}",
             self.producer,
-            abridged(&names, NAMED, ", ")
+            abridged(&names, MAX_NAMED_STACKS, ", ")
         );
         let hint = format!(
             "deploy these stacks. The next deploy of {} then deletes the old resources",

@@ -107,22 +107,25 @@ impl FoundValue {
             return Ok(Node::text(text));
         };
 
-        let mut out = Text::default();
+        let mut located_text = Text::default();
         for piece in pieces.pieces() {
             match piece {
-                Piece::Plain(plain) if plain.contains(MASK) => return Err(self.masked(&name.into())),
+                Piece::Plain(plain) if plain.contains(MASK) => {
+                    return Err(self.masked_value_error(&name.into()));
+                }
                 // `None` names no account, because a `FoundValue` knows only the region of its producer.
                 Piece::Secret(secret) => {
-                    out.push(Piece::Secret(secret.clone().located_in(None, self.producer.region.as_str())));
+                    located_text
+                        .push(Piece::Secret(secret.clone().located_in(None, self.producer.region.as_str())));
                 }
-                other => out.push(other.clone()),
+                other => located_text.push(other.clone()),
             }
         }
-        Ok(Node::Text(out))
+        Ok(Node::Text(located_text))
     }
 
     /// Returns the error for a value of which the record has only a mask.
-    fn masked(&self, name: &ExportName) -> Error {
+    fn masked_value_error(&self, name: &ExportName) -> Error {
         let producer = &self.producer;
         Error::new(
             Code::IntrinsicResolutionRefusalError,
@@ -149,13 +152,13 @@ pub struct Resolver {
     /// The exports that stacks of this run take away.
     dropped: DroppedExports,
     /// The imported names.
-    names: IndexMap<ExportName, State>,
+    names: IndexMap<ExportName, SearchState>,
     /// The names that other stacks of the region export. They are known after [`Resolver::scan`].
-    exported: BTreeSet<ExportName>,
+    exported_by_others: BTreeSet<ExportName>,
     /// The names that a run of another stack is adding or changing, each with that stack.
     unpublished: BTreeMap<ExportName, RecordKey>,
     /// The names that the stack exports itself. It cannot import them.
-    own_names: BTreeSet<ExportName>,
+    exported_by_importer: BTreeSet<ExportName>,
     /// The found exports that are retired: they have left the producer's template, and stay only for existing
     /// importers.
     pub retired: BTreeSet<ExportName>,
@@ -163,7 +166,7 @@ pub struct Resolver {
 
 /// How far the search for one export name has come.
 #[derive(Clone, Debug, PartialEq)]
-enum State {
+enum SearchState {
     /// The index names a producer, whose record has to be read.
     Hit {
         producer: RecordKey,
@@ -187,14 +190,14 @@ impl Resolver {
     ) -> Self {
         let mut states = IndexMap::new();
         for name in names {
-            let mut state = State::Miss;
+            let mut state = SearchState::Miss;
             // A stack imports only from other stacks, and only from its own region (requirement E32).
             if let Some(entry) = index.and_then(|index| index.lookup(name))
                 && entry.producer != *own
                 && entry.producer.region == own.region
                 && !dropped.contains(&(entry.producer.clone(), name.to_owned()))
             {
-                state = State::Hit { producer: entry.producer, value: entry.value };
+                state = SearchState::Hit { producer: entry.producer, value: entry.value };
             }
             states.insert(name.to_owned(), state);
         }
@@ -203,9 +206,9 @@ impl Resolver {
             own: own.clone(),
             dropped,
             names: states,
-            exported: BTreeSet::new(),
+            exported_by_others: BTreeSet::new(),
             unpublished: BTreeMap::new(),
-            own_names: BTreeSet::new(),
+            exported_by_importer: BTreeSet::new(),
             retired: BTreeSet::new(),
         }
     }
@@ -214,7 +217,7 @@ impl Resolver {
     pub fn producers(&self) -> BTreeSet<RecordKey> {
         let mut producers = BTreeSet::new();
         for state in self.names.values() {
-            if let State::Hit { producer, .. } = state {
+            if let SearchState::Hit { producer, .. } = state {
                 producers.insert(producer.clone());
             }
         }
@@ -233,7 +236,7 @@ impl Resolver {
         let held_exports = record.and_then(Record::deploy).unwrap_or_default().held_exports;
 
         for (name, state) in &mut self.names {
-            let State::Hit { producer, value: indexed } = state else { continue };
+            let SearchState::Hit { producer, value: indexed } = state else { continue };
             if producer != key {
                 continue;
             }
@@ -247,9 +250,9 @@ impl Resolver {
                     self.retired.insert(name.clone());
                 }
                 let is_index_stale = value != *indexed;
-                *state = State::Found(FoundValue::on_record(key, record, name, value, is_index_stale));
+                *state = SearchState::Found(FoundValue::on_record(key, record, name, value, is_index_stale));
             } else {
-                *state = State::Miss;
+                *state = SearchState::Miss;
             }
         }
     }
@@ -257,7 +260,10 @@ impl Resolver {
     /// Returns the names to search for in the records of the region. A hit whose producer could not be read
     /// is one of them.
     pub fn misses(&self) -> Vec<&ExportName> {
-        let misses = self.names.iter().filter(|(_, state)| matches!(state, State::Hit { .. } | State::Miss));
+        let misses = self
+            .names
+            .iter()
+            .filter(|(_, state)| matches!(state, SearchState::Hit { .. } | SearchState::Miss));
         misses.map(|(name, _)| name).collect()
     }
 
@@ -276,7 +282,7 @@ impl Resolver {
         }
 
         // Several records may have a name, for example while it moves. The one with the lowest rank counts.
-        let mut found: BTreeMap<ExportName, (Rank<'_>, FoundValue)> = BTreeMap::new();
+        let mut best_matches: BTreeMap<ExportName, (Rank<'_>, FoundValue)> = BTreeMap::new();
         for (key, record) in records {
             if key.region != self.own.region {
                 continue;
@@ -284,11 +290,11 @@ impl Resolver {
 
             let record = record.map_err(|error| self.incomplete_scan(key, &misses, error))?;
             if *key == self.own {
-                self.own_names.extend(record.exports.keys().cloned());
+                self.exported_by_importer.extend(record.exports.keys().cloned());
                 continue;
             }
 
-            // These names and those in `exported` only help to explain a name that is not found.
+            // These names and those in `exported_by_others` only help to explain a name that is not found.
             for name in record.claims.iter().chain(&record.withdrawing) {
                 self.unpublished.insert(name.clone(), key.clone());
             }
@@ -297,10 +303,10 @@ impl Resolver {
                 if self.dropped.contains(&(key.clone(), name.clone())) {
                     continue;
                 }
-                self.exported.insert(name.clone());
+                self.exported_by_others.insert(name.clone());
 
                 let rank = precedence(key, record, name);
-                if !misses.contains(name) || found.get(name).is_some_and(|(best, _)| *best <= rank) {
+                if !misses.contains(name) || best_matches.get(name).is_some_and(|(best, _)| *best <= rank) {
                     continue;
                 }
 
@@ -309,12 +315,14 @@ impl Resolver {
                 } else {
                     self.retired.remove(name);
                 }
-                found.insert(name.clone(), (rank, FoundValue::from_scan(key, record, name, value)));
+                best_matches.insert(name.clone(), (rank, FoundValue::from_scan(key, record, name, value)));
             }
         }
 
         for name in misses {
-            let state = found.remove(&name).map_or(State::Absent, |(_, found)| State::Found(found));
+            let state = best_matches
+                .remove(&name)
+                .map_or(SearchState::Absent, |(_, found)| SearchState::Found(found));
             self.names.insert(name, state);
         }
         Ok(())
@@ -336,7 +344,7 @@ impl Resolver {
     }
 
     pub fn found(&self, name: &ExportName) -> Option<&FoundValue> {
-        if let State::Found(found) = self.names.get(name)? { Some(found) } else { None }
+        if let SearchState::Found(found) = self.names.get(name)? { Some(found) } else { None }
     }
 
     /// Returns everything that was found, with its name.
@@ -346,7 +354,7 @@ impl Resolver {
 
     /// Returns the names that no record of the region exports. CloudFormation may have them.
     pub fn absent(&self) -> Vec<&ExportName> {
-        let absent = self.names.iter().filter(|(_, state)| **state == State::Absent);
+        let absent = self.names.iter().filter(|(_, state)| **state == SearchState::Absent);
         absent.map(|(name, _)| name).collect()
     }
 
@@ -358,13 +366,14 @@ impl Resolver {
             .detail("export", name)
             .detail("region", region.as_str());
 
-        if self.own_names.contains(name) {
+        if self.exported_by_importer.contains(name) {
             return error
                 .hint(format!("`{stack}` exports it itself; use `Ref` or `Fn::GetAtt` inside a stack"));
         }
 
-        let gives_up = |(key, given): &&(RecordKey, ExportName)| given == name && key.region == *region;
-        if let Some((key, _)) = self.dropped.iter().find(gives_up) {
+        let drops_name =
+            |(key, dropped_name): &&(RecordKey, ExportName)| dropped_name == name && key.region == *region;
+        if let Some((key, _)) = self.dropped.iter().find(drops_name) {
             let message =
                 format!("{stack} imports `{name}`, which {key} no longer exports after this deploy");
             let hint = format!("keep the export in `{}`, or remove the import in the same deploy", key.stack);
@@ -383,11 +392,11 @@ impl Resolver {
         error.hint(
                 "deploy the stack that exports it first, or in the same deploy; if that stack is in another region, \
                  use `Fn::GetStackOutput`",
-            ).suggest(name, self.exported.iter())
+            ).suggest(name, self.exported_by_others.iter())
     }
 }
 
-/// Finds an output that the stack `own` reads with `Fn::GetStackOutput` in its own account. Returns
+/// Finds an output that the stack `reader` reads with `Fn::GetStackOutput` in its own account. Returns
 /// `Ok(None)` if the source has no record. CloudFormation may have the output then.
 ///
 /// # Errors
@@ -395,15 +404,15 @@ impl Resolver {
 /// - Returns [`Code::OutputNotFound`] if the record has no such output. The error lists those that it has,
 ///   and CloudFormation is not asked (requirement E33).
 pub fn output(
-    own: &RecordKey,
+    reader: &RecordKey,
     source: &RecordKey,
     name: &str,
     record: Option<&Record>,
 ) -> Result<Option<FoundValue>> {
-    if own == source {
+    if reader == source {
         return Err(Error::new(
             Code::InvalidIntrinsic,
-            format!("`Fn::GetStackOutput` reads output `{name}` of {own}, the stack that contains it"),
+            format!("`Fn::GetStackOutput` reads output `{name}` of {reader}, the stack that contains it"),
         )
         .hint("use `Ref` or `Fn::GetAtt` inside a stack"));
     }

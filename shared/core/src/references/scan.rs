@@ -42,7 +42,7 @@ pub struct Scan {
 }
 
 /// Finds the stacks that import from `producer` or from a stack nested in it: any export, or one of
-/// `exports`. Stacks of that same tree are not consumers, because they are deleted with it (requirement E27).
+/// `only_exports`. Stacks of that same tree are not consumers, because they are deleted with it (requirement E27).
 ///
 /// An import that got its value from CloudFormation counts too if the producer exports that name, as it does after its adoption.
 ///
@@ -50,31 +50,31 @@ pub struct Scan {
 /// Returns [`Code::StrongReferenceScanIncomplete`], which names the record that cannot be read (requirement E21).
 pub fn consumers<'r>(
     producer: &RecordKey,
-    exports: Option<&[ExportName]>,
+    only_exports: Option<&[ExportName]>,
     records: impl IntoIterator<Item = (&'r RecordKey, Result<&'r RecordReferences, &'r Error>)>,
 ) -> Result<Scan> {
     let mut consumers = BTreeSet::new();
     let mut cannot_say = Vec::new();
 
     // An import from CloudFormation does not name its source stack. It is found by the name of the export.
-    let mut exported: BTreeSet<ExportName> = exports.into_iter().flatten().cloned().collect();
+    let mut producer_exports: BTreeSet<ExportName> = only_exports.into_iter().flatten().cloned().collect();
     let mut cloudformation_imports: Vec<(&RecordKey, &CfnImport)> = Vec::new();
 
-    for (key, record) in records {
-        let record = record.map_err(|error| incomplete(producer, key, error))?;
+    for (key, extract) in records {
+        let extract = extract.map_err(|error| incomplete(producer, key, error))?;
         let is_in_same_region = key.region == producer.region;
 
         if is_in_same_region && is_within(key.stack.as_str(), &producer.stack) {
-            if exports.is_none() {
-                exported.extend(record.exports.keys().chain(&record.withdrawing).cloned());
+            if only_exports.is_none() {
+                producer_exports.extend(extract.exports.keys().chain(&extract.withdrawing).cloned());
             }
             continue;
         }
-        if is_in_same_region && !record.says_imports {
+        if is_in_same_region && !extract.says_imports {
             cannot_say.push(key.clone());
         }
 
-        let reads = record.reads.as_ref().map_err(|error| incomplete(producer, key, error))?;
+        let reads = extract.reads.as_ref().map_err(|error| incomplete(producer, key, error))?;
         for import in &reads.imports {
             let is_from_producer = import.source_region.eq_ignore_ascii_case(producer.region.as_str())
                 && (is_within(&import.source_stack, &producer.stack) || is_redacted(&import.source_stack));
@@ -83,7 +83,7 @@ pub fn consumers<'r>(
             }
 
             // Without a list of exports, every import from the producer counts. A hidden name matches each listed export.
-            for name in exports.unwrap_or(std::slice::from_ref(import.export())) {
+            for name in only_exports.unwrap_or(std::slice::from_ref(import.export())) {
                 if *name == import.export_name || is_redacted(import.export()) {
                     consumers.insert(Consumer { key: key.clone(), export: name.clone() });
                 }
@@ -94,7 +94,7 @@ pub fn consumers<'r>(
 
     for (key, import) in cloudformation_imports {
         if import.source_region.eq_ignore_ascii_case(producer.region.as_str())
-            && exported.contains(import.export())
+            && producer_exports.contains(import.export())
         {
             consumers.insert(Consumer { key: key.clone(), export: import.export_name.clone().into() });
         }
@@ -134,11 +134,11 @@ impl Scan {
 
     /// Groups the exports by the stack that imports them.
     pub(super) fn by_consumer(&self) -> IndexMap<&RecordKey, Vec<&ExportName>> {
-        let mut map: IndexMap<&RecordKey, Vec<&ExportName>> = IndexMap::new();
+        let mut exports_by_consumer: IndexMap<&RecordKey, Vec<&ExportName>> = IndexMap::new();
         for consumer in &self.consumers {
-            map.entry(&consumer.key).or_default().push(&consumer.export);
+            exports_by_consumer.entry(&consumer.key).or_default().push(&consumer.export);
         }
-        map
+        exports_by_consumer
     }
 }
 
@@ -175,14 +175,16 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
     }
 
     let consumers = scan.by_consumer();
-    let mut imports = Vec::new();
+    let mut import_descriptions = Vec::new();
     for (key, exports) in &consumers {
-        imports.push(format!("{key} imports {}", quoted(exports.iter().copied())));
+        import_descriptions.push(format!("{key} imports {}", quoted(exports.iter().copied())));
     }
-    let imports = abridged(&imports, NAMED, "; ");
+    let import_descriptions = abridged(&import_descriptions, NAMED, "; ");
 
     let Intent::Withdraw(withdrawals) = intent else {
-        let message = format!("{producer} cannot be destroyed while other stacks import from it: {imports}");
+        let message = format!(
+            "{producer} cannot be destroyed while other stacks import from it: {import_descriptions}"
+        );
         return Err(
             refusal(producer, scan, message).hint_to_destroy_consumers(hint_for_consumers(scan, intent))
         );
@@ -190,21 +192,27 @@ pub fn refuse(producer: &RecordKey, scan: &Scan, intent: Intent<'_>) -> Result<(
 
     let is_imported =
         |withdrawal: &&Withdrawal| scan.consumers.iter().any(|consumer| consumer.export == withdrawal.name);
-    let imported: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
-    let reasons: Vec<String> = imported.iter().copied().map(reason).collect();
-    let why =
+    let imported_withdrawals: Vec<&Withdrawal> = withdrawals.iter().filter(is_imported).collect();
+    let reasons: Vec<String> = imported_withdrawals.iter().copied().map(reason).collect();
+    let reasons_in_parentheses =
         if reasons.is_empty() { String::new() } else { format!(" ({})", abridged(&reasons, NAMED, "; ")) };
 
     // The consumers keep all exports, and the run refuses only to change their values (`onExportChange`).
-    if !imported.is_empty() && imported.iter().all(|withdrawal| withdrawal.why == Why::Changes) {
-        let message = format!("{producer} cannot change exports that other stacks import: {imports}{why}");
+    if !imported_withdrawals.is_empty()
+        && imported_withdrawals.iter().all(|withdrawal| withdrawal.why == Why::Changes)
+    {
+        let message = format!(
+            "{producer} cannot change exports that other stacks import: {import_descriptions}{reasons_in_parentheses}"
+        );
         return Err(refusal(producer, scan, message).hint(
             "include the importing stacks in this deploy, so that they get the new values, or remove \
              `onExportChange` from the input of the Step Functions execution that starts the deploy",
         ));
     }
 
-    let message = format!("{producer} cannot remove exports that other stacks import: {imports}{why}");
+    let message = format!(
+        "{producer} cannot remove exports that other stacks import: {import_descriptions}{reasons_in_parentheses}"
+    );
     Err(refusal(producer, scan, message).hint_to_destroy_consumers(hint_for_consumers(scan, intent)))
 }
 
@@ -228,19 +236,19 @@ fn hint_for_consumers(scan: &Scan, intent: Intent<'_>) -> String {
 
 /// Returns the commands that destroy stacks, one for each region.
 pub(super) fn destroy_commands<'k>(stacks: impl Iterator<Item = &'k RecordKey>) -> String {
-    const IN_COMMAND: usize = 50;
+    const MAX_STACKS_PER_COMMAND: usize = 50;
 
-    let mut regions: BTreeMap<&str, BTreeSet<RecordKey>> = BTreeMap::new();
+    let mut roots_by_region: BTreeMap<&str, BTreeSet<RecordKey>> = BTreeMap::new();
     for key in stacks {
         // A nested stack goes only with its root.
         let root = RecordKey::new(key.stack.root(), key.region.clone());
-        regions.entry(key.region.as_str()).or_default().insert(root);
+        roots_by_region.entry(key.region.as_str()).or_default().insert(root);
     }
 
     let mut commands = Vec::new();
-    for stacks in regions.values() {
-        let command = NextCommand::destroy(stacks.iter().take(IN_COMMAND));
-        commands.push(match stacks.len().saturating_sub(IN_COMMAND) {
+    for stacks in roots_by_region.values() {
+        let command = NextCommand::destroy(stacks.iter().take(MAX_STACKS_PER_COMMAND));
+        commands.push(match stacks.len().saturating_sub(MAX_STACKS_PER_COMMAND) {
             0 => command.to_string(),
             more => format!("{command} and {more} more"),
         });
@@ -266,7 +274,7 @@ fn reason(Withdrawal { name, why }: &Withdrawal) -> String {
 
 /// Creates the error, with the consumers in its details.
 pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Error {
-    let consumer = |consumer: &Consumer| {
+    let to_detail = |consumer: &Consumer| {
         json!({
             "stack": consumer.key.stack.as_str(),
             "region": consumer.key.region.as_str(),
@@ -276,7 +284,7 @@ pub(super) fn refusal(producer: &RecordKey, scan: &Scan, message: String) -> Err
     Error::new(Code::StackHasActiveImportsError, message)
         .detail("stack", producer.stack.as_str())
         .detail("region", producer.region.as_str())
-        .detail("consumers", scan.consumers.iter().take(NAMED).map(consumer).collect::<Vec<_>>())
+        .detail("consumers", scan.consumers.iter().take(NAMED).map(to_detail).collect::<Vec<_>>())
         .detail("count", scan.consumers.len())
 }
 
@@ -300,10 +308,13 @@ pub fn together(mut errors: Vec<Error>) -> Result<()> {
     // The first error's hint may have a command that destroys its consumers. Replace it with one for the consumers of all errors.
     if let Some(hint) = first.hint_text() {
         combined = if first.advises_to_destroy_consumers() {
-            let advising = errors.iter().filter(|error| error.advises_to_destroy_consumers());
-            let own_command = commands_for_listed_consumers([first]);
+            let errors_advising_destroy = errors.iter().filter(|error| error.advises_to_destroy_consumers());
+            let command_of_first_error = commands_for_listed_consumers([first]);
             combined.hint_to_destroy_consumers(
-                hint.replace(&own_command, &commands_for_listed_consumers(advising)),
+                hint.replace(
+                    &command_of_first_error,
+                    &commands_for_listed_consumers(errors_advising_destroy),
+                ),
             )
         } else {
             combined.hint(hint)
@@ -385,27 +396,27 @@ fn undetermined(producer: &RecordKey, key: &RecordKey, why: &str) -> Error {
 /// # Errors
 /// Returns `StackHasActiveImportsError` if a scan found consumers (requirement E34).
 pub(crate) fn refuse_destroy(scans: &BTreeMap<RecordKey, Scan>) -> Result<()> {
-    let in_use: Vec<(&RecordKey, &Scan)> =
+    let producers_in_use: Vec<(&RecordKey, &Scan)> =
         scans.iter().filter(|(_, scan)| !scan.consumers.is_empty()).collect();
-    let Some((first, _)) = in_use.first() else { return Ok(()) };
+    let Some((first_producer, _)) = producers_in_use.first() else { return Ok(()) };
 
-    let mut all = Scan::default();
+    let mut combined_scan = Scan::default();
     let mut imports = BTreeSet::new();
-    for (producer, scan) in &in_use {
+    for (producer, scan) in &producers_in_use {
         for consumer in &scan.consumers {
-            all.consumers.push(consumer.clone());
+            combined_scan.consumers.push(consumer.clone());
             imports.insert(format!("{} imports `{}` of {producer}", consumer.key, consumer.export));
         }
     }
-    all.consumers.sort();
+    combined_scan.consumers.sort();
 
     // Build the error as if the first producer had all consumers. For several producers, only its message is replaced.
-    let Err(error) = refuse(first, &all, Intent::Destroy) else { return Ok(()) };
-    if in_use.len() == 1 {
+    let Err(error) = refuse(first_producer, &combined_scan, Intent::Destroy) else { return Ok(()) };
+    if producers_in_use.len() == 1 {
         return Err(error);
     }
 
-    let producers: Vec<String> = in_use.iter().map(|(key, _)| key.to_string()).collect();
+    let producers: Vec<String> = producers_in_use.iter().map(|(key, _)| key.to_string()).collect();
     let imports: Vec<String> = imports.into_iter().collect();
     let message = format!(
         "{} cannot be destroyed while other stacks import from them: {}",

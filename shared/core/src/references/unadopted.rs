@@ -79,9 +79,9 @@ impl<'a> Address<'a> {
     /// stack.
     pub fn own_outputs(self, outputs: &Map<String, Value>) -> Map<String, Value> {
         let prefix = prefix_of_outputs(self.logical_id);
-        let own =
+        let without_prefix =
             |(name, value): (&String, &Value)| Some((name.strip_prefix(&prefix)?.to_owned(), value.clone()));
-        outputs.iter().filter_map(own).collect()
+        outputs.iter().filter_map(without_prefix).collect()
     }
 }
 
@@ -101,7 +101,7 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
     }
 
     // Pair each secret attribute in this stack, as the record has it, with the `Fn::GetAtt` that returns it.
-    let mut hidden = Vec::new();
+    let mut secret_attributes = Vec::new();
     for (_, state) in record.resource_states() {
         let Some(source) = Address::from_state(state).filter(|source| source.stack == stack) else {
             continue;
@@ -109,10 +109,10 @@ pub fn handler_properties(properties: &Node, stack: &str, record: &Record) -> Op
         for (name, value) in
             state.attributes().into_iter().filter(|(_, value)| refers_to_attribute_store(value))
         {
-            hidden.push((value, json!({ "Fn::GetAtt": [source.logical_id, name] })));
+            secret_attributes.push((value, json!({ "Fn::GetAtt": [source.logical_id, name] })));
         }
     }
-    Some(with_expressions(&properties.stored().ok()?, &hidden))
+    Some(with_expressions(&properties.stored().ok()?, &secret_attributes))
         .filter(|written| !refers_to_attribute_store(written))
 }
 
@@ -128,14 +128,14 @@ fn with_expressions(value: &Value, attributes: &[(Value, Value)]) -> Value {
         return expression.clone();
     }
 
-    let inner = |value: &Value| with_expressions(value, attributes);
+    let replace_in = |value: &Value| with_expressions(value, attributes);
     match value {
-        Value::Array(items) => items.iter().map(inner).collect(),
-        Value::Object(members) => members.iter().map(|(key, member)| (key, inner(member))).collect(),
+        Value::Array(items) => items.iter().map(replace_in).collect(),
+        Value::Object(members) => members.iter().map(|(key, member)| (key, replace_in(member))).collect(),
         Value::String(text) => {
             let joined = attributes.iter().find_map(|(recorded, expression)| {
                 let (before, after) = text.split_once(recorded.as_str()?)?;
-                Some(json!({ "Fn::Join": ["", [inner(&before.into()), expression, inner(&after.into())]] }))
+                Some(json!({ "Fn::Join": ["", [replace_in(&before.into()), expression, replace_in(&after.into())]] }))
             });
             joined.unwrap_or_else(|| value.clone())
         }
@@ -161,9 +161,9 @@ pub struct UnadoptedResources {
 
 impl UnadoptedResources {
     pub fn from_template(template: &Value) -> Self {
-        let written: Option<Value> =
+        let before_macros: Option<Value> =
             template["Metadata"][BEFORE_MACROS_KEY].as_str().and_then(|text| text.parse().ok());
-        let template = written.as_ref().unwrap_or(template);
+        let template = before_macros.as_ref().unwrap_or(template);
         let section = |name: &str| template[name].as_object().cloned().unwrap_or_default();
         let mut unadopted = Self { resources: section("Resources"), outputs: section("Outputs") };
         unadopted.resources.retain(|_, resource| is_unadopted(resource));
@@ -190,12 +190,13 @@ impl UnadoptedResources {
             } else {
                 None
             };
-            let recorded = custom_properties.as_ref().unwrap_or(state.properties());
+            let recorded_properties = custom_properties.as_ref().unwrap_or(state.properties());
 
             let mut properties = Map::new();
-            let written = template["Resources"][logical_id]["Properties"].as_object();
-            for (name, expression) in written.into_iter().flatten() {
-                let value = if is_literal(expression) { Some(expression) } else { recorded.get(name) };
+            let deployed_properties = template["Resources"][logical_id]["Properties"].as_object();
+            for (name, expression) in deployed_properties.into_iter().flatten() {
+                let value =
+                    if is_literal(expression) { Some(expression) } else { recorded_properties.get(name) };
                 let Some(value) = value else { continue };
                 if custom_properties.is_none() && value != expression && value.to_string().contains(MASK) {
                     return Err(needs_secret(logical_id, name));
@@ -207,9 +208,10 @@ impl UnadoptedResources {
             if let Some(policy) = state.update_replace_policy() {
                 resource["UpdateReplacePolicy"] = json!(policy);
             }
-            let own = json!({ TRANSFORM: template[TRANSFORM], "Resources": { logical_id: resource } });
+            let single_resource_template =
+                json!({ TRANSFORM: template[TRANSFORM], "Resources": { logical_id: resource } });
             let no_update_yet = "";
-            unadopted.insert(logical_id, &own, no_update_yet);
+            unadopted.insert(logical_id, &single_resource_template, no_update_yet);
         }
         Ok(unadopted)
     }
@@ -222,10 +224,10 @@ impl UnadoptedResources {
         self.resources.contains_key(logical_id)
     }
 
-    /// Removes the `Address` from each recorded resource that is said to be in the CloudFormation stack `name`, but is no longer
+    /// Removes the `Address` from each recorded resource that is said to be in the CloudFormation stack `stack_name`, but is no longer
     /// there. The resource itself stays in the record.
-    pub fn correct(&self, name: &str, record: &mut Record) {
-        let is_lost = |address: Address<'_>| address.stack == name && !self.has(address.logical_id);
+    pub fn correct(&self, stack_name: &str, record: &mut Record) {
+        let is_lost = |address: Address<'_>| address.stack == stack_name && !self.has(address.logical_id);
         let lost =
             record.resource_states().filter(|(_, state)| Address::from_state(state).is_some_and(is_lost));
         let lost: Vec<_> = lost.map(|(id, state)| (id.to_owned(), state.clone())).collect();
@@ -292,10 +294,10 @@ impl UnadoptedResources {
         for (id, resource) in processed["Resources"].as_object().into_iter().flatten() {
             // Copy the unadopted resources and the nested stacks that macros have generated for them. The latter are recognized only
             // by a prefix of their logical id, so a resource that is being imported must be excluded.
-            let is_made =
+            let is_generated_for =
                 |owner: &String| self.has_macro_for(owner) && macros::is_made_for(owner, id, resource);
             let is_imported = template["Resources"].get(id).is_some() && !self.has(id);
-            if self.has(id) || !is_imported && self.resources.keys().any(is_made) {
+            if self.has(id) || !is_imported && self.resources.keys().any(is_generated_for) {
                 template["Resources"][id] = resource.clone();
             }
         }

@@ -117,7 +117,7 @@ pub fn check_releasable(
 /// # Errors
 /// Returns `CannotRelease`.
 pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<String, Value>) -> Result<()> {
-    let is_old = |(name, values): &(String, Vec<Provenance>)| {
+    let has_outdated_value = |(name, values): &(String, Vec<Provenance>)| {
         exports.get(name).is_some_and(|current| {
             values
                 .iter()
@@ -125,7 +125,9 @@ pub fn check_current_imports(key: &RecordKey, record: &Record, exports: &Map<Str
                 .any(|held_digest| *held_digest != digest(current))
         })
     };
-    let Some((name, _)) = holds::on_record(record).into_iter().find(is_old) else { return Ok(()) };
+    let Some((name, _)) = holds::on_record(record).into_iter().find(has_outdated_value) else {
+        return Ok(());
+    };
     let message = format!(
         "{key} cannot go back to CloudFormation, because it still uses an earlier value of `{name}`, an export \
              that has changed since"
@@ -146,18 +148,18 @@ pub fn obstacles_of_handlers(
 ) -> Vec<Error> {
     let deployed: Vec<Deployed> =
         stacks.iter().map(|(plan, _)| Deployed::from_template(&plan.template).unwrap_or_default()).collect();
-    let names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
-    let templates = names.zip(deployed.iter().map(|deployed| &deployed.template)).collect();
+    let stack_names = stacks.iter().map(|(plan, _)| plan.key.stack.to_string());
+    let templates = stack_names.zip(deployed.iter().map(|deployed| &deployed.template)).collect();
 
     // Returns the state of a resource, and whether CloudFormation creates the resource again.
     let find_resource = |stack: &str, logical_id: &str| {
         let (plan, record) = stacks.iter().find(|(plan, _)| plan.key.stack.as_str() == stack)?;
         Some((record.view(logical_id)?, plan.anew.iter().any(|(anew, _)| anew == logical_id)))
     };
-    let stays =
+    let is_not_recreated =
         |stack: &str, logical_id: &str| find_resource(stack, logical_id).is_some_and(|(_, is_anew)| !is_anew);
 
-    let drawn_values = drawn_names::find(&templates, foreign_reads, &stays);
+    let drawn_values = drawn_names::find(&templates, foreign_reads, &is_not_recreated);
 
     let mut errors = Vec::new();
     for (plan, record) in stacks {
@@ -168,7 +170,7 @@ pub fn obstacles_of_handlers(
             }
 
             let flag = format!("--recreate {}", quoted(&resource.name));
-            let accept = format!("add `{flag}` to accept that the custom resource is created again");
+            let accept_hint = format!("add `{flag}` to accept that the custom resource is created again");
             if second_create(state.type_name(), state.properties()) == SecondCreate::Harmful {
                 let message = format!(
                     "CloudFormation cannot import custom resources, and would create `{}` ({}) a second time, which \
@@ -178,7 +180,7 @@ pub fn obstacles_of_handlers(
                 );
                 errors.push(
                     Error::new(Code::CannotRelease, message)
-                        .hint(accept.clone())
+                        .hint(accept_hint.clone())
                         .detail(ACCEPTED_BY, flag.as_str()),
                 );
             }
@@ -189,7 +191,7 @@ pub fn obstacles_of_handlers(
             let refusals = drawn_values
                 .iter()
                 .filter(is_from_resource)
-                .filter_map(|name| refusal_of_drawn_name(name, state, &accept));
+                .filter_map(|name| refusal_of_drawn_name(name, state, &accept_hint));
             errors.extend(refusals.map(|error| error.detail(ACCEPTED_BY, flag.as_str())));
         }
     }
@@ -239,12 +241,12 @@ fn refusal_of_drawn_name(name: &DrawnName, state: &ResourceState, alternative_hi
         "CloudFormation cannot import custom resources, so the release would create `{logical_id}` of \
          {stack} again. If its provider then returns another value, the value {consequence}"
     );
-    let literal = match value {
+    let replacement = match value {
         Some(value) if !is_secret => value.to_string(),
         _ => "its current value (or a reference to a secret that contains it)".to_owned(),
     };
     let hint = format!(
-        "in the app, replace `{expression}` with {literal}, and deploy that first; or \
+        "in the app, replace `{expression}` with {replacement}, and deploy that first; or \
          {alternative_hint}"
     );
     Some(Error::new(Code::CannotRelease, message).hint(hint))
@@ -310,11 +312,14 @@ fn difference(
 
     // An export name that is an expression cannot be compared. Each such name may account for one unlisted export.
     let outputs = template["Outputs"].as_object().into_iter().flat_map(Map::values);
-    let names: Vec<&Value> = outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();
-    let computed_count = names.iter().filter(|name| !name.is_string()).count();
-    let exports = record.exported_names();
-    let unlisted: Vec<&ExportName> =
-        exports.iter().filter(|export| names.iter().all(|name| name != export)).collect();
+    let declared_export_names: Vec<&Value> =
+        outputs.filter_map(|output| output.get("Export")?.get("Name")).collect();
+    let computed_count = declared_export_names.iter().filter(|name| !name.is_string()).count();
+    let recorded_exports = record.exported_names();
+    let unlisted: Vec<&ExportName> = recorded_exports
+        .iter()
+        .filter(|export| declared_export_names.iter().all(|name| name != export))
+        .collect();
     (!has_transform && unlisted.len() > computed_count).then(|| {
         let unlisted: Vec<String> = unlisted.iter().map(|name| format!("`{name}`")).collect();
         format!(

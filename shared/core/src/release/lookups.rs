@@ -53,8 +53,9 @@ pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
 
     // A condition that depends on Parameter Store becomes a constant with its deployed value.
     for condition in lookups.add_conditions(template) {
-        if let Some(holds) = was_true(&condition, template, record) {
-            template["Conditions"][&condition] = json!({ "Fn::Equals": ["true", holds.to_string()] });
+        if let Some(was_condition_true) = was_true(&condition, template, record) {
+            template["Conditions"][&condition] =
+                json!({ "Fn::Equals": ["true", was_condition_true.to_string()] });
         }
     }
 
@@ -69,7 +70,7 @@ pub(super) fn keep_deployed_values(template: &mut Value, record: &Record) {
 
     for (name, value) in &record.outputs() {
         if let Some(expression) =
-            template.get_mut("Outputs").and_then(|all| all.get_mut(name)?.get_mut("Value"))
+            template.get_mut("Outputs").and_then(|outputs| outputs.get_mut(name)?.get_mut("Value"))
             && lookups.depends_on_store(expression)
             && !has_hidden_text(value)
         {
@@ -106,23 +107,23 @@ impl LookupFinder {
     /// Whether the value of an expression depends on Parameter Store.
     fn depends_on_store(&self, expression: &Value) -> bool {
         let text = expression.to_string();
-        self.patterns.iter().any(|read| text.contains(read))
+        self.patterns.iter().any(|pattern| text.contains(pattern))
     }
 
     /// Returns the conditions that depend on Parameter Store, directly or through other conditions. Adds patterns for
     /// them, so that an expression which uses such a condition depends on Parameter Store too.
     fn add_conditions(&mut self, template: &Value) -> Vec<String> {
-        let mut dependent = Vec::new();
+        let mut dependent_conditions = Vec::new();
         loop {
             let mut conditions = template["Conditions"].as_object().into_iter().flatten();
-            let Some((name, _)) = conditions
-                .find(|(name, expression)| !dependent.contains(*name) && self.depends_on_store(expression))
-            else {
-                return dependent;
+            let Some((name, _)) = conditions.find(|(name, expression)| {
+                !dependent_conditions.contains(*name) && self.depends_on_store(expression)
+            }) else {
+                return dependent_conditions;
             };
             self.patterns
                 .extend([format!("{{\"Condition\":\"{name}\"}}"), format!("{{\"Fn::If\":[\"{name}\",")]);
-            dependent.push(name.clone());
+            dependent_conditions.push(name.clone());
         }
     }
 

@@ -149,12 +149,13 @@ impl HandBack {
         if self.imported.is_empty() {
             return vec![(self.template.clone(), &[])];
         }
-        let batches = self.imported.chunks(IMPORT_BATCH_SIZE).enumerate().map(|(number, batch)| {
+        let batches = self.imported.chunks(IMPORT_BATCH_SIZE).enumerate().map(|(batch_index, batch)| {
             let mut template = self.template.clone();
-            let later = self.imported.iter().skip((number + 1) * IMPORT_BATCH_SIZE);
-            let later: BTreeSet<&String> = later.map(|resource| &resource.logical_id).collect();
+            let in_later_batches = self.imported.iter().skip((batch_index + 1) * IMPORT_BATCH_SIZE);
+            let in_later_batches: BTreeSet<&String> =
+                in_later_batches.map(|resource| &resource.logical_id).collect();
             if let Some(resources) = template["Resources"].as_object_mut() {
-                resources.retain(|logical_id, _| !later.contains(logical_id));
+                resources.retain(|logical_id, _| !in_later_batches.contains(logical_id));
             }
             (template, batch)
         });
@@ -199,10 +200,10 @@ const PROTECTED: &str = "cdkd:protected";
 /// # Errors
 /// Returns `CannotRelease` if no policy is short enough.
 pub fn policy_after_release(template: &Value) -> Result<String> {
-    let listed: BTreeSet<&str> = json::strings(&template["Metadata"][PROTECTED]).collect();
+    let listed_as_protected: BTreeSet<&str> = json::strings(&template["Metadata"][PROTECTED]).collect();
     // A policy may name only resources that the stack has.
     let ids = template["Resources"].as_object().into_iter().flat_map(Map::keys).map(String::as_str);
-    let (protected, others): (Vec<&str>, Vec<&str>) = ids.partition(|id| listed.contains(id));
+    let (protected, others): (Vec<&str>, Vec<&str>) = ids.partition(|id| listed_as_protected.contains(id));
     if protected.is_empty() {
         return Ok(ALLOW_ALL.to_owned());
     }
@@ -280,11 +281,11 @@ pub fn draft(
 /// Returns `CannotRelease`.
 pub fn check_new_stack_id(root: &RecordKey, revision: &Revision) -> Result<()> {
     let resources = revision.templates.get("").and_then(|template| template["Resources"].as_object());
-    let gets_id = |resource: &Value| {
+    let gets_stack_id = |resource: &Value| {
         resource["Type"] == NESTED
             && resource["Properties"]["Parameters"].to_string().contains("AWS::StackId")
     };
-    let Some((logical_id, _)) = resources.into_iter().flatten().find(|(_, resource)| gets_id(resource))
+    let Some((logical_id, _)) = resources.into_iter().flatten().find(|(_, resource)| gets_stack_id(resource))
     else {
         return Ok(());
     };
@@ -306,7 +307,7 @@ fn hand_back_all(
     observed: &BTreeMap<StackPath, Observed>,
     obstacles: &mut Vec<Error>,
 ) -> Result<Vec<HandBack>> {
-    let nothing = Observed::default();
+    let nothing_observed = Observed::default();
     let plans = records.iter().rev().map(|(path, record)| {
         let key = path.record_key(root);
         let (name, mut deployed) = match path.as_str() {
@@ -315,7 +316,15 @@ fn hand_back_all(
                 .ok_or_else(|| too_deep(&key))?,
         };
         deployed.template = revision.templates.get(path).cloned().unwrap_or_default();
-        hand_back(account, &key, record, observed.get(path).unwrap_or(&nothing), name, deployed, obstacles)
+        hand_back(
+            account,
+            &key,
+            record,
+            observed.get(path).unwrap_or(&nothing_observed),
+            name,
+            deployed,
+            obstacles,
+        )
     });
     plans.collect()
 }
@@ -373,24 +382,24 @@ enum Handover {
 /// Decides how a resource gets into the released stack. `address` is where CloudFormation will have the resource.
 fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState) -> Result<Handover> {
     let logical_id = address.logical_id;
-    let refused = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
+    let refuse = |message: String, hint: &str| Err(Error::new(Code::CannotRelease, message).hint(hint));
     let type_name = state.type_name();
-    let import = |identifier: IndexMap<String, String>| ImportedResource {
+    let to_import = |identifier: IndexMap<String, String>| ImportedResource {
         logical_id: logical_id.to_owned(),
         type_name: type_name.to_string(),
         identifier,
     };
 
-    let moved = |identifier, stack: String| {
+    let move_from_stack = |identifier, stack: String| {
         Ok(Handover::Move(MovedResource {
-            resource: import(identifier),
+            resource: to_import(identifier),
             definition: definition(state),
             stack,
         }))
     };
 
     if state.is_unfinished() {
-        return refused(
+        return refuse(
             format!("`{logical_id}` of {key} is not complete, because a deploy was interrupted"),
             "deploy the app once more with cdkd, and release again",
         );
@@ -402,11 +411,11 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     }
 
     if type_name == NESTED {
-        return moved(IndexMap::new(), stack_name_in_arn(state.id()));
+        return move_from_stack(IndexMap::new(), stack_name_in_arn(state.id()));
     }
 
     if type_name == WAIT_CONDITION {
-        return refused(
+        return refuse(
             format!(
                 "CloudFormation cannot import the wait condition `{logical_id}` of {key}, and would wait for its signals again"
             ),
@@ -414,7 +423,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         );
     }
 
-    if let Some(Address { stack, logical_id: former }) = Address::from_state(state) {
+    if let Some(Address { stack, logical_id: former_logical_id }) = Address::from_state(state) {
         // The adoption has left the resource in CloudFormation, but the app has since renamed or moved it. A custom resource that was
         // only renamed can be created again, because the stack retains the old one.
         if stack == address.stack
@@ -424,9 +433,9 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
             return Ok(Handover::CreateAgain);
         }
 
-        return refused(
+        return refuse(
             format!(
-                "`{logical_id}` of {key} is still managed by the CloudFormation stack `{stack}` as `{former}`, and \
+                "`{logical_id}` of {key} is still managed by the CloudFormation stack `{stack}` as `{former_logical_id}`, and \
                  CloudFormation cannot move it to its new place in the app"
             ),
             "move it back to that stack and that logical id in the app, deploy, and release again",
@@ -440,7 +449,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
             return Ok(Handover::CreateAgain);
         }
 
-        return refused(
+        return refuse(
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor move it from another stack, because of its type {type_name}"
             ),
@@ -454,20 +463,20 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
         // every type that Cloud Control supports and that can be in such a stack.
         let schema = schema::lookup(type_name).unwrap_or_default();
         let name = schema.primary_identifier.first().map(ToString::to_string).unwrap_or_default();
-        return moved(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
+        return move_from_stack(IndexMap::from([(name, state.id().to_string())]), stack.to_owned());
     }
 
     // A resource that cannot be imported is created a second time, which some types do not allow. Others allow it only
-    // without a fixed name, which is in the property `coexists_without`. For all other types, `has_name` is true. A security group
-    // rule that the record identifies by its content (`is_rule`) instead of an id cannot be imported either.
-    let has_name =
+    // without a fixed name, which is in the property `coexists_without`. For all other types, `has_conflicting_name` is true.
+    // A security group rule that the record identifies by its content (`is_rule`) instead of an id cannot be imported either.
+    let has_conflicting_name =
         facts(type_name).migration.coexists_without.is_none_or(|name| state.properties().get(name).is_some());
     let has_identifiers = identifiers(state).iter().all(|(name, identifier)| !is_rule(name, identifier));
-    if direct_calls::lacks_cloud_control(type_name) && has_name
+    if direct_calls::lacks_cloud_control(type_name) && has_conflicting_name
         || facts(type_name).migration.is_created_once
         || !has_identifiers
     {
-        return refused(
+        return refuse(
             format!(
                 "CloudFormation can neither import `{logical_id}` of {key} nor create it again beside the existing one, because of its type {type_name}"
             ),
@@ -480,7 +489,7 @@ fn choose_handover(key: &RecordKey, address: Address<'_>, state: &ResourceState)
     }
     // Only a single physical resource that Cloud Control supports has the identifier that an import needs.
     Ok(identifier_by_name(state)
-        .map_or(Handover::CreateAgain, |identifier| Handover::Import(import(identifier))))
+        .map_or(Handover::CreateAgain, |identifier| Handover::Import(to_import(identifier))))
 }
 
 /// Returns the definition of a resource for the import template.
@@ -557,10 +566,10 @@ fn hand_back(
         resources.insert("CdkdRelease".to_owned(), placeholder);
     }
 
-    let needs_of = |id: &ResourceAddress| {
+    let with_dependencies = |id: &ResourceAddress| {
         (id.clone(), record.resource(id).map(|state| state.dependency_list()).unwrap_or_default())
     };
-    let order = dependencies_first(&moved.keys().map(needs_of).collect())?;
+    let order = dependencies_first(&moved.keys().map(with_dependencies).collect())?;
     deployed.moved = order.iter().filter_map(|id| moved.shift_remove(id)).collect();
     // The metadata of the import template carries everything that the later phases need.
     let mut template = json!({ "Metadata": { DEPLOYED: deployed }, "Resources": resources });
@@ -583,17 +592,17 @@ fn hand_back(
 /// Refuses a release whose later steps would exceed CloudFormation's limits. They run when cdkd's record is gone.
 fn check_limits(key: &RecordKey, record: &Record, template: &Value, deployed: &Deployed) -> Result<()> {
     // This becomes the import template at the end of the second phase.
-    let mut complete = template.clone();
+    let mut complete_import_template = template.clone();
     for (logical_id, state) in record.resource_states() {
         if state.stack().is_some() || state.type_name() == NESTED {
-            complete["Resources"][logical_id.as_str()] = definition(state);
+            complete_import_template["Resources"][logical_id.as_str()] = definition(state);
         }
     }
 
     check_counts(key, &deployed.template)?;
-    check_length(key, &complete)?;
-    check_length(key, &deployed.template_after(&complete))?;
-    policy_after_release(&complete).map(drop)
+    check_length(key, &complete_import_template)?;
+    check_length(key, &deployed.template_after(&complete_import_template))?;
+    policy_after_release(&complete_import_template).map(drop)
 }
 
 /// Returns the other stacks from which a stack and its nested stacks read.
@@ -606,11 +615,11 @@ fn needs(root: &RecordKey, records: &BTreeMap<StackPath, Record>) -> Result<Vec<
             record.reads::<OutputRead>()?.into_iter().map(|read| (read.source_stack, read.source_region));
 
         for (stack, region) in imports.chain(outputs) {
-            let mut need = RecordKey::parse(&stack, &region)?;
-            while let Some(parent) = need.stack.parent() {
-                need.stack = parent;
+            let mut source_root = RecordKey::parse(&stack, &region)?;
+            while let Some(parent) = source_root.stack.parent() {
+                source_root.stack = parent;
             }
-            needs.insert(need);
+            needs.insert(source_root);
         }
     }
     needs.remove(root);
@@ -654,37 +663,39 @@ impl Deployed {
     }
 
     /// Returns the template for the final update. Nested stacks keep the `TemplateURL` with which they were imported.
-    pub fn template_after(&self, imported: &Value) -> Value {
+    pub fn template_after(&self, import_template: &Value) -> Value {
         let mut template = self.template.clone();
         for MovedResource { resource, .. } in self.moved.iter().filter(|moved| moved.is_nested()) {
-            let url = &imported["Resources"][resource.logical_id.as_str()]["Properties"]["TemplateURL"];
+            let url =
+                &import_template["Resources"][resource.logical_id.as_str()]["Properties"]["TemplateURL"];
             template["Resources"][resource.logical_id.as_str()]["Properties"]["TemplateURL"] = url.clone();
         }
         if !self.policies.is_empty() {
             // The names suffice to delete the copies.
-            let named = |policy: &InlinePolicy| json!(InlinePolicy { document: json!({}), ..policy.clone() });
-            template["Metadata"][COPIES] = self.policies.iter().map(named).collect();
+            let without_document =
+                |policy: &InlinePolicy| json!(InlinePolicy { document: json!({}), ..policy.clone() });
+            template["Metadata"][COPIES] = self.policies.iter().map(without_document).collect();
         }
         template
     }
 
     /// Returns the values of the parameters as texts, without those that the template does not declare.
     pub fn parameter_texts(&self) -> IndexMap<String, String> {
-        let text = |value: &Value| match value {
+        let to_text = |value: &Value| match value {
             Value::Array(items) => items.iter().filter_map(json::scalar).collect::<Vec<_>>().join(","),
             other => json::scalar(other).unwrap_or_default(),
         };
         let is_declared = |name: &String| self.template["Parameters"].get(name).is_some();
         let declared = self.parameters.iter().filter(|(name, _)| is_declared(name));
-        declared.map(|(name, value)| (name.clone(), text(value))).collect()
+        declared.map(|(name, value)| (name.clone(), to_text(value))).collect()
     }
 }
 
 /// Replaces imports by their values.
 fn inline_imports(value: &mut Value, exports: &Map<String, Value>) {
-    let export = value.get("Fn::ImportValue").and_then(Value::as_str);
-    if let Some(exported) = export.and_then(|name| exports.get(name)) {
-        *value = exported.clone();
+    let export_name = value.get("Fn::ImportValue").and_then(Value::as_str);
+    if let Some(exported_value) = export_name.and_then(|name| exports.get(name)) {
+        *value = exported_value.clone();
         return;
     }
     match value {

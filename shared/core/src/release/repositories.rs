@@ -16,8 +16,8 @@ use crate::stack_plan::live::same::parse_embedded_json;
 use crate::state::ResourceState;
 
 /// The key of the [`AddedStatements`] in the metadata of the app's template.
-const STATEMENTS: &str = "cdkd:statements";
-const POLICY: &str = "RepositoryPolicyText";
+const STATEMENTS_KEY: &str = "cdkd:statements";
+const POLICY_PROPERTY: &str = "RepositoryPolicyText";
 
 /// The statements for AWS services that the live policy of a repository has, but the app does not declare.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -30,16 +30,16 @@ pub struct AddedStatements {
 impl AddedStatements {
     /// Reads the statements of all repositories from the final template of a release.
     pub fn from_template(template: &Value) -> Vec<Self> {
-        Vec::deserialize(&template["Metadata"][STATEMENTS]).unwrap_or_default()
+        Vec::deserialize(&template["Metadata"][STATEMENTS_KEY]).unwrap_or_default()
     }
 
     /// Stores the statements in the metadata of a template. If there are none, the key is removed, because an adopted
     /// template may still have the statements of an earlier release.
     pub(super) fn write(all: &[Self], template: &mut Value) {
         if !all.is_empty() {
-            template["Metadata"][STATEMENTS] = json!(all);
+            template["Metadata"][STATEMENTS_KEY] = json!(all);
         } else if let Some(Value::Object(metadata)) = template.get_mut("Metadata") {
-            metadata.shift_remove(STATEMENTS);
+            metadata.shift_remove(STATEMENTS_KEY);
         }
     }
 
@@ -49,33 +49,33 @@ impl AddedStatements {
             return None;
         }
 
-        let declared = parse_embedded_json(&state.properties()[POLICY]);
+        let declared_policy = parse_embedded_json(&state.properties()[POLICY_PROPERTY]);
         let is_declared = |statement: &Value| {
-            listed(&declared["Statement"]).iter().any(|declared_statement| {
+            listed(&declared_policy["Statement"]).iter().any(|declared_statement| {
                 let differences = compare(
                     schema,
-                    &json!({ POLICY: declared_statement }),
+                    &json!({ POLICY_PROPERTY: declared_statement }),
                     None,
-                    &json!({ POLICY: statement }),
+                    &json!({ POLICY_PROPERTY: statement }),
                 );
                 has_same_id(declared_statement, statement) || differences.deployed.is_empty()
             })
         };
 
-        let mut policy = parse_embedded_json(model.get(POLICY)?).into_owned();
+        let mut policy = parse_embedded_json(model.get(POLICY_PROPERTY)?).into_owned();
         let is_added =
             |statement: &Value| statement["Principal"].get("Service").is_some() && !is_declared(statement);
-        let (added, rest): (Vec<Value>, Vec<Value>) =
+        let (added, other_statements): (Vec<Value>, Vec<Value>) =
             listed(&policy["Statement"]).iter().cloned().partition(is_added);
         if added.is_empty() {
             return None;
         }
 
-        if rest.is_empty() {
-            model.as_object_mut()?.shift_remove(POLICY);
+        if other_statements.is_empty() {
+            model.as_object_mut()?.shift_remove(POLICY_PROPERTY);
         } else {
-            policy["Statement"] = rest.into();
-            model[POLICY] = policy.clone();
+            policy["Statement"] = other_statements.into();
+            model[POLICY_PROPERTY] = policy.clone();
         }
         policy["Statement"] = added.into();
         Some(Self { repository: state.id().to_string(), policy })
@@ -86,13 +86,13 @@ impl AddedStatements {
         let Some(mut policy) = present.filter(Value::is_object) else { return Some(self.policy.clone()) };
 
         let mut statements = listed(&policy["Statement"]).to_vec();
-        let count = statements.len();
+        let count_before = statements.len();
         for added in listed(&self.policy["Statement"]) {
             if !statements.iter().any(|statement| statement == added || has_same_id(statement, added)) {
                 statements.push(added.clone());
             }
         }
-        if statements.len() == count {
+        if statements.len() == count_before {
             return None;
         }
         policy["Statement"] = statements.into();
@@ -119,11 +119,11 @@ mod tests {
             json!({ "Sid": "Pull", "Effect": "Allow", "Principal": { "Service": "lambda.amazonaws.com" } });
 
         let mut state = ResourceState::new(REPOSITORY, "images");
-        state.set_properties(json!({ POLICY: policy(&[&own]) }));
-        let mut model = json!({ POLICY: policy(&[&own, &by_hand, &of_lambda]) });
+        state.set_properties(json!({ POLICY_PROPERTY: policy(&[&own]) }));
+        let mut model = json!({ POLICY_PROPERTY: policy(&[&own, &by_hand, &of_lambda]) });
         let added = AddedStatements::take(&lookup(REPOSITORY).unwrap(), &state, &mut model).unwrap();
 
-        assert_eq!(model[POLICY], policy(&[&own, &by_hand]));
+        assert_eq!(model[POLICY_PROPERTY], policy(&[&own, &by_hand]));
         assert_eq!(added.completed(None), Some(policy(&[&of_lambda])));
         assert_eq!(added.completed(Some(policy(&[&own]))), Some(policy(&[&own, &of_lambda])));
         assert_eq!(added.completed(Some(policy(&[&of_lambda, &own]))), None);

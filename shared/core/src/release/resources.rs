@@ -31,7 +31,7 @@ use crate::template::cloudformation_only::STACK_PREFIX;
 use crate::value::MASK;
 
 /// The placeholder for a secret in a required property that the import does not write.
-const UNKNOWN: &str = "cdkd-unknown";
+const SECRET_PLACEHOLDER: &str = "cdkd-unknown";
 
 /// The live state of a stack in AWS, read before its release.
 #[derive(Clone, Debug, Default)]
@@ -98,11 +98,12 @@ impl Imports<'_> {
             self.effects.unread.push(logical_id.to_string());
         }
 
-        // Asterisks are the app's own text only if they can have reached this resource, and not if another resource has some.
+        // In old records, a masked secret looks like asterisks that the app has written. They count as the app's own text only if a
+        // part of the template that can have reached this resource has asterisks, and not if only another resource has some.
         let template = &self.template;
-        let sources =
+        let app_texts =
             json!([template["Resources"][logical_id.as_str()], template["Parameters"], template["Mappings"]]);
-        for name in properties_with_placeholders(state, &sources) {
+        for name in properties_with_placeholders(state, &app_texts) {
             self.remove_placeholders(logical_id, &schema, &mut properties, &name);
         }
         properties
@@ -118,8 +119,8 @@ impl Imports<'_> {
     ) -> Value {
         // Of the texts that somebody has set in AWS, only those that drift detection would show are taken. A property is `withheld`
         // if its live value must not go into a template.
-        let live = LiveModel::new(schema, state, model, ForeignTexts::Shown).properties();
-        for name in &live.withheld {
+        let for_import = LiveModel::new(schema, state, model, ForeignTexts::Shown).properties();
+        for name in &for_import.withheld {
             let revert = NextCommand::revert_drift([self.key]);
             let message = format!(
                 "importing `{logical_id}` of {} into CloudFormation would overwrite its {name}, which was changed \
@@ -132,32 +133,32 @@ impl Imports<'_> {
             );
         }
 
-        // The import template gets `live`. The final template gets `lasting`, which lacks the statements that AWS has
+        // The import template gets `for_import`. The final template gets `for_final_template`, which lacks the statements that AWS has
         // added to the policy of a repository.
         let mut without_added_statements = model.clone();
         self.statements.extend(AddedStatements::take(schema, state, &mut without_added_statements));
-        let lasting =
+        let for_final_template =
             LiveModel::new(schema, state, &without_added_statements, ForeignTexts::Shown).properties();
 
         // If a macro generates the resource, the template has no definition that could take the live settings.
         let is_in_template = self.template["Resources"][logical_id.as_str()]["Type"] == state.type_name();
-        if is_in_template && !lasting.differences.is_empty() {
+        if is_in_template && !for_final_template.differences.is_empty() {
             let properties = &mut self.template["Resources"][logical_id.as_str()]["Properties"];
             if properties.is_null() {
                 *properties = json!({});
             }
             let no_exceptions = &[];
-            lasting.carry_over(properties, no_exceptions);
+            for_final_template.carry_over(properties, no_exceptions);
         }
 
-        for difference in &lasting.differences {
+        for difference in &for_final_template.differences {
             self.effects.live_settings.push(LiveSetting::new(
                 logical_id.as_str(),
                 difference,
                 is_in_template,
             ));
         }
-        live.properties
+        for_import.properties
     }
 
     /// Removes a masked secret, or a reference that CloudFormation cannot resolve, from a property that the import
@@ -188,7 +189,7 @@ impl Imports<'_> {
             edit_strings(&mut properties[name], &mut |text| {
                 // `HEAD` begins every dynamic reference.
                 if text.contains(MASK) || text.contains(HEAD) {
-                    UNKNOWN.clone_into(text);
+                    SECRET_PLACEHOLDER.clone_into(text);
                 }
             });
         } else if let Some(properties) = properties.as_object_mut() {
@@ -199,11 +200,11 @@ impl Imports<'_> {
     /// Refuses user data that names a single-resource stack (through which cdkd manages one resource) and cannot be
     /// updated in place, as in a launch configuration. The final update runs without rollback, and so cannot replace.
     fn check_user_data(&mut self, logical_id: &ResourceAddress, state: &ResourceState, schema: &TypeSchema) {
-        let Some(written) = state.properties()["UserData"].as_str() else { return };
-        let script = STANDARD.decode(written).unwrap_or_else(|_| written.into());
-        let names_own_stack = String::from_utf8_lossy(&script).contains(STACK_PREFIX);
+        let Some(user_data) = state.properties()["UserData"].as_str() else { return };
+        let script = STANDARD.decode(user_data).unwrap_or_else(|_| user_data.into());
+        let names_single_resource_stack = String::from_utf8_lossy(&script).contains(STACK_PREFIX);
 
-        if names_own_stack && schema.create_only.iter().any(|path| path.top() == "UserData") {
+        if names_single_resource_stack && schema.create_only.iter().any(|path| path.top() == "UserData") {
             let message = format!(
                 "`{logical_id}` of {} cannot go back to CloudFormation: its user data contains a stack \
                  name that would change. That would replace the resource, which is not possible while \
@@ -226,9 +227,9 @@ impl Imports<'_> {
         schema: &TypeSchema,
     ) {
         let uuid = self.stack_id.rsplit('/').next().unwrap_or_default();
-        let parts: Vec<&str> = uuid.split('-').filter(|part| !part.is_empty()).collect();
+        let uuid_parts: Vec<&str> = uuid.split('-').filter(|part| !part.is_empty()).collect();
         let has_old_id =
-            |value: &Value| strings(value).any(|text| parts.iter().any(|part| text.contains(part)));
+            |value: &Value| strings(value).any(|text| uuid_parts.iter().any(|part| text.contains(part)));
 
         let declared = self.template["Resources"][logical_id.as_str()]["Properties"].as_object();
         for (name, expression) in declared.into_iter().flatten() {
@@ -363,7 +364,7 @@ mod tests {
     fn no_import_has_a_mask() {
         let secret = json!({ "Fn::GetAtt": ["Client", "ClientSecret"] });
         for (type_name, property, expected) in [
-            ("AWS::SSM::Parameter", "Value", Some(json!({ "Value": UNKNOWN }))),
+            ("AWS::SSM::Parameter", "Value", Some(json!({ "Value": SECRET_PLACEHOLDER }))),
             ("AWS::SecretsManager::Secret", "SecretString", Some(json!({}))),
             ("AWS::Lambda::Function", "Description", Some(json!({}))),
             ("AWS::S3::Bucket", "BucketName", None),

@@ -67,14 +67,15 @@ impl Notice {
         let facts = format!(
             "{key} expires at {date}. It is destroyed then, unless it has termination protection or other stacks import from it."
         );
-        let step = "To keep it, deploy it with `--expire-in` and a longer time, or with `--expire-in never`.";
+        let next_step =
+            "To keep it, deploy it with `--expire-in` and a longer time, or with `--expire-in never`.";
         let chat = json!({
             "version": "1.0",
             "source": "custom",
-            "content": { "textType": "client-markdown", "title": title, "description": facts, "nextSteps": [step] },
+            "content": { "textType": "client-markdown", "title": title, "description": facts, "nextSteps": [next_step] },
             "metadata": { "summary": title, "eventType": "cdkd-expiring", "additionalContext": { "stack": key.stack, "region": key.region, "expiresAt": date } },
         });
-        Self { title, text: format!("{facts}\n{step}"), chat }
+        Self { title, text: format!("{facts}\n{next_step}"), chat }
     }
 
     /// Reports that somebody has deleted or replaced a state record.
@@ -83,14 +84,14 @@ impl Notice {
         let title = cut(&format!("The state record of {} is lost", key.stack), MAX_TITLE_LENGTH);
         let facts =
             format!("cdkd refuses to deploy or destroy the stack, because {}.", lost.loss.describe(key));
-        let step = lost.hint();
+        let next_step = lost.hint();
         let chat = json!({
             "version": "1.0",
             "source": "custom",
-            "content": { "textType": "client-markdown", "title": title, "description": facts, "nextSteps": [step] },
+            "content": { "textType": "client-markdown", "title": title, "description": facts, "nextSteps": [next_step] },
             "metadata": { "summary": title, "eventType": "cdkd-record-lost", "additionalContext": { "stack": key.stack, "region": key.region } },
         });
-        Self { title, text: format!("{facts}\n{step}"), chat }
+        Self { title, text: format!("{facts}\n{next_step}"), chat }
     }
 
     /// Describes how a run has ended. Returns `None` for a run that could change nothing: a dry run, one that has
@@ -108,19 +109,21 @@ impl Notice {
         let details = cause.as_ref().map(|cause| json!(cause.details)).unwrap_or_default();
 
         // A successful run lists its stacks in its output, and a failed run in the details of its error.
-        let summaries = if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
-        let summaries = summaries.as_array().map(Vec::as_slice).unwrap_or_default();
+        let stack_summaries =
+            if output["stacks"].is_array() { &output["stacks"] } else { &details["stacks"] };
+        let stack_summaries = stack_summaries.as_array().map(Vec::as_slice).unwrap_or_default();
         let text_field =
             |summary: &Value, field: &str| summary[field].as_str().unwrap_or_default().to_owned();
 
         // A run that was stopped or has failed early has reported nothing about its stacks.
-        let mut names: Vec<String> = summaries.iter().map(|summary| text_field(summary, "stack")).collect();
+        let mut names: Vec<String> =
+            stack_summaries.iter().map(|summary| text_field(summary, "stack")).collect();
         if names.is_empty() {
             names = stacks.iter().map(|key| key.stack.to_string()).collect();
         }
         if names.is_empty() {
-            let asked = input["stacks"].as_array().into_iter().flatten();
-            names = asked.filter_map(Value::as_str).map(str::to_owned).collect();
+            let requested_stacks = input["stacks"].as_array().into_iter().flatten();
+            names = requested_stacks.filter_map(Value::as_str).map(str::to_owned).collect();
         }
         let has_failed = ended.status != "SUCCEEDED";
         let retains_all = input["retainAll"] == true;
@@ -128,23 +131,25 @@ impl Notice {
         let title = cut(&format!("{verb} {}", list_of_stacks(&names)), MAX_TITLE_LENGTH);
 
         // The body has a line for each stack, followed by the error if there is one.
-        let line = |entry: &Value| {
+        let line_of_stack = |entry: &Value| {
             let outcome = match entry["outcome"].as_str().unwrap_or_default() {
                 "destroyed" => Outcome::Destroyed.in_words_of_run(retains_all),
                 other => other,
             };
             format!("{} ({}): {outcome}", text_field(entry, "stack"), text_field(entry, "region"))
         };
-        let mut lines: Vec<String> = summaries.iter().map(line).collect();
+        let mut lines: Vec<String> = stack_summaries.iter().map(line_of_stack).collect();
         if lines.is_empty() {
             lines.extend(stacks.iter().map(ToString::to_string));
         }
 
-        let code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
-        if let Some(code) = &code {
+        let error_code = ended.error.clone().or_else(|| has_failed.then(|| ended.status.clone()));
+        if let Some(error_code) = &error_code {
             let message = cause.as_ref().map(|cause| cause.message.clone()).or_else(|| ended.cause.clone());
-            lines
-                .push(format!("{code}: {}", message.unwrap_or_else(|| "the execution was ended".to_owned())));
+            lines.push(format!(
+                "{error_code}: {}",
+                message.unwrap_or_else(|| "the execution was ended".to_owned())
+            ));
         }
 
         let hint = cause.as_ref().and_then(|cause| cause.hint.clone());
@@ -166,7 +171,7 @@ impl Notice {
                 "eventType": format!("cdkd-{}", if has_failed { "failed" } else { "succeeded" }),
                 "relatedResources": [run.execution],
                 "additionalContext": {
-                    "outcome": output["outcome"].as_str().or(code.as_deref()).unwrap_or_default(),
+                    "outcome": output["outcome"].as_str().or(error_code.as_deref()).unwrap_or_default(),
                     "execution": run.execution,
                 },
             },
@@ -219,18 +224,18 @@ fn list_of_stacks(names: &[String]) -> String {
         [] => "an app".to_owned(),
         names if names.len() <= MAX_NAMED_STACKS => names.join(", "),
         names => {
-            let (first, more) = names.split_at(MAX_NAMED_STACKS);
-            format!("{} and {} more", first.join(", "), more.len())
+            let (named, omitted) = names.split_at(MAX_NAMED_STACKS);
+            format!("{} and {} more", named.join(", "), omitted.len())
         }
     }
 }
 
 /// Returns the beginning of a text. If something is missing, it ends with `...`.
-fn cut(text: &str, most: usize) -> String {
-    if text.chars().count() <= most {
+fn cut(text: &str, max_characters: usize) -> String {
+    if text.chars().count() <= max_characters {
         return text.to_owned();
     }
-    text.chars().take(most - 3).chain("...".chars()).collect()
+    text.chars().take(max_characters - 3).chain("...".chars()).collect()
 }
 
 #[cfg(test)]

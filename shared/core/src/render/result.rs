@@ -58,12 +58,13 @@ impl ResultView {
 /// left out.
 fn retained_by_rollback(stack: &StackResult) -> Vec<String> {
     let steps = stack.steps.as_deref().unwrap_or_default();
-    let is_new = |id: &str| steps.iter().any(|step| step.operation == Work::Create && step.logical_id == id);
+    let was_created_in_run =
+        |id: &str| steps.iter().any(|step| step.operation == Work::Create && step.logical_id == id);
 
     let mut retained = Vec::new();
     for step in steps.iter().filter(|step| step.operation == Work::Retain && step.warning.is_none()) {
         if let (Some(type_name), Some(physical_id)) = (&step.type_name, &step.physical_id)
-            && is_new(&step.logical_id)
+            && was_created_in_run(&step.logical_id)
             && stack.error.is_some()
         {
             retained.push(format!("the {type_name} `{physical_id}`"));

@@ -47,15 +47,15 @@ pub fn uses_of_exposed(record: &Record, state: &ResourceState) -> Vec<UsedAttrib
         record.resource_states().map(|(_, other)| names_in(other.type_name(), other.properties())).collect();
 
     let mut uses = Vec::new();
-    for (name, plain) in state.exposed_credentials() {
+    for (name, credential) in state.exposed_credentials() {
         // A piece of the credential that appears without the rest shows that the template splits it.
         let appears_alone = |piece: &str| {
             piece.len() > 3
-                && strings(&consuming_values).any(|text| text.contains(piece) && !text.contains(&plain))
+                && strings(&consuming_values).any(|text| text.contains(piece) && !text.contains(&credential))
         };
-        let is_split = plain.split(|character: char| !character.is_alphanumeric()).any(appears_alone);
-        let separators = plain.chars().filter(|character| !character.is_alphanumeric());
-        let is_in_name = strings(&resource_names).any(|text| text.contains(&plain));
+        let is_split = credential.split(|character: char| !character.is_alphanumeric()).any(appears_alone);
+        let separators = credential.chars().filter(|character| !character.is_alphanumeric());
+        let is_in_name = strings(&resource_names).any(|text| text.contains(&credential));
 
         // AWS shows a name to everybody, so a credential in one stays plain text. `delimiters` are where the template may split it.
         uses.push(UsedAttribute {
@@ -82,9 +82,9 @@ pub fn with_concealed_attributes(
 
     // Collect each text of the old attributes with its `Fn::GetAtt` name. `edit_texts` only serves to walk over a copy here, and
     // `""` is the name of the root.
-    let mut plaintexts = Vec::new();
+    let mut old_texts = Vec::new();
     edit_texts("", &mut state.attributes().into(), &mut |name, text| {
-        plaintexts.push((name.to_owned(), text.clone()));
+        old_texts.push((name.to_owned(), text.clone()));
     });
     state.set_response_data(concealed);
 
@@ -92,9 +92,9 @@ pub fn with_concealed_attributes(
     // AWS's own types have aliases for attributes.
     let attributes = Value::from(state.attributes());
     let mut conceal = |text: &mut String| {
-        for (name, plain) in &plaintexts {
+        for (name, old_text) in &old_texts {
             if let Some(Value::String(reference)) = schema::attribute("", &attributes, name) {
-                *text = replace_credential(text, plain, reference);
+                *text = replace_credential(text, old_text, reference);
             }
         }
     };

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::arn::Arn;
 use crate::name::{Account, RecordKey};
 
-const FUNCTION: &str = "Fn::GetStackOutput";
+const GET_STACK_OUTPUT: &str = "Fn::GetStackOutput";
 
 /// A stack that CloudFormation manages.
 #[derive(Clone, Debug)]
@@ -67,7 +67,9 @@ impl ForeignStack<'_> {
         while let Some(value) = to_visit.pop() {
             match value {
                 Value::Object(members) => {
-                    reads.extend(members.get(FUNCTION).and_then(|arguments| self.read(arguments)));
+                    reads.extend(
+                        members.get(GET_STACK_OUTPUT).and_then(|arguments| self.evaluate_call(arguments)),
+                    );
                     to_visit.extend(members.values());
                 }
                 Value::Array(items) => to_visit.extend(items),
@@ -78,7 +80,7 @@ impl ForeignStack<'_> {
     }
 
     /// Evaluates the arguments of one call. Returns `None` if the call reads from another account.
-    fn read(&self, arguments: &Value) -> Option<ForeignRead> {
+    fn evaluate_call(&self, arguments: &Value) -> Option<ForeignRead> {
         let role = self.evaluate(&arguments["RoleArn"]);
         let account = role.as_deref().and_then(Arn::parse).map(|arn| arn.account);
         if account.is_some_and(|account| account != self.account.as_str()) {
@@ -103,7 +105,7 @@ impl ForeignStack<'_> {
         }
         let (function, argument) = expression.as_object()?.iter().next()?;
         match function.as_str() {
-            "Ref" => self.variable(argument.as_str()?),
+            "Ref" => self.parameter_value(argument.as_str()?),
             "Fn::Sub" if argument.is_string() => self.substitute(argument, &Value::Null),
             "Fn::Sub" => self.substitute(&argument[0], &argument[1]),
             "Fn::Join" => {
@@ -112,9 +114,9 @@ impl ForeignStack<'_> {
                 Some(texts?.join(argument[0].as_str()?))
             }
             "Fn::FindInMap" => {
-                let mapping = &self.template["Mappings"][self.evaluate(&argument[0])?];
-                let entry = &mapping[self.evaluate(&argument[1])?];
-                entry[self.evaluate(&argument[2])?].as_str().map(str::to_owned)
+                let mapping_table = &self.template["Mappings"][self.evaluate(&argument[0])?];
+                let top_level_entry = &mapping_table[self.evaluate(&argument[1])?];
+                top_level_entry[self.evaluate(&argument[2])?].as_str().map(str::to_owned)
             }
             _ => None,
         }
@@ -124,21 +126,21 @@ impl ForeignStack<'_> {
     fn substitute(&self, pattern: &Value, variables: &Value) -> Option<String> {
         let pattern = self.evaluate(pattern)?;
         let mut pieces = pattern.split("${");
-        let mut text = pieces.next()?.to_owned();
+        let mut substituted = pieces.next()?.to_owned();
         for piece in pieces {
-            let (name, rest) = piece.split_once('}')?;
+            let (name, text_after_variable) = piece.split_once('}')?;
             let value = match variables.get(name) {
                 Some(expression) => self.evaluate(expression),
-                None => self.variable(name),
+                None => self.parameter_value(name),
             };
-            text.push_str(&value?);
-            text.push_str(rest);
+            substituted.push_str(&value?);
+            substituted.push_str(text_after_variable);
         }
-        Some(text)
+        Some(substituted)
     }
 
     /// Returns the value of a parameter or pseudo parameter.
-    fn variable(&self, name: &str) -> Option<String> {
+    fn parameter_value(&self, name: &str) -> Option<String> {
         match name {
             "AWS::AccountId" => Some(self.account.to_string()),
             "AWS::Partition" => Some(self.key.region.partition().name.to_owned()),

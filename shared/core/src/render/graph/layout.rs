@@ -18,14 +18,14 @@ pub(super) struct Spot {
 
 pub(super) const HEIGHT: f64 = 44.0;
 /// The vertical gap between two boxes.
-const GAP: f64 = 18.0;
+const ROW_GAP: f64 = 18.0;
 const COLUMN_GAP: f64 = 190.0;
 const MARGIN: f64 = 24.0;
 /// The number of passes that move boxes close to those with which they are linked.
 const SWEEPS: usize = 6;
 
 /// How far a short column may begin below a tall one, so that it is on the first screen.
-const LOWEST_START: f64 = 248.0;
+const MAX_COLUMN_OFFSET: f64 = 248.0;
 
 /// A part of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,8 +40,8 @@ impl Slot {
     /// Returns the height with the gap below it.
     const fn height(self) -> f64 {
         match self {
-            Self::Box(_) => HEIGHT + GAP,
-            Self::Lane { .. } => GAP,
+            Self::Box(_) => HEIGHT + ROW_GAP,
+            Self::Lane { .. } => ROW_GAP,
         }
     }
 }
@@ -91,14 +91,14 @@ impl Layout {
         let mut x = MARGIN;
         for column in &columns {
             let width = column.iter().map(|slot| slot_width(drawing, *slot)).fold(0.0, f64::max);
-            let mut y = MARGIN + ((tallest - height_of(column)) / 2.0).min(LOWEST_START);
+            let mut y = MARGIN + ((tallest - height_of(column)) / 2.0).min(MAX_COLUMN_OFFSET);
             for slot in column {
                 spots.insert(*slot, Spot { x, y, width });
                 y += slot.height();
             }
             x += width + COLUMN_GAP;
         }
-        Self { spots, chains, width: x - COLUMN_GAP + MARGIN, height: MARGIN + tallest - GAP + MARGIN }
+        Self { spots, chains, width: x - COLUMN_GAP + MARGIN, height: MARGIN + tallest - ROW_GAP + MARGIN }
     }
 
     /// Returns the places of the boxes with their positions in the drawing.
@@ -112,13 +112,13 @@ impl Layout {
 
 /// Returns the slots that each line passes, from right to left.
 fn chains(drawing: &Drawing<'_>, column_of: &BTreeMap<usize, usize>) -> Vec<Vec<Slot>> {
-    let column = |index: usize| column_of.get(&index).copied().unwrap_or_default();
+    let column_of_box = |index: usize| column_of.get(&index).copied().unwrap_or_default();
     let mut chains = Vec::new();
     for &(from, to, kind, problem) in drawing.lines.keys() {
         // The line that closes a cycle leads to the right.
-        let (right, left) = if column(from) < column(to) { (to, from) } else { (from, to) };
+        let (right, left) = if column_of_box(from) < column_of_box(to) { (to, from) } else { (from, to) };
         let mut chain = vec![Slot::Box(right)];
-        for column in (column(left) + 1..column(right)).rev() {
+        for column in (column_of_box(left) + 1..column_of_box(right)).rev() {
             chain.push(Slot::Lane { column, to, kind, has_problem: problem.is_some() });
         }
         chain.push(Slot::Box(left));
@@ -153,31 +153,32 @@ fn assign_columns(reads: &BTreeMap<usize, Vec<usize>>) -> BTreeMap<usize, usize>
         Leave(usize),
     }
 
-    // A depth-first search. `done` has the columns so far, and `open` has the boxes on the current path.
-    let mut done: BTreeMap<usize, usize> = BTreeMap::new();
-    let mut open: BTreeSet<usize> = BTreeSet::new();
+    // A depth-first search. `column_of` has the columns so far, and `on_current_path` has the boxes on the current path.
+    let mut column_of: BTreeMap<usize, usize> = BTreeMap::new();
+    let mut on_current_path: BTreeSet<usize> = BTreeSet::new();
     // This does not use recursion, because a chain may be as long as there are stacks.
     for start in reads.keys() {
-        let mut work = vec![Visit::Enter(*start)];
-        while let Some(visit) = work.pop() {
+        let mut to_visit = vec![Visit::Enter(*start)];
+        while let Some(visit) = to_visit.pop() {
             match visit {
-                Visit::Enter(index) if done.contains_key(&index) || open.contains(&index) => {}
+                Visit::Enter(index) if column_of.contains_key(&index) || on_current_path.contains(&index) => {
+                }
                 Visit::Enter(index) => {
-                    open.insert(index);
-                    work.push(Visit::Leave(index));
-                    work.extend(reads.get(&index).into_iter().flatten().map(|to| Visit::Enter(*to)));
+                    on_current_path.insert(index);
+                    to_visit.push(Visit::Leave(index));
+                    to_visit.extend(reads.get(&index).into_iter().flatten().map(|to| Visit::Enter(*to)));
                 }
                 Visit::Leave(index) => {
-                    let furthest =
-                        reads.get(&index).into_iter().flatten().filter_map(|to| done.get(to)).max();
-                    let column = furthest.map_or(0, |column| column + 1);
-                    done.insert(index, column);
-                    open.remove(&index);
+                    let highest_source_column =
+                        reads.get(&index).into_iter().flatten().filter_map(|to| column_of.get(to)).max();
+                    let column = highest_source_column.map_or(0, |column| column + 1);
+                    column_of.insert(index, column);
+                    on_current_path.remove(&index);
                 }
             }
         }
     }
-    done
+    column_of
 }
 
 /// Sorts each column by the average height of the slots that each slot is linked with, so that fewer lines cross. The passes
@@ -196,14 +197,15 @@ fn reduce_crossings(columns: &mut [Vec<Slot>], neighbors: &BTreeMap<Slot, BTreeS
     }
 
     for sweep in 0..SWEEPS {
-        for number in 0..columns.len() {
-            let number = if sweep % 2 == 0 { number } else { columns.len() - 1 - number };
-            let Some(column) = columns.get_mut(number) else { continue };
+        for column_index in 0..columns.len() {
+            let column_index = if sweep % 2 == 0 { column_index } else { columns.len() - 1 - column_index };
+            let Some(column) = columns.get_mut(column_index) else { continue };
             let barycenter = |slot: &Slot| {
-                let others = neighbors.get(slot).into_iter().flatten();
-                let all: Vec<f64> = others.filter_map(|other| middles.get(other).copied()).collect();
-                let count = f64::from(u32::try_from(all.len()).unwrap_or(u32::MAX)).max(1.0);
-                all.iter().sum::<f64>() / count
+                let linked_slots = neighbors.get(slot).into_iter().flatten();
+                let neighbor_middles: Vec<f64> =
+                    linked_slots.filter_map(|other| middles.get(other).copied()).collect();
+                let count = f64::from(u32::try_from(neighbor_middles.len()).unwrap_or(u32::MAX)).max(1.0);
+                neighbor_middles.iter().sum::<f64>() / count
             };
             column.sort_by(|a, b| barycenter(a).total_cmp(&barycenter(b)).then(a.cmp(b)));
             update_middles(column, &mut middles);

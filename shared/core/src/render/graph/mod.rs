@@ -154,7 +154,7 @@ pub fn from_records<'r>(
         extracts.insert(key, (record, reads));
     }
 
-    let record_of = |source: &VertexId| match source {
+    let extract_of = |source: &VertexId| match source {
         VertexId::Stack(key) => extracts.get(key).map(|(record, _)| *record),
         _ => None,
     };
@@ -165,13 +165,13 @@ pub fn from_records<'r>(
         let mut stack_reads = Vec::new();
         for Import { export_name, source_stack, source_region } in &reads.imports {
             let source = VertexId::parse(source_stack, source_region);
-            let producer = record_of(&source);
+            let producer = extract_of(&source);
             stack_reads.push(Read::for_import(ExportName::borrowed(export_name), source, record, producer));
         }
 
         for read @ OutputRead { source_stack, source_region, output_name } in &reads.output_reads {
             let source = VertexId::parse(source_stack, source_region);
-            let missing = record_of(&source).is_none();
+            let missing = extract_of(&source).is_none();
             // The source has no record because CloudFormation manages it.
             if missing && reads.is_from_cloudformation(read) {
                 continue;
@@ -246,11 +246,11 @@ impl Picture {
     /// Returns the retired exports that CloudFormation stacks may import through a proxy stack, each with its stack and its set
     /// of importers. The caller adds the importers that CloudFormation knows to that set.
     pub fn retired_in_proxies(&mut self) -> Vec<(RecordKey, ExportName, &mut BTreeSet<RecordKey>)> {
-        let of_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
+        let retired_of_all_stacks = self.stacks.iter_mut().flat_map(|StackNode { key, retired, .. }| {
             let in_proxy = retired.iter_mut().filter(|retired| retired.is_in_proxy);
             in_proxy.map(|retired| (key.clone(), retired.export.clone(), &mut retired.importers))
         });
-        of_stacks.collect()
+        retired_of_all_stacks.collect()
     }
 
     /// Returns the document of [`Self::to_json`] for [`Format::Json`], and text for the other formats.
@@ -339,14 +339,14 @@ impl Read {
     }
 
     fn to_json(&self) -> Value {
-        let name = if self.kind == Kind::OutputRead { "output" } else { "export" };
+        let name_field = if self.kind == Kind::OutputRead { "output" } else { "export" };
         let mut document = match &self.source {
             VertexId::Stack(key) => {
-                json!({ name: self.name, "stack": key.stack.as_str(), "region": key.region.as_str() })
+                json!({ name_field: self.name, "stack": key.stack.as_str(), "region": key.region.as_str() })
             }
-            VertexId::CloudFormation(region) => json!({ name: self.name, "region": region }),
+            VertexId::CloudFormation(region) => json!({ name_field: self.name, "region": region }),
             VertexId::InvalidName(stack, region) => {
-                json!({ name: self.name, "stack": stack, "region": region })
+                json!({ name_field: self.name, "stack": stack, "region": region })
             }
         };
         for (field, is_set) in [("stale", self.stale), ("missing", self.missing), ("retired", self.retired)] {
@@ -374,7 +374,11 @@ impl Read {
 /// Returns `Queues` for the logical id `QueuesNestedStackQueuesNestedStackResource1A2B3C4D`, and any other id as it is.
 fn without_nested_stack_suffix(logical_id: &str) -> &str {
     match logical_id.split_once("NestedStack") {
-        Some((own, rest)) if !own.is_empty() && rest.contains("NestedStackResource") => own,
+        Some((construct_name, rest))
+            if !construct_name.is_empty() && rest.contains("NestedStackResource") =>
+        {
+            construct_name
+        }
         _ => logical_id,
     }
 }
@@ -445,8 +449,8 @@ impl<'p> Drawing<'p> {
             for read in &stack.reads {
                 let to = positions.get(&Vertex::source(&read.source)).copied().unwrap_or_default();
                 let problem = read.problem();
-                let new = Line { kind: read.kind, problem, names: Vec::new() };
-                lines.entry((from, to, read.kind, problem)).or_insert(new).names.push(&read.name);
+                let empty_line = Line { kind: read.kind, problem, names: Vec::new() };
+                lines.entry((from, to, read.kind, problem)).or_insert(empty_line).names.push(&read.name);
             }
         }
         Self { vertices: vertices.into_iter().collect(), lines }

@@ -19,7 +19,7 @@ use crate::text::{clipped, several};
 const PAGE: &str = include_str!("page.html");
 /// The most characters of a label, and its height in pixels.
 const LONGEST_LABEL: usize = 24;
-const LINE_HEIGHT: f64 = 14.0;
+const LABEL_HEIGHT: f64 = 14.0;
 /// A wide drawing shrinks to fit the window. Below this scale its names could not be read, so it scrolls instead.
 const SMALLEST_SCALE: f64 = 0.65;
 
@@ -41,8 +41,8 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
     let count_reads = |kind: Kind| {
         picture.stacks.iter().flat_map(|stack| &stack.reads).filter(|read| read.kind == kind).count()
     };
-    let count_problems = |word: &str| {
-        let lines = drawing.lines.values().filter(|line| line.problem == Some(word));
+    let count_problems = |problem: &str| {
+        let lines = drawing.lines.values().filter(|line| line.problem == Some(problem));
         lines.map(|line| line.names.len()).sum::<usize>()
     };
     let mut text = format!(
@@ -51,8 +51,8 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
         several(count_reads(Kind::Import) + count_reads(Kind::CfnImport), "import"),
         several(count_reads(Kind::OutputRead), "Fn::GetStackOutput reference")
     );
-    for (word, phrase) in [("old value", "still using an old value"), ("missing", "missing")] {
-        let count = count_problems(word);
+    for (problem, phrase) in [("old value", "still using an old value"), ("missing", "missing")] {
+        let count = count_problems(problem);
         if count > 0 {
             let _ = write!(text, " {count} {phrase}.");
         }
@@ -62,8 +62,8 @@ fn summary(picture: &Picture, drawing: &Drawing<'_>) -> String {
 }
 
 fn warnings(picture: &Picture) -> String {
-    let line = |warning: &String| format!("<p class=\"bad\">{}</p>\n", escaped(warning));
-    picture.warnings.iter().map(line).collect()
+    let paragraph = |warning: &String| format!("<p class=\"bad\">{}</p>\n", escaped(warning));
+    picture.warnings.iter().map(paragraph).collect()
 }
 
 fn svg(drawing: &Drawing<'_>) -> String {
@@ -72,9 +72,9 @@ fn svg(drawing: &Drawing<'_>) -> String {
     }
     let layout = Layout::new(drawing);
     let Layout { width, height, .. } = layout;
-    let narrowest = width * SMALLEST_SCALE;
+    let min_width = width * SMALLEST_SCALE;
     let mut out = format!(
-        "<div class=\"canvas\"><svg style=\"min-width:{narrowest:.0}px\" width=\"{width:.0}\" height=\"{height:.0}\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" aria-label=\"The stacks and their references\">\n\
+        "<div class=\"canvas\"><svg style=\"min-width:{min_width:.0}px\" width=\"{width:.0}\" height=\"{height:.0}\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\" aria-label=\"The stacks and their references\">\n\
          <defs><marker id=\"tip\" viewBox=\"0 0 8 8\" refX=\"7\" refY=\"4\" markerWidth=\"7\" markerHeight=\"7\" orient=\"auto\"><path d=\"M0 0L8 4L0 8z\" fill=\"context-stroke\"/></marker></defs>\n"
     );
 
@@ -101,11 +101,11 @@ fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String
         }
 
         let class = css_class(line);
-        let ends = format!("data-from=\"{from}\" data-to=\"{to}\"");
+        let end_attributes = format!("data-from=\"{from}\" data-to=\"{to}\"");
         let title = escaped(&readable_names(line).join(", "));
         let _ = writeln!(
             out,
-            "<path class=\"line {class}\" {ends} marker-end=\"url(#tip)\" d=\"{}\"><title>{title}</title></path>",
+            "<path class=\"line {class}\" {end_attributes} marker-end=\"url(#tip)\" d=\"{}\"><title>{title}</title></path>",
             curve(&points),
         );
         // The label stands in the gap before the box on the right. It is hidden if it would cover another one.
@@ -113,14 +113,14 @@ fn add_lines(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) -> String
         let y = right_end.y - 3.0;
         let is_crowded = label_positions
             .iter()
-            .any(|(left, top): &(f64, f64)| (left - x).abs() < 1.0 && (top - y).abs() < LINE_HEIGHT);
+            .any(|(left, top): &(f64, f64)| (left - x).abs() < 1.0 && (top - y).abs() < LABEL_HEIGHT);
         label_positions.extend((!is_crowded).then_some((x, y)));
 
-        let crowded = if is_crowded { " crowded" } else { "" };
+        let crowded_class = if is_crowded { " crowded" } else { "" };
         let text = escaped(&short_label(line));
         let _ = writeln!(
             labels,
-            "<text class=\"label {class}{crowded}\" {ends} x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"
+            "<text class=\"label {class}{crowded_class}\" {end_attributes} x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>"
         );
     }
     labels
@@ -143,10 +143,10 @@ fn add_boxes(out: &mut String, drawing: &Drawing<'_>, layout: &Layout) {
         let exports = exports.map(ExportName::as_str).collect::<Vec<_>>().join(", ");
 
         // The script of the page searches this text.
-        let text = escaped(&format!("{} {} {exports}", vertex.name, vertex.region).to_lowercase());
+        let search_text = escaped(&format!("{} {} {exports}", vertex.name, vertex.region).to_lowercase());
         let _ = writeln!(
             out,
-            "<g class=\"box {class}\" tabindex=\"0\" data-at=\"{index}\" data-text=\"{text}\" transform=\"translate({:.1} {:.1})\"><title>{}</title><rect width=\"{:.1}\" height=\"{HEIGHT}\" rx=\"7\"/><text x=\"12\" y=\"18\">{}</text><text class=\"small\" x=\"12\" y=\"34\">{}</text></g>",
+            "<g class=\"box {class}\" tabindex=\"0\" data-at=\"{index}\" data-text=\"{search_text}\" transform=\"translate({:.1} {:.1})\"><title>{}</title><rect width=\"{:.1}\" height=\"{HEIGHT}\" rx=\"7\"/><text x=\"12\" y=\"18\">{}</text><text class=\"small\" x=\"12\" y=\"34\">{}</text></g>",
             spot.x,
             spot.y,
             escaped(&exports),
@@ -210,14 +210,14 @@ fn css_class(line: &Line<'_>) -> String {
 /// Returns the rows of the table, one for each line of the drawing.
 fn rows(drawing: &Drawing<'_>) -> String {
     let mut out = String::new();
-    let name = |index: usize| {
+    let name_of_box = |index: usize| {
         let vertex = drawing.vertices.get(index).map(|(vertex, _)| vertex);
         vertex
             .map(|vertex| escaped(&format!("{} ({})", vertex.short_name(), vertex.region)))
             .unwrap_or_default()
     };
     for ((from, to, ..), line) in &drawing.lines {
-        let how = match line.kind {
+        let kind_in_words = match line.kind {
             Kind::Import => "import",
             Kind::OutputRead => "output",
             Kind::CfnImport => "import by CloudFormation",
@@ -225,15 +225,15 @@ fn rows(drawing: &Drawing<'_>) -> String {
         let problem = line.problem.map(|problem| format!("<span class=\"old\">{problem}</span>"));
         let _ = writeln!(
             out,
-            "<tr data-from=\"{from}\" data-to=\"{to}\"><td>{}</td><td>{}</td><td>{}</td><td>{how}</td><td>{}</td></tr>",
-            name(*from),
+            "<tr data-from=\"{from}\" data-to=\"{to}\"><td>{}</td><td>{}</td><td>{}</td><td>{kind_in_words}</td><td>{}</td></tr>",
+            name_of_box(*from),
             readable_names(line)
                 .iter()
                 .zip(&line.names)
                 .map(|(words, name)| format!("<div title=\"{}\">{}</div>", escaped(name), escaped(words)))
                 .collect::<Vec<_>>()
                 .concat(),
-            name(*to),
+            name_of_box(*to),
             problem.unwrap_or_default(),
         );
     }
@@ -243,10 +243,10 @@ fn rows(drawing: &Drawing<'_>) -> String {
 /// Lists the exports that an unfinished run is removing.
 fn withdrawing(picture: &Picture) -> String {
     let withdrawing_stacks = picture.stacks.iter().filter(|stack| !stack.withdrawing.is_empty());
-    let line = |stack: &StackNode| {
+    let list_item = |stack: &StackNode| {
         format!("<li>{}: {}</li>\n", escaped(&stack.key.to_string()), escaped(&stack.withdrawing.join(", ")))
     };
-    let items: String = withdrawing_stacks.map(line).collect();
+    let items: String = withdrawing_stacks.map(list_item).collect();
     if items.is_empty() {
         return String::new();
     }
@@ -258,9 +258,9 @@ fn withdrawing(picture: &Picture) -> String {
 /// Lists the stacks that no line touches.
 fn stacks_without_references(drawing: &Drawing<'_>) -> String {
     let linked: BTreeSet<usize> = drawing.lines.keys().flat_map(|(from, to, ..)| [*from, *to]).collect();
-    let names = drawing.vertices.iter().enumerate().filter(|(index, _)| !linked.contains(index));
+    let unlinked_vertices = drawing.vertices.iter().enumerate().filter(|(index, _)| !linked.contains(index));
     let mut items = String::new();
-    for (_, (vertex, _)) in names {
+    for (_, (vertex, _)) in unlinked_vertices {
         let _ = writeln!(items, "<li>{} ({})</li>", escaped(&vertex.name), escaped(&vertex.region));
     }
     if items.is_empty() {

@@ -10,7 +10,7 @@ use super::permission::{self, ROUTINE, Sentence};
 use crate::stack_plan::permission_changes::{PermissionChange, WidenedPermission};
 
 /// If this many roles get the same service-role policy, the policy is listed once for all of them.
-const MANY_HOLDERS: usize = 3;
+const MIN_ROLES_OF_COMMON_POLICY: usize = 3;
 
 /// A role, a principal or a security group, with all that it gains or is no longer denied.
 pub(super) struct Grantee {
@@ -29,10 +29,10 @@ impl Grantee {
         let mut follows_may = false;
         for predicate in &self.predicates {
             let start = if lines.is_empty() { self.subject.as_str() } else { "and" };
-            let allowed = predicate.strip_prefix(MAY);
-            let words = allowed.filter(|_| follows_may).unwrap_or(predicate);
+            let after_may = predicate.strip_prefix(MAY);
+            let words = after_may.filter(|_| follows_may).unwrap_or(predicate);
             lines.push(format!("{start} {words}"));
-            follows_may = allowed.is_some();
+            follows_may = after_may.is_some();
         }
         lines
     }
@@ -68,13 +68,14 @@ pub(super) fn grantees(permissions: &[WidenedPermission], style: Actions) -> Vec
     // Then merge those that differ only in their objects.
     let mut grantees = Vec::new();
     for ((subject, grants), rank) in grants_by_subject.into_iter().zip(ranks.into_values()) {
-        let mut merged = IndexMap::<Predicate, IndexSet<String>>::new();
+        let mut objects_by_predicate = IndexMap::<Predicate, IndexSet<String>>::new();
         for grant in grants {
             let (predicate, objects) = Predicate::split(grant.in_words(style), grant.objects);
-            merged.entry(predicate).or_default().extend(objects);
+            objects_by_predicate.entry(predicate).or_default().extend(objects);
         }
 
-        let predicates = merged.iter().map(|(predicate, objects)| predicate.with_objects(objects)).collect();
+        let predicates =
+            objects_by_predicate.iter().map(|(predicate, objects)| predicate.with_objects(objects)).collect();
         grantees.push(Grantee { subject, predicates, rank });
     }
     grantees.extend(common_policies);
@@ -90,21 +91,21 @@ fn take_common_policies(permissions: &mut Vec<&WidenedPermission>) -> Vec<Grante
         is_routine.then(|| permission::objects(permission).concat())
     };
 
-    let mut holders_by_policy = IndexMap::<String, IndexSet<&str>>::new();
+    let mut roles_by_policy = IndexMap::<String, IndexSet<&str>>::new();
     for &permission in permissions.iter() {
         if let Some(policy) = routine_policy(permission) {
-            holders_by_policy.entry(policy).or_default().insert(permission.name());
+            roles_by_policy.entry(policy).or_default().insert(permission.name());
         }
     }
-    holders_by_policy.retain(|_, holders| holders.len() >= MANY_HOLDERS);
+    roles_by_policy.retain(|_, roles| roles.len() >= MIN_ROLES_OF_COMMON_POLICY);
     permissions.retain(|permission| {
-        routine_policy(permission).is_none_or(|policy| !holders_by_policy.contains_key(&policy))
+        routine_policy(permission).is_none_or(|policy| !roles_by_policy.contains_key(&policy))
     });
 
     let mut grantees = Vec::new();
-    for (policy, holders) in holders_by_policy {
+    for (policy, roles) in roles_by_policy {
         grantees.push(Grantee {
-            subject: format!("+ {}", Vec::from_iter(holders).join(", ")),
+            subject: format!("+ {}", Vec::from_iter(roles).join(", ")),
             predicates: vec![format!("get the policy {policy}")],
             rank: ROUTINE,
         });
@@ -168,15 +169,15 @@ fn by_service(actions: &IndexSet<String>) -> Vec<String> {
         }
     }
 
-    let mut joined = Vec::new();
+    let mut grouped_actions = Vec::new();
     for (start, names) in names_by_start {
-        joined.push(match names.as_slice() {
+        grouped_actions.push(match names.as_slice() {
             [] => start.to_owned(),
             [name] => format!("{start}:{name}"),
             _ => format!("{start}:{{{}}}", names.join(", ")),
         });
     }
-    joined
+    grouped_actions
 }
 
 /// A predicate without its objects. Grants with an equal `Predicate` are merged.
@@ -210,11 +211,13 @@ fn joined(objects: &IndexSet<String>) -> String {
     let objects: Vec<&str> = objects.iter().map(String::as_str).collect();
     if let [first, _, ..] = objects.as_slice()
         && first.starts_with("arn:")
-        && let Some((end, _)) = first.match_indices(':').nth(4)
-        && let Some(start) = first.get(..=end).filter(|start| !start.ends_with("::"))
-        && let Some(rests) = objects.iter().map(|arn| arn.strip_prefix(start)).collect::<Option<Vec<_>>>()
+        && let Some((colon_after_account, _)) = first.match_indices(':').nth(4)
+        && let Some(common_prefix) =
+            first.get(..=colon_after_account).filter(|common_prefix| !common_prefix.ends_with("::"))
+        && let Some(resource_parts) =
+            objects.iter().map(|arn| arn.strip_prefix(common_prefix)).collect::<Option<Vec<_>>>()
     {
-        return format!("{start}{{{}}}", rests.join(", "));
+        return format!("{common_prefix}{{{}}}", resource_parts.join(", "));
     }
     objects.join(", ")
 }

@@ -34,21 +34,21 @@ pub fn markdown(plans: &[StackView], remarks: Remarks<'_>) -> String {
     let rows = summary(plans);
     let plan_id = if remarks.refusals == 0 && !rows.is_empty() { remarks.plan_id } else { None };
     // The short rows come first, so that they stay if the comment has to be cut.
-    let (warnings, facts): (Vec<_>, Vec<_>) =
+    let (long_or_warning_rows, short_rows): (Vec<_>, Vec<_>) =
         rows.iter().partition(|row| row.is_warning || row.lines.len() > 1);
-    for row in facts {
+    for row in short_rows {
         parts.extend(row.lines.iter().map(|line| format!("- **{}:** {}\n", row.label, code_span(line))));
     }
     parts.extend(plan_id.map(|id| format!("- **plan:** {}\n", code_span(id))));
-    for row in warnings {
+    for row in long_or_warning_rows {
         parts.push(format!("- {}**{}:**\n", if row.is_warning { "⚠️ " } else { "" }, row.label));
         parts.extend(row.lines.iter().map(|line| format!("  - {}\n", code_span(line))));
     }
 
     // If the summary cannot show all permissions, they get a section of their own.
     let sentences = permissions_in_words(plans);
-    let is_cut = |sentence: &String| one_line(sentence).chars().count() > LONGEST_LINE;
-    if sentences.len() > GRANTEES || sentences.iter().any(is_cut) {
+    let is_too_long = |sentence: &String| one_line(sentence).chars().count() > LONGEST_LINE;
+    if sentences.len() > GRANTEES || sentences.iter().any(is_too_long) {
         parts.push(folded_section("All wider permissions", &permissions(plans, Some(WIDTH))));
     }
 
@@ -90,10 +90,10 @@ fn within_limit(parts: &[String]) -> String {
         }
     }
     if omitted > 0 {
-        let parts = several(omitted, "part");
+        let omitted_parts = several(omitted, "part");
         let _ = writeln!(
             out,
-            "\n**This comment is too long, and lacks {parts} of the plan.** {} shows all of it.",
+            "\n**This comment is too long, and lacks {omitted_parts} of the plan.** {} shows all of it.",
             NextCommand::plan()
         );
     }
@@ -122,9 +122,9 @@ fn code_span(text: &str) -> String {
 }
 
 /// Returns more backticks than a text has in a row (`CommonMark`, "Code spans" and "Fenced code blocks").
-fn backticks(text: &str, fewest: usize) -> String {
-    let longest = text.split(|letter| letter != '`').map(str::len).max().unwrap_or(0);
-    "`".repeat(fewest.max(longest + 1))
+fn backticks(text: &str, min_count: usize) -> String {
+    let longest_run = text.split(|letter| letter != '`').map(str::len).max().unwrap_or(0);
+    "`".repeat(min_count.max(longest_run + 1))
 }
 
 #[cfg(test)]

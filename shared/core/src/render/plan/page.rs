@@ -101,10 +101,10 @@ fn permissions_section(plans: &[StackView]) -> String {
     }
 }
 
-/// Returns the section of one stack. `all` are the plans of the run.
-fn stack_section(plan: &StackView, all: &[StackView], verbose: bool) -> String {
+/// Returns the section of one stack. `plans` are the plans of the run.
+fn stack_section(plan: &StackView, plans: &[StackView], verbose: bool) -> String {
     let totals = totals(std::slice::from_ref(plan));
-    let mut out = format!("<h2>{}</h2>\n<p>{totals}</p>\n", escaped(&title(plan, all)));
+    let mut out = format!("<h2>{}</h2>\n<p>{totals}</p>\n", escaped(&title(plan, plans)));
     for warning in warnings(plan) {
         let _ = writeln!(out, "<p class=\"bad\">{}</p>", escaped(&warning));
     }
@@ -184,8 +184,8 @@ fn resource_details(resource: &ResourceView, verbose: bool) -> String {
         let _ = write!(out, "<div>{}</div>", escaped(&line));
     }
     let changed: Vec<&Difference> = resource.policies.iter().chain(other_properties(resource)).collect();
-    let most = if resource.is(Operation::Create) { UNFOLDED_PROPERTIES } else { usize::MAX };
-    out + &properties(&changed, most, verbose)
+    let max_unfolded = if resource.is(Operation::Create) { UNFOLDED_PROPERTIES } else { usize::MAX };
+    out + &properties(&changed, max_unfolded, verbose)
 }
 
 fn property(name: &str, difference: &Difference, verbose: bool) -> String {
@@ -197,28 +197,32 @@ fn property(name: &str, difference: &Difference, verbose: bool) -> String {
     format!("<div>{sign}{}: {values}</div>", escaped(name))
 }
 
-/// Writes the changes of properties. All but the first `most` are folded.
-fn properties(all: &[&Difference], most: usize, verbose: bool) -> String {
-    let line = |difference: &&Difference| property(&difference.path, difference, verbose);
-    let (first, more) = all.split_at(all.len().min(most));
-    let mut out: String = first.iter().map(line).collect();
-    if !more.is_empty() {
-        let more: String = more.iter().map(line).collect::<String>();
-        let _ = write!(out, "<details><summary>and {} more</summary>{more}</details>", all.len() - most);
+/// Writes the changes of properties. All but the first `max_unfolded` are folded.
+fn properties(differences: &[&Difference], max_unfolded: usize, verbose: bool) -> String {
+    let property_line = |difference: &&Difference| property(&difference.path, difference, verbose);
+    let (unfolded, folded) = differences.split_at(differences.len().min(max_unfolded));
+    let mut out: String = unfolded.iter().map(property_line).collect();
+    if !folded.is_empty() {
+        let folded: String = folded.iter().map(property_line).collect::<String>();
+        let _ = write!(
+            out,
+            "<details><summary>and {} more</summary>{folded}</details>",
+            differences.len() - max_unfolded
+        );
     }
     out
 }
 
 /// Writes a value before and after the deploy.
 fn before_and_after(before: Option<&Value>, after: Option<&Value>) -> String {
-    let code = |text: &str| format!("<code>{}</code>", escaped(text));
+    let as_code = |text: &str| format!("<code>{}</code>", escaped(text));
     match (before.map(written), after.map(written)) {
         (Some(before), Some(after)) if before.len().max(after.len()) > LONG_VALUE => {
-            shortened(&before, &after).map(|text| code(&text)).join(" → ")
+            shortened(&before, &after).map(|text| as_code(&text)).join(" → ")
         }
-        (Some(before), Some(after)) => format!("{} → {}", code(&before), code(&after)),
-        (Some(before), None) => format!("<s>{}</s>", code(&before)),
-        (None, after) => after.as_deref().map(code).unwrap_or_default(),
+        (Some(before), Some(after)) => format!("{} → {}", as_code(&before), as_code(&after)),
+        (Some(before), None) => format!("<s>{}</s>", as_code(&before)),
+        (None, after) => after.as_deref().map(as_code).unwrap_or_default(),
     }
 }
 

@@ -38,11 +38,12 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
     // The construct path or logical id of the resource that declares the permission.
     let name = permission.name();
     let who = || {
-        let given = holder_names(&permission.who, &permission.who_paths);
-        let who = if given.is_empty() { principals(&content["Principal"]) } else { given };
+        let identities = holder_names(&permission.who, &permission.who_paths);
+        let who = if identities.is_empty() { principals(&content["Principal"]) } else { identities };
         if who.is_empty() { name.to_owned() } else { who.join(", ") }
     };
-    let what = || format!("{}{}", actions_in_words(content), policy_location_in_words(permission));
+    let actions_and_location =
+        || format!("{}{}", actions_in_words(content), policy_location_in_words(permission));
 
     let subject = match permission.change {
         PermissionChange::Allow => format!("+ {}", who()),
@@ -54,8 +55,8 @@ pub(super) fn sentence(permission: &WidenedPermission) -> Sentence {
 
     let predicate = match permission.change {
         PermissionChange::Allow if content.is_string() => format!("gets the statement {}", as_text(content)),
-        PermissionChange::Allow => format!("may {}", what()),
-        PermissionChange::NoLongerDeny => format!("is no longer denied {}", what()),
+        PermissionChange::Allow => format!("may {}", actions_and_location()),
+        PermissionChange::NoLongerDeny => format!("is no longer denied {}", actions_and_location()),
         PermissionChange::Attach => format!("gets the policy {}", as_text(content)),
         PermissionChange::Detach => format!("loses the restrictions of {}", as_text(content)),
         PermissionChange::Unbind => format!("loses the permissions boundary {}", as_text(content)),
@@ -168,18 +169,18 @@ pub(crate) fn rank(permission: &WidenedPermission) -> u8 {
 /// Describes the statements that an update adds and removes. If a removed and an added statement differ only in their actions, or
 /// only in their resources, they are shown as one edit.
 pub(crate) fn statements_in_words(changes: &[StatementChange]) -> Vec<String> {
-    let mut rest: Vec<&StatementChange> = changes.iter().collect();
+    let mut undescribed: Vec<&StatementChange> = changes.iter().collect();
     let mut lines = Vec::new();
-    while !rest.is_empty() {
-        let change = rest.remove(0);
+    while !undescribed.is_empty() {
+        let change = undescribed.remove(0);
 
         // Look for a later change that forms one edit with this one.
-        let edit = rest
+        let edit = undescribed
             .iter()
             .enumerate()
             .find_map(|(position, other)| Some((position, edit_in_words(change, other)?)));
         if let Some((position, words)) = edit {
-            rest.remove(position);
+            undescribed.remove(position);
             lines.push(words);
         } else {
             lines.push(statement_in_words(change));
@@ -248,9 +249,9 @@ fn edit_in_words(removed: &StatementChange, added: &StatementChange) -> Option<S
         return Some(format!("~ {}: {what}", whole_statement(after)));
     }
 
-    let mut common = after.clone();
-    common[field] = "…".into();
-    Some(format!("~ {}: {}", whole_statement(&common), parts.join("; ")))
+    let mut unchanged_part = after.clone();
+    unchanged_part[field] = "…".into();
+    Some(format!("~ {}: {}", whole_statement(&unchanged_part), parts.join("; ")))
 }
 
 /// Describes a statement that an update adds or removes.
@@ -265,8 +266,8 @@ fn statement_in_words(change: &StatementChange) -> String {
 /// Describes a policy statement with its effect, its principals and its `Sid`.
 fn whole_statement(content: &Value) -> String {
     let mut words = vec![as_text(&content["Effect"])];
-    for (field, joint) in [("Principal", ""), ("NotPrincipal", "all but ")] {
-        words.extend(content.get(field).map(|who| format!("{joint}{}:", principals(who).join(", "))));
+    for (field, prefix) in [("Principal", ""), ("NotPrincipal", "all but ")] {
+        words.extend(content.get(field).map(|who| format!("{prefix}{}:", principals(who).join(", "))));
     }
     words.push(actions_in_words(content));
     words.extend(content["Sid"].as_str().map(|sid| format!("({sid})")));
@@ -275,13 +276,19 @@ fn whole_statement(content: &Value) -> String {
 
 /// Describes the actions, resources and conditions of a statement.
 fn actions_in_words(content: &Value) -> String {
-    let except = as_texts(&content["NotAction"]).join(", ");
+    let excluded_actions = as_texts(&content["NotAction"]).join(", ");
     let actions = as_texts(&content["Action"]).join(", ");
-    let mut words = vec![if except.is_empty() { actions } else { format!("do everything but {except}") }];
-    for (field, joint) in [("Resource", "on"), ("NotResource", "on everything but"), ("SourceArn", "for")] {
-        let named = as_texts(&content[field]).join(", ");
-        if !named.is_empty() {
-            words.push(format!("{joint} {named}"));
+    let mut words = vec![if excluded_actions.is_empty() {
+        actions
+    } else {
+        format!("do everything but {excluded_actions}")
+    }];
+    for (field, preposition) in
+        [("Resource", "on"), ("NotResource", "on everything but"), ("SourceArn", "for")]
+    {
+        let targets = as_texts(&content[field]).join(", ");
+        if !targets.is_empty() {
+            words.push(format!("{preposition} {targets}"));
         }
     }
     if !content["Condition"].is_null() {
@@ -305,9 +312,13 @@ fn traffic(rule: &Value) -> String {
         "-1" => return "all traffic".to_owned(),
         protocol => protocol.to_owned(),
     };
-    let from = as_text(&rule["FromPort"]);
-    let to = as_text(&rule["ToPort"]);
-    if from == to { format!("{protocol} {from}") } else { format!("{protocol} {from}-{to}") }
+    let from_port = as_text(&rule["FromPort"]);
+    let to_port = as_text(&rule["ToPort"]);
+    if from_port == to_port {
+        format!("{protocol} {from_port}")
+    } else {
+        format!("{protocol} {from_port}-{to_port}")
+    }
 }
 
 /// Returns the source of an ingress rule, or the destination of an egress rule.

@@ -98,18 +98,18 @@ fn shorten_source_condition(statement: &mut Value) {
     }
 
     let Some((operator, keys)) = only_entry(&statement["Condition"]) else { return };
-    let Some((key, source)) = only_entry(keys) else { return };
+    let Some((key, source_arn)) = only_entry(keys) else { return };
     let is_for_service = only_entry(&statement["Principal"]).is_some_and(|(kind, _)| kind == "Service");
-    let is_source =
+    let is_source_arn_condition =
         ["ArnEquals", "ArnLike"].contains(&operator.as_str()) && key.eq_ignore_ascii_case("aws:SourceArn");
-    if !is_for_service || !is_source {
+    if !is_for_service || !is_source_arn_condition {
         return;
     }
 
-    let source = source.clone();
+    let source_arn = source_arn.clone();
     if let Some(fields) = statement.as_object_mut() {
         fields.remove("Condition");
-        fields.insert("SourceArn".to_owned(), source);
+        fields.insert("SourceArn".to_owned(), source_arn);
     }
 }
 
@@ -140,18 +140,19 @@ fn split_by_key(difference: &Difference) -> Vec<Difference> {
         after: difference.after.is_some().then(|| value.clone()),
     };
 
-    let list = without_position(difference);
-    let is_item = list != difference.path;
+    let list_path = without_position(difference);
+    let is_list_item = list_path != difference.path;
     let items = match value {
-        item if is_item => std::slice::from_ref(item),
+        item if is_list_item => std::slice::from_ref(item),
         Value::Array(items) if !items.is_empty() => items.as_slice(),
         _ => return vec![difference.clone()],
     };
 
     match items.iter().map(key_and_value).collect::<Option<Vec<_>>>() {
-        Some(pairs) => {
-            pairs.into_iter().map(|(key, value)| difference_at(format!("{list}[{key}]"), value)).collect()
-        }
+        Some(pairs) => pairs
+            .into_iter()
+            .map(|(key, value)| difference_at(format!("{list_path}[{key}]"), value))
+            .collect(),
         // The position of any other item may matter, as in a command or among cache behaviors.
         None => vec![difference.clone()],
     }

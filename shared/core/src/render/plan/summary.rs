@@ -25,12 +25,12 @@ pub(super) const TOTAL: &str = "total";
 /// How many grantees (roles or other receivers of permissions) the summary lists, the broadest first.
 pub(super) const GRANTEES: usize = 5;
 /// How many overwritten manual changes the summary lists.
-const HOTFIXES: usize = 10;
+const MAX_LISTED_HOTFIXES: usize = 10;
 /// How many moves the summary lists.
-const MOVES: usize = 10;
+const MAX_LISTED_MOVES: usize = 10;
 
 /// The words with which each operation is counted.
-const COUNTED: [(Operation, &str); 8] = [
+const WORDS_BY_OPERATION: [(Operation, &str); 8] = [
     (Operation::Create, "to create"),
     (Operation::Adopt, "to adopt"),
     (Operation::Update, "to update"),
@@ -71,7 +71,7 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
     let accounts: IndexSet<&str> = plans.iter().filter_map(|plan| plan.account.as_deref()).collect();
     // `returns` is the physical id of an earlier resource that a rollback reuses.
     let created_empty = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_none()));
-    let returning = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_some()));
+    let reused = plans.iter().flat_map(|plan| comebacks(plan, |resource| resource.returns.is_some()));
 
     let mut rows = vec![
         Row::fact(ACCOUNT, in_one_line(accounts)),
@@ -79,14 +79,14 @@ pub(super) fn summary(plans: &[StackView]) -> Vec<Row> {
         Row::fact("may change", in_one_line(only_checked.map(|plan| plan.stack.as_str()).collect())),
         Row::warning("data loss", plans.iter().flat_map(losses).collect()),
         Row::warning("empty", created_empty.collect()),
-        Row::fact("returns", returning.collect()),
-        Row::warning("hotfixes", at_most(overwritten_hotfixes(plans).into_iter(), HOTFIXES)),
+        Row::fact("returns", reused.collect()),
+        Row::warning("hotfixes", at_most(overwritten_hotfixes(plans).into_iter(), MAX_LISTED_HOTFIXES)),
         Row::warning("owner", plans.iter().filter_map(change_of_owner).collect()),
         Row::warning("readers", plans.iter().flat_map(readers_in_words).collect()),
         Row::warning("dependents", plans.iter().flat_map(dependents_in_words).collect()),
         Row::warning("protection", plans.iter().flat_map(lost_protections).collect()),
         Row::warning(PERMISSIONS, at_most(permissions_in_words(plans).into_iter(), GRANTEES)),
-        Row::fact("moves", at_most(moves(plans).into_iter(), MOVES)),
+        Row::fact("moves", at_most(moves(plans).into_iter(), MAX_LISTED_MOVES)),
         Row::fact(TOTAL, vec![totals(plans)]),
     ];
     rows.retain(|row| !row.lines.is_empty());
@@ -101,17 +101,17 @@ fn in_one_line(names: IndexSet<&str>) -> Vec<String> {
 
 /// Returns a sentence for each grantee of the run, the broadest first.
 pub(super) fn permissions_in_words(plans: &[StackView]) -> Vec<String> {
-    let mut all: Vec<Grantee> =
+    let mut run_grantees: Vec<Grantee> =
         plans.iter().flat_map(|plan| grantees(&plan.permissions, Actions::InFull)).collect();
-    all.sort_by_key(|grantee| grantee.rank);
-    all.iter().map(|grantee| grantee.lines().join("; ")).collect()
+    run_grantees.sort_by_key(|grantee| grantee.rank);
+    run_grantees.iter().map(|grantee| grantee.lines().join("; ")).collect()
 }
 
 /// Counts what the plans do, in words.
 pub(super) fn totals(plans: &[StackView]) -> String {
     let resources = || plans.iter().flat_map(|plan| &plan.resources);
     let count_with = |operation: Operation| resources().filter(|resource| resource.is(operation)).count();
-    let counts = COUNTED.iter().map(|(operation, words)| (count_with(*operation), *words));
+    let counts = WORDS_BY_OPERATION.iter().map(|(operation, words)| (count_with(*operation), *words));
     let counts = counts.chain([(moves(plans).len(), "to move")]).filter(|(count, _)| *count > 0);
     let mut phrases: Vec<String> = counts.map(|(count, words)| format!("{count} {words}")).collect();
 
@@ -150,12 +150,12 @@ fn losses(plan: &StackView) -> impl Iterator<Item = String> {
     lost.map(|resource| {
         // An earlier resource of the same construct may wait for its delete.
         let shares_id = plan.resources.iter().filter(|other| other.id == resource.id).count() > 1;
-        let which = match &resource.identifier {
+        let identifier_suffix = match &resource.identifier {
             Some(identifier) if shares_id => format!(" `{identifier}`"),
             _ => String::new(),
         };
         format!(
-            "{} ({}{which}): {}",
+            "{} ({}{identifier_suffix}): {}",
             full_name(plan, resource),
             resource.type_name,
             risk(resource).unwrap_or_default()
@@ -198,7 +198,8 @@ fn full_name(plan: &StackView, resource: &ResourceView) -> String {
 
 /// Says which safeguards against a later deletion a plan removes.
 fn lost_protections(plan: &StackView) -> impl Iterator<Item = String> {
-    let stack = plan.ends_protection().then(|| format!("{} loses its termination protection", plan.stack));
+    let stack_line =
+        plan.ends_protection().then(|| format!("{} loses its termination protection", plan.stack));
     let retains = |policy: Option<&Value>| text_of(policy).starts_with("Retain");
     let stops_retaining = move |resource: &&ResourceView| {
         resource
@@ -206,10 +207,10 @@ fn lost_protections(plan: &StackView) -> impl Iterator<Item = String> {
             .iter()
             .any(|policy| retains(policy.before.as_ref()) && !retains(policy.after.as_ref()))
     };
-    let resources = plan.resources.iter().filter(stops_retaining).map(|resource| {
+    let resource_lines = plan.resources.iter().filter(stops_retaining).map(|resource| {
         format!("{} is no longer retained if it is removed or replaced", full_name(plan, resource))
     });
-    stack.into_iter().chain(resources)
+    stack_line.into_iter().chain(resource_lines)
 }
 
 /// Returns the first `most` lines, followed by the number of the omitted ones.

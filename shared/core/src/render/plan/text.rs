@@ -91,16 +91,16 @@ pub struct Remarks<'a> {
 impl Remarks<'_> {
     /// Returns the warnings that are not in the plan of a stack.
     pub(super) fn run_warnings<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p String> {
-        let of_stacks = || plans.iter().flat_map(|plan| &plan.warnings);
-        self.warnings.iter().filter(move |warning| of_stacks().all(|shown| shown != *warning))
+        let stack_warnings = || plans.iter().flat_map(|plan| &plan.warnings);
+        self.warnings.iter().filter(move |warning| stack_warnings().all(|shown| shown != *warning))
     }
 
     /// Returns the warnings that say why a deploy would be refused.
     pub(super) fn reasons<'p>(&'p self, plans: &'p [StackView]) -> impl Iterator<Item = &'p str> {
-        let of_stacks = plans.iter().flat_map(|plan| &plan.warnings).map(String::as_str);
-        of_stacks
+        let stack_warnings = plans.iter().flat_map(|plan| &plan.warnings).map(String::as_str);
+        stack_warnings
             .chain(self.run_warnings(plans).map(String::as_str))
-            .filter_map(|notice| notice.strip_prefix(REFUSED))
+            .filter_map(|warning| warning.strip_prefix(REFUSED))
     }
 }
 
@@ -213,9 +213,9 @@ pub(super) fn headline(plans: &[StackView]) -> String {
     match (plans.iter().filter(|plan| plan.changes).count(), plans.len()) {
         (0, 0) => "No stack is planned.".to_owned(),
         (0, 1) => "Nothing to change.".to_owned(),
-        (0, all) => format!("Nothing to change in {all} stacks."),
+        (0, stack_count) => format!("Nothing to change in {stack_count} stacks."),
         (1, 1) => "1 stack changes.".to_owned(),
-        (changed, all) => format!("{changed} of {all} stacks change."),
+        (changed, stack_count) => format!("{changed} of {stack_count} stacks change."),
     }
 }
 
@@ -228,21 +228,22 @@ pub(super) fn details(plan: &StackView, verbose: bool) -> String {
 
 fn add_details(out: &mut Lines, plan: &StackView, verbose: bool) {
     // The nested stack whose resources are being listed. It is empty for the stack itself. Each change of it gets a heading.
-    let mut nested = "";
+    let mut current_nested_stack = "";
+    // Resources that all have the same change are written once, as a group. The others are in `single`.
     let Grouped { groups, single } = Grouped::new(&plan.resources, verbose);
     for group in &groups {
         add_group(out, group);
     }
     for resource in single {
-        if resource.nested != nested {
-            nested = &resource.nested;
-            if nested.is_empty() {
+        if resource.nested != current_nested_stack {
+            current_nested_stack = &resource.nested;
+            if current_nested_stack.is_empty() {
                 out.add(2, "in the stack itself");
             } else {
-                out.add(2, &format!("in nested stack {}", name_of(plan, nested)));
+                out.add(2, &format!("in nested stack {}", name_of(plan, current_nested_stack)));
             }
         }
-        add_resource(out, resource, plan, if nested.is_empty() { 2 } else { 4 }, verbose);
+        add_resource(out, resource, plan, if current_nested_stack.is_empty() { 2 } else { 4 }, verbose);
     }
 
     for moved in moves_in_words(plan) {
@@ -356,24 +357,24 @@ pub(super) fn add_resource(
     let operation = resource.operation.get().copied();
     let id = &resource.id;
     let name = resource.path.clone().unwrap_or_else(|| ResourceAddress::borrowed(id).logical_id().into());
-    let mut head = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
+    let mut first_line_parts = vec![format!("{} {name}", sign(operation)), resource.type_name.clone()];
     if verbose && resource.path.is_some() {
-        head.push(id.to_owned());
+        first_line_parts.push(id.to_owned());
     }
 
     let remarks: Vec<String> = operation_in_words(resource).into_iter().chain(comeback(resource)).collect();
     if !remarks.is_empty() {
-        head.push(remarks.join("; "));
+        first_line_parts.push(remarks.join("; "));
     }
     if resource.repoints {
-        head.push("only its assets moved".to_owned());
+        first_line_parts.push("only its assets moved".to_owned());
     }
 
     // A new resource gets no properties, unless the output is verbose.
     let is_brief = resource.is(Operation::Create) && !verbose;
-    match head.as_slice() {
+    match first_line_parts.as_slice() {
         [name, type_name] if is_brief => out.add_named(indent, name, &format!("  {type_name}")),
-        _ => out.add(indent, &head.join("  ")),
+        _ => out.add(indent, &first_line_parts.join("  ")),
     }
 
     let indent = indent + 4;
@@ -388,9 +389,9 @@ pub(super) fn add_resource(
     }
 
     // If the statements only allow more, the list of wider permissions at the end already shows them.
-    let widens = plan.permissions.iter().any(|permission| permission.id == resource.id)
+    let widens_statements = plan.permissions.iter().any(|permission| permission.id == resource.id)
         && !resource.statements.is_empty();
-    if widens && !verbose && permission::only_allows_more(&resource.statements) {
+    if widens_statements && !verbose && permission::only_allows_more(&resource.statements) {
         out.add(indent, "+ wider permissions");
     } else {
         for statement in permission::statements_in_words(&resource.statements) {
@@ -439,13 +440,13 @@ fn add_section<T>(
     out: &mut Lines,
     title: &str,
     entries: impl Iterator<Item = T>,
-    show: impl Fn(&mut Lines, T),
+    add_entry: impl Fn(&mut Lines, T),
 ) {
     for (number, entry) in entries.enumerate() {
         if number == 0 {
             out.add(2, title);
         }
-        show(out, entry);
+        add_entry(out, entry);
     }
 }
 

@@ -81,14 +81,14 @@ fn leaves_data_behind(resource: &ResourceView) -> bool {
 
 /// Returns the changed properties of a resource, without the policy documents whose changed statements are listed separately.
 pub(super) fn other_properties(resource: &ResourceView) -> Vec<&Difference> {
-    let is_policy = |difference: &Difference| {
+    let is_in_listed_policy = |difference: &Difference| {
         let mut path = difference.path.split(['.', '[']);
         let property = path.next().unwrap_or_default();
-        let is_json = text_of(difference.after.as_ref()).contains("\"Statement\"");
-        (is_json || path.any(|name| name == "Statement"))
+        let is_policy_as_json_text = text_of(difference.after.as_ref()).contains("\"Statement\"");
+        (is_policy_as_json_text || path.any(|name| name == "Statement"))
             && resource.statements.iter().any(|statement| statement.property == property)
     };
-    resource.properties.iter().filter(|difference| !is_policy(difference)).collect()
+    resource.properties.iter().filter(|difference| !is_in_listed_policy(difference)).collect()
 }
 
 /// Says what an operation means for its resource, unless its name says it all.
@@ -143,7 +143,7 @@ pub(super) fn risk_in_words(resource: &ResourceView) -> Option<String> {
 
 /// Describes the moves of a plan: those that a deploy makes, and those that it does not.
 pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
-    let names_of = |all: &[MoveEnd]| all.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ");
+    let names_of = |ends: &[MoveEnd]| ends.iter().map(MoveEnd::name).collect::<Vec<_>>().join(", ");
 
     // If many resources move to one stack, they are only counted here. The plan of that stack lists them.
     let mut departures = IndexMap::<&str, usize>::new();
@@ -152,10 +152,10 @@ pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
     }
     departures.retain(|_, count| *count > LISTED_DEPARTURES);
 
-    let single = plan.moves.iter().filter(|moved| !departures.contains_key(moved.to.stack.as_str()));
+    let listed_moves = plan.moves.iter().filter(|moved| !departures.contains_key(moved.to.stack.as_str()));
 
-    let made = single
-        .map(|made| format!("> {} moves to {}  {}", made.from.name(), made.to.name(), made.type_name))
+    let made = listed_moves
+        .map(|moved| format!("> {} moves to {}  {}", moved.from.name(), moved.to.name(), moved.type_name))
         .chain(departures.iter().map(|(stack, count)| format!("> {count} resources move to {stack}")));
 
     let offered = plan.offered_moves.iter().map(|offer| {
@@ -167,22 +167,22 @@ pub(super) fn moves_in_words(plan: &StackView) -> Vec<String> {
         )
     });
 
-    let ambiguous = plan.ambiguous_moves.iter().map(|equal| {
+    let ambiguous = plan.ambiguous_moves.iter().map(|ambiguous_move| {
         format!(
             "! which of {} becomes which of {} is ambiguous: if you renamed or moved them, list the \
              pairs in a file for `--moves FILE`; otherwise new resources are created",
-            names_of(&equal.from),
-            names_of(&equal.to)
+            names_of(&ambiguous_move.from),
+            names_of(&ambiguous_move.to)
         )
     });
     made.chain(offered).chain(ambiguous).collect()
 }
 
 /// Names the stack of a plan with its region, and with its account if the plans of the run are of several.
-pub(super) fn title(plan: &StackView, all: &[StackView]) -> String {
-    let is_mixed = all.iter().any(|other| other.account != plan.account);
+pub(super) fn title(plan: &StackView, plans: &[StackView]) -> String {
+    let has_several_accounts = plans.iter().any(|other| other.account != plan.account);
     match &plan.account {
-        Some(account) if is_mixed => format!("{} ({account}, {})", plan.stack, plan.region),
+        Some(account) if has_several_accounts => format!("{} ({account}, {})", plan.stack, plan.region),
         _ => format!("{} ({})", plan.stack, plan.region),
     }
 }
@@ -207,7 +207,7 @@ pub(super) fn automatic_output_in_words(output: &OutputView) -> Option<String> {
 fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bool) -> Option<String> {
     // Only an automatic output has `holds`, which says in words what its value is.
     let holds = output.holds.as_ref()?;
-    let used = match users.len() {
+    let who_uses_it = match users.len() {
         0 => format!("other stacks can use {holds}"),
         1 => format!("{} uses {holds}", listed(users)),
         _ => format!("{} use {holds}", listed(users)),
@@ -216,11 +216,11 @@ fn automatic_value_in_words(output: &OutputView, users: &[&str], is_replaced: bo
     let is_pending =
         |value: &serde_json::Value| unknowns(value).any(|reason| reason.pending_value().is_some());
     Some(match (&output.before, &output.after) {
-        (None, _) => format!("+ {used}"),
-        (_, Some(_)) if is_replaced => format!("~ {used}, which is replaced"),
-        (_, Some(after)) if is_pending(after) => format!("~ {used}, which changes"),
-        (_, Some(after)) if has_unknown(after) => format!("~ {used}, which may change"),
-        (_, Some(after)) => format!("~ {used}, which becomes {after}"),
+        (None, _) => format!("+ {who_uses_it}"),
+        (_, Some(_)) if is_replaced => format!("~ {who_uses_it}, which is replaced"),
+        (_, Some(after)) if is_pending(after) => format!("~ {who_uses_it}, which changes"),
+        (_, Some(after)) if has_unknown(after) => format!("~ {who_uses_it}, which may change"),
+        (_, Some(after)) => format!("~ {who_uses_it}, which becomes {after}"),
         (_, None) if users.is_empty() => format!("- {holds} is no longer exported"),
         (_, None) => {
             format!("- {holds} is no longer exported, and is currently imported by {}", listed(users))

@@ -46,9 +46,9 @@ impl Bar<'_> {
 impl<'r> Timeline<'r> {
     fn new(result: &'r RunResult, levels: &[Vec<StackOfLevel>]) -> Self {
         let mut bars = Vec::new();
-        for (stack, of_stack) in result.stacks.iter().enumerate() {
-            let done = of_stack.steps.iter().flatten().map(|step| (step, false));
-            let failed = of_stack.failed.iter().map(|step| (step, true));
+        for (stack, stack_result) in result.stacks.iter().enumerate() {
+            let done = stack_result.steps.iter().flatten().map(|step| (step, false));
+            let failed = stack_result.failed.iter().map(|step| (step, true));
             bars.extend(done.chain(failed).map(|(step, failed)| Bar { step, failed, stack }));
         }
         bars.sort_by_key(|bar| (bar.step.started, bar.end()));
@@ -72,8 +72,8 @@ type Pairs = BTreeSet<(usize, usize)>;
 fn related_stacks(result: &RunResult, levels: &[Vec<StackOfLevel>]) -> Pairs {
     let ids: Vec<String> = result.stacks.iter().map(|stack| id_in_run(&stack.summary.key())).collect();
     let positions_of_needs = |stack: &StackResult| {
-        let is_this_stack = |level: &&StackOfLevel| {
-            stack.summary.stack == level.stack && stack.summary.region == level.region
+        let is_this_stack = |stack_of_level: &&StackOfLevel| {
+            stack.summary.stack == stack_of_level.stack && stack.summary.region == stack_of_level.region
         };
         let needs = levels.iter().flatten().filter(is_this_stack).flat_map(|stack| &stack.needs);
         needs.filter_map(|need| ids.iter().position(|id| id == need)).collect()

@@ -25,16 +25,16 @@ const NOTABLE_WAIT: i64 = 200;
 
 pub(super) fn html(result: &RunResult, timeline: &Timeline<'_>) -> String {
     let scale = Scale { start: timeline.start(), length: (timeline.end() - timeline.start()).max(1) };
-    let grid = scale.grid_interval();
+    let grid_interval = scale.grid_interval();
     let stacks = result.stacks.iter().enumerate();
     fill(
         PAGE,
         &[
             ("{summary}", summary(result, timeline, &scale)),
             ("{legend}", legend(timeline)),
-            ("{grid}", percent(scale.share(grid))),
-            ("{axis}", axis(&scale, grid)),
-            ("{stacks}", stacks.map(|(at, stack)| rows(at, stack, timeline, &scale)).collect()),
+            ("{grid}", percent(scale.share(grid_interval))),
+            ("{axis}", axis(&scale, grid_interval)),
+            ("{stacks}", stacks.map(|(position, stack)| rows(position, stack, timeline, &scale)).collect()),
             ("{idle}", idle(result)),
         ],
     )
@@ -69,7 +69,8 @@ impl Scale {
         let hours = [1, 2, 6, 12].map(|count| count * HOUR);
         let mut round_intervals =
             [10, 20, 50, 100, 200, 500].into_iter().chain(seconds).chain(minutes).chain(hours);
-        let fits = |step: &i64| self.length / step < 8;
+        let fits = |interval: &i64| self.length / interval < 8;
+        // If none of them is long enough, the interval is a whole number of days.
         round_intervals.find(fits).unwrap_or(24 * HOUR * (self.length / (8 * 24 * HOUR) + 1))
     }
 }
@@ -92,22 +93,26 @@ fn duration(milliseconds: i64) -> String {
 }
 
 /// Writes a time on the axis, as short as possible.
-fn axis_label(milliseconds: i64, grid: i64) -> String {
+fn axis_label(milliseconds: i64, grid_interval: i64) -> String {
     let seconds = milliseconds / 1000;
     match seconds {
-        _ if grid < 1000 => duration(milliseconds),
-        ..60 if grid < 15_000 => format!("{seconds} s"),
+        _ if grid_interval < 1000 => duration(milliseconds),
+        ..60 if grid_interval < 15_000 => format!("{seconds} s"),
         ..3600 => format!("{}:{:02}", seconds / 60, seconds % 60),
         _ => format!("{}:{:02}:{:02}", seconds / 3600, seconds % 3600 / 60, seconds % 60),
     }
 }
 
-fn axis(scale: &Scale, grid: i64) -> String {
-    let times = (0..=scale.length / grid).map(|number| number * grid);
-    let line = |time: i64| {
-        format!("<span style=\"left:{}%\">{}</span>", percent(scale.share(time)), axis_label(time, grid))
+fn axis(scale: &Scale, grid_interval: i64) -> String {
+    let times = (0..=scale.length / grid_interval).map(|number| number * grid_interval);
+    let label = |time: i64| {
+        format!(
+            "<span style=\"left:{}%\">{}</span>",
+            percent(scale.share(time)),
+            axis_label(time, grid_interval)
+        )
     };
-    times.map(line).collect()
+    times.map(label).collect()
 }
 
 /// Whether all of these steps leave their resources in AWS.
@@ -117,7 +122,8 @@ fn only_retain<'b>(mut bars: impl Iterator<Item = &'b Bar<'b>>) -> bool {
 
 fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
     let stacks: BTreeSet<usize> = timeline.bars.iter().map(|bar| bar.stack).collect();
-    let path: Vec<&Bar<'_>> = timeline.critical_path.iter().filter_map(|at| timeline.bars.get(*at)).collect();
+    let critical_bars: Vec<&Bar<'_>> =
+        timeline.critical_path.iter().filter_map(|position| timeline.bars.get(*position)).collect();
     let mut out = format!(
         "<p><b>{}</b> ({}) worked on {} in {} for <b>{}</b>. It began at {}.</p>\n",
         escaped(&result.run.name),
@@ -127,11 +133,11 @@ fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String
         duration(scale.length),
         format_time(Timestamp::from_millis(scale.start)),
     );
-    if let Some(longest) = path.iter().max_by_key(|bar| bar.step.milliseconds) {
+    if let Some(longest) = critical_bars.iter().max_by_key(|bar| bar.step.milliseconds) {
         let _ = writeln!(
             out,
             "<p>The critical path decided how long it took. It has {}, of which <b>{}</b> took longest: {}.</p>",
-            count_resources(path.iter().copied()),
+            count_resources(critical_bars.iter().copied()),
             escaped(&longest.step.logical_id),
             duration(longest.step.milliseconds),
         );
@@ -141,8 +147,8 @@ fn summary(result: &RunResult, timeline: &Timeline<'_>, scale: &Scale) -> String
 
 /// Says how many resources these steps are about.
 fn count_resources<'b>(bars: impl Iterator<Item = &'b Bar<'b>>) -> String {
-    let names: BTreeSet<_> = bars.map(|bar| (bar.stack, &bar.step.logical_id)).collect();
-    several(names.len(), "resource")
+    let resources: BTreeSet<_> = bars.map(|bar| (bar.stack, &bar.step.logical_id)).collect();
+    several(resources.len(), "resource")
 }
 
 /// How a bar looks, in the order of the legend. The page has a class of this name for each.
@@ -161,16 +167,16 @@ fn bar_class(bar: &Bar<'_>) -> &'static str {
 }
 
 fn legend(timeline: &Timeline<'_>) -> String {
-    let used: BTreeSet<&str> = timeline.bars.iter().map(bar_class).collect();
-    let key =
+    let used_classes: BTreeSet<&str> = timeline.bars.iter().map(bar_class).collect();
+    let legend_entry =
         |bar_class: &str| format!("<span class=\"key\"><i class=\"{bar_class}\"></i>{bar_class}</span>\n");
-    BAR_CLASSES.into_iter().filter(|bar_class| used.contains(bar_class)).map(key).collect()
+    BAR_CLASSES.into_iter().filter(|bar_class| used_classes.contains(bar_class)).map(legend_entry).collect()
 }
 
 /// Returns the rows of a stack, in the order in which its steps started.
 fn rows(stack_position: usize, stack: &StackResult, timeline: &Timeline<'_>, scale: &Scale) -> String {
-    let of_stack = timeline.bars.iter().enumerate().filter(|(_, bar)| bar.stack == stack_position);
-    let positions: Vec<usize> = of_stack.map(|(position, _)| position).collect();
+    let bars_of_stack = timeline.bars.iter().enumerate().filter(|(_, bar)| bar.stack == stack_position);
+    let positions: Vec<usize> = bars_of_stack.map(|(position, _)| position).collect();
     let bars = || positions.iter().filter_map(|position| timeline.bars.get(*position));
     let (Some(start), Some(end)) = (bars().map(|bar| bar.step.started).min(), bars().map(Bar::end).max())
     else {
@@ -207,11 +213,11 @@ fn rows(stack_position: usize, stack: &StackResult, timeline: &Timeline<'_>, sca
 
         let type_name = escaped(bar.step.type_name.as_deref().unwrap_or_default());
         let name = escaped(&bar.step.logical_id);
-        let position = percent(scale.position(bar.step.started));
+        let left_percent = percent(scale.position(bar.step.started));
         let _ = writeln!(
             out,
             "<tr class=\"step {}{}\" tabindex=\"0\"><th scope=\"row\"><bdi>{name}</bdi></th><td>{type_name}</td><td><div class=\"area\">{link}{}\
-             <div class=\"tip\" style=\"left:min({position}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
+             <div class=\"tip\" style=\"left:min({left_percent}%,100% - 280px)\"><strong>{name}</strong><br>{type_name}<br>{}</div></div></td></tr>",
             bar_class(bar),
             if is_critical { " path" } else { "" },
             bar_html(scale, bar.step.started, bar.end()),
@@ -234,13 +240,13 @@ fn bar_html(scale: &Scale, start: i64, end: i64) -> String {
 }
 
 /// Returns a line from the end of a step down to the start of the next one on the critical path.
-fn link(scale: &Scale, bar: &Bar<'_>, blocker: &Bar<'_>, rows: usize) -> String {
+fn link(scale: &Scale, bar: &Bar<'_>, blocker: &Bar<'_>, rows_apart: usize) -> String {
     let from = blocker.end().min(bar.step.started);
     format!(
         "<i class=\"link\" style=\"left:{}%;width:{}%;height:{}px\"></i>",
         percent(scale.position(from)),
         percent(scale.share(bar.step.started - from)),
-        rows * ROW_HEIGHT - 6,
+        rows_apart * ROW_HEIGHT - 6,
     )
 }
 
@@ -265,12 +271,12 @@ fn explanation(bar: &Bar<'_>, blocker: Option<&Bar<'_>>, scale: &Scale, is_criti
         duration(bar.step.milliseconds)
     );
 
-    if let Some(needed) = &bar.step.waited_for {
-        let _ = write!(out, "<br>It waited for {}", escaped(needed));
-        let blocker = blocker.filter(|blocker| blocker.step.logical_id == *needed);
-        let turn = blocker.map_or(0, |blocker| bar.step.started - blocker.end());
-        if turn >= NOTABLE_WAIT {
-            let _ = write!(out, ", and then {} for its turn", duration(turn));
+    if let Some(dependency) = &bar.step.waited_for {
+        let _ = write!(out, "<br>It waited for {}", escaped(dependency));
+        let blocker = blocker.filter(|blocker| blocker.step.logical_id == *dependency);
+        let wait_for_turn = blocker.map_or(0, |blocker| bar.step.started - blocker.end());
+        if wait_for_turn >= NOTABLE_WAIT {
+            let _ = write!(out, ", and then {} for its turn", duration(wait_for_turn));
         }
         out.push('.');
     } else if is_critical && let Some(blocker) = blocker {
@@ -285,7 +291,7 @@ fn explanation(bar: &Bar<'_>, blocker: Option<&Bar<'_>>, scale: &Scale, is_criti
 /// Lists the stacks in which nothing was done.
 fn idle(result: &RunResult) -> String {
     let is_idle = |stack: &&StackResult| stack.steps.iter().flatten().chain(&stack.failed).next().is_none();
-    let name = |stack: &StackResult| {
+    let describe = |stack: &StackResult| {
         // `true` words a destroy as one that has retained everything, because a stack without steps has deleted no resource.
         format!(
             "{} ({}, {})",
@@ -294,7 +300,7 @@ fn idle(result: &RunResult) -> String {
             stack.summary.outcome.in_words_of_run(true)
         )
     };
-    let names: Vec<String> = result.stacks.iter().filter(is_idle).map(name).collect();
+    let names: Vec<String> = result.stacks.iter().filter(is_idle).map(describe).collect();
     if names.is_empty() {
         return String::new();
     }
