@@ -62,7 +62,7 @@ fn recover_response(
 }
 
 /// A recorded value that may use an attribute, with the expression of the deployed template from which it was computed.
-struct Use<'u> {
+struct PossibleUse<'u> {
     expression: &'u Value,
     recorded: &'u Value,
 }
@@ -77,27 +77,28 @@ fn restored_attributes(
     let state = record.view(address).filter(|state| choose(Subject::Existing(state)).is_opaque())?;
     let attributes =
         state.stored_attributes().filter(|attributes| json::strings(attributes).any(has_mask))?;
-    let (path, logical_id) = address.parts();
+    let (nested_path, logical_id) = address.parts();
 
     // The attribute may be used in the properties of dependent resources, and in outputs.
     let mut uses = Vec::new();
-    for (dependent, state) in record.resource_states() {
-        if !state.depends_on().any(|dependency| dependency == address) {
+    for (dependent, dependent_state) in record.resource_states() {
+        if !dependent_state.depends_on().any(|dependency| dependency == address) {
             continue;
         }
         let resource = template.and_then(|template| template.resources.get(&dependent.logical_id()));
-        uses.push(Use {
+        uses.push(PossibleUse {
             expression: resource.map_or(&Value::Null, |resource| &resource.properties),
-            recorded: state.properties(),
+            recorded: dependent_state.properties(),
         });
     }
 
     // The recorded outputs are those of the top-level stack, so the template of a nested stack has no expressions for them.
     let outputs = record.outputs();
     for (name, recorded) in &outputs {
-        let output =
-            template.filter(|_| path.is_empty()).and_then(|template| template.outputs.get(name.as_str()));
-        uses.push(Use { expression: output.map_or(&Value::Null, |output| &output.value), recorded });
+        let output = template
+            .filter(|_| nested_path.is_empty())
+            .and_then(|template| template.outputs.get(name.as_str()));
+        uses.push(PossibleUse { expression: output.map_or(&Value::Null, |output| &output.value), recorded });
     }
 
     let restore_attribute = |(name, value): (&String, &Value)| {
@@ -107,15 +108,15 @@ fn restored_attributes(
     (restored.preview() != *attributes).then_some(restored)
 }
 
-/// Restores the masked strings in a value. `reference` is the `Fn::GetAtt` that returns the value. An item of a list or an object
+/// Restores the masked strings in a value. `get_att` is the `Fn::GetAtt` that returns the value. An item of a list or an object
 /// has no such expression.
-fn restore_masks(value: &Value, reference: Option<&Value>, uses: &[Use<'_>]) -> Node {
+fn restore_masks(value: &Value, get_att: Option<&Value>, uses: &[PossibleUse<'_>]) -> Node {
     match value {
         Value::Array(items) => Node::List(items.iter().map(|item| restore_masks(item, None, uses)).collect()),
         Value::Object(members) => Node::Map(
             members.iter().map(|(key, member)| (key.clone(), restore_masks(member, None, uses))).collect(),
         ),
-        Value::String(text) if has_mask(text) => match find_original(&Pattern::new(text), reference, uses) {
+        Value::String(text) if has_mask(text) => match find_original(&Pattern::new(text), get_att, uses) {
             Some(original_text) => Node::Text(stored_pieces(original_text)),
             None => Node::literal(value),
         },
@@ -124,37 +125,43 @@ fn restore_masks(value: &Value, reference: Option<&Value>, uses: &[Use<'_>]) -> 
 }
 
 /// Returns the text that a masked pattern stands for, if the uses show exactly one candidate.
-fn find_original<'u>(pattern: &Pattern, reference: Option<&Value>, uses: &[Use<'u>]) -> Option<&'u str> {
-    let mut matches: Vec<&str> = uses.iter().flat_map(|used| used.values_of(reference)).collect();
-    if matches.is_empty() {
+fn find_original<'u>(
+    pattern: &Pattern,
+    get_att: Option<&Value>,
+    uses: &[PossibleUse<'u>],
+) -> Option<&'u str> {
+    let mut found_texts: Vec<&str> =
+        uses.iter().flat_map(|possible_use| possible_use.texts_produced_by(get_att)).collect();
+    if found_texts.is_empty() {
         // No use can be traced to the expression, so search all recorded strings for the pattern.
-        matches = uses
+        found_texts = uses
             .iter()
-            .flat_map(|used| json::strings(used.recorded))
+            .flat_map(|possible_use| json::strings(possible_use.recorded))
             .flat_map(|text| pattern.find_in(text))
             .collect();
     }
 
     // A candidate must not hide its value itself, by a mask or by a reference to cdkd's store of secret attributes.
-    matches.retain(|text| pattern.matches(text) && !has_mask(text) && named_in(text).is_none());
+    found_texts.retain(|text| pattern.matches(text) && !has_mask(text) && named_in(text).is_none());
 
     // Plain text is preferred, because the secret of a reference may have been rotated since. The exception is a value that is
     // only a mask: `NoEcho` leaves that too, and plain text would then come from an earlier response.
     let (plain, with_references): (BTreeSet<&str>, BTreeSet<&str>) =
-        matches.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
+        found_texts.into_iter().partition(|text| Pattern::new(text).gaps() == 0);
     let candidates = if plain.is_empty() || !pattern.has_text() { with_references } else { plain };
     if candidates.len() == 1 { candidates.first().copied() } else { None }
 }
 
-impl<'u> Use<'u> {
-    /// Returns the recorded texts that `reference` has produced, wherever it stands alone or between literals in an `Fn::Join`.
-    fn values_of(&self, reference: Option<&Value>) -> Vec<&'u str> {
-        let values_in_child = |(expression, recorded)| Use { expression, recorded }.values_of(reference);
+impl<'u> PossibleUse<'u> {
+    /// Returns the recorded texts that `get_att` has produced, wherever it stands alone or between literals in an `Fn::Join`.
+    fn texts_produced_by(&self, get_att: Option<&Value>) -> Vec<&'u str> {
+        let values_in_child =
+            |(expression, recorded)| PossibleUse { expression, recorded }.texts_produced_by(get_att);
 
         match (self.expression, self.recorded) {
-            (expression, Value::String(text)) if Some(expression) == reference => vec![text],
+            (expression, Value::String(text)) if Some(expression) == get_att => vec![text],
             (expression, Value::String(text)) => {
-                Vec::from_iter(joined_part(&expression["Fn::Join"], reference, text))
+                Vec::from_iter(joined_part(&expression["Fn::Join"], get_att, text))
             }
             (Value::Array(expressions), Value::Array(items)) if expressions.len() == items.len() => {
                 expressions.iter().zip(items).flat_map(values_in_child).collect()
@@ -170,15 +177,16 @@ impl<'u> Use<'u> {
 }
 
 /// Returns the part of a text that an expression has contributed to an `Fn::Join`, if all other parts are literal.
-fn joined_part<'t>(arguments: &Value, reference: Option<&Value>, mut text: &'t str) -> Option<&'t str> {
+fn joined_part<'t>(arguments: &Value, get_att: Option<&Value>, mut text: &'t str) -> Option<&'t str> {
     let delimiter = arguments[0].as_str()?;
     let items = arguments[1].as_array()?;
-    let (before, rest) = items.split_at(items.iter().position(|item| Some(item) == reference)?);
+    let (items_before, items_from_get_att) =
+        items.split_at(items.iter().position(|item| Some(item) == get_att)?);
 
-    for item in before {
+    for item in items_before {
         text = text.strip_prefix(item.as_str()?)?.strip_prefix(delimiter)?;
     }
-    for item in rest.iter().skip(1).rev() {
+    for item in items_from_get_att.iter().skip(1).rev() {
         text = text.strip_suffix(item.as_str()?)?.strip_suffix(delimiter)?;
     }
     Some(text)
@@ -201,8 +209,10 @@ mod tests {
             ("***", reference.clone(), secret, Some(secret)),
             ("***", reference.clone(), "an earlier response", None),
         ] {
-            let uses =
-                [Use { expression: &json!({ "Url": expression }), recorded: &json!({ "Url": recorded }) }];
+            let uses = [PossibleUse {
+                expression: &json!({ "Url": expression }),
+                recorded: &json!({ "Url": recorded }),
+            }];
             assert_eq!(find_original(&Pattern::new(masked), Some(&reference), &uses), expected, "{masked}");
         }
     }

@@ -25,28 +25,33 @@ pub fn with_original_parameters(
     deployed: &Revision,
     inputs: &StackInputs,
 ) -> Result<Option<Record>> {
-    let given = &inputs.config.parameters;
-    let Some(mut deploy) = record.deploy() else { return Ok(None) };
+    let parameter_inputs = &inputs.config.parameters;
+    let Some(mut recorded_deploy) = record.deploy() else { return Ok(None) };
     // The recorded values are not used if the run ignores them, or if a rollback has `restored` those of an earlier revision.
-    if given.ignores_previous || given.restored.is_some() || !deploy.parameters.values().any(is_rewritten) {
+    if parameter_inputs.ignores_previous
+        || parameter_inputs.restored.is_some()
+        || !recorded_deploy.parameters.values().any(is_rewritten)
+    {
         return Ok(None);
     }
 
     // The top-level template has the empty path.
     let body = inputs.documents().find(|(path, _)| path.is_empty());
-    let template = body.and_then(|(_, body)| parse_document(body).ok()).map(Value::from).unwrap_or_default();
-    for (name, value) in &mut deploy.parameters {
+    let current_template =
+        body.and_then(|(_, body)| parse_document(body).ok()).map(Value::from).unwrap_or_default();
+    for (name, value) in &mut recorded_deploy.parameters {
         let is_declared_plain =
             inputs.template.parameters.get(name).is_some_and(|declared| !declared.no_echo);
-        let is_given = given.run.contains_key(name) || given.manifest.contains_key(name);
+        let is_given =
+            parameter_inputs.run.contains_key(name) || parameter_inputs.manifest.contains_key(name);
         if is_declared_plain && !is_given && is_rewritten(value) {
-            *value = original_value(&inputs.template.stack, name, value, deployed, &template)?;
+            *value = original_value(&inputs.template.stack, name, value, deployed, &current_template)?;
         }
     }
 
-    let mut healed = record.clone();
-    healed.set_deploy(&deploy);
-    Ok(Some(healed))
+    let mut repaired_record = record.clone();
+    repaired_record.set_deploy(&recorded_deploy);
+    Ok(Some(repaired_record))
 }
 
 /// Whether a value contains a mask or a reference to a secret. Each of these is a gap of a `Pattern`.
@@ -54,13 +59,13 @@ fn is_rewritten(value: &Value) -> bool {
     json::strings(value).any(|text| Pattern::new(text).gaps() > 0)
 }
 
-/// Recovers the value of a parameter, or returns the recorded one. `template` is the template of the current deploy.
+/// Recovers the value of a parameter, or returns the recorded one. `current_template` is the template of the current deploy.
 fn original_value(
     stack: &str,
     name: &str,
     recorded: &Value,
     deployed: &Revision,
-    template: &Value,
+    current_template: &Value,
 ) -> Result<Value> {
     // That scrub did not rewrite short words in the revision (the saved templates and parameters).
     if let Some(value) = deployed.parameters.get(name).filter(|value| !is_rewritten(value)) {
@@ -70,15 +75,15 @@ fn original_value(
     // It did rewrite the saved template. Where that has the same reference, the current template has the original text.
     let Some(saved_template) = deployed.templates.get("") else { return Ok(recorded.clone()) };
     let sections = [
-        (&saved_template["Parameters"][name], &template["Parameters"][name]),
-        (&saved_template["Conditions"], &template["Conditions"]),
+        (&saved_template["Parameters"][name], &current_template["Parameters"][name]),
+        (&saved_template["Conditions"], &current_template["Conditions"]),
     ];
 
     // An undecided pointer leads to a text that differs between the two templates only by a mask or a reference.
-    for (old, new) in sections {
-        for pointer in undecided_pointers(old, new) {
-            if old.pointer(&pointer) == Some(recorded)
-                && let Some(original) = new.pointer(&pointer)
+    for (saved_section, current_section) in sections {
+        for pointer in undecided_pointers(saved_section, current_section) {
+            if saved_section.pointer(&pointer) == Some(recorded)
+                && let Some(original) = current_section.pointer(&pointer)
             {
                 return Ok(original.clone());
             }
@@ -86,9 +91,9 @@ fn original_value(
     }
 
     // If only the saved conditions compare with the rewritten value, the current conditions may get another result for it.
-    let compares_recorded =
+    let conditions_have_recorded_value =
         |template: &Value| json::strings(&template["Conditions"]).any(|text| recorded == text);
-    if compares_recorded(saved_template) && !compares_recorded(template) {
+    if conditions_have_recorded_value(saved_template) && !conditions_have_recorded_value(current_template) {
         let message = format!(
             "cdkd cannot reuse the previous value of parameter `{name}`, on which a condition depends: the saved \
                  value may have been masked as a secret"

@@ -64,7 +64,8 @@ const WITH_DATA: &[&str] = &[
     "AWS::Timestream::Table",
 ];
 
-/// The services whose resources can be recreated completely from a template, except for the types in [`WITH_DATA`] and [`WITH_CONTENT`].
+/// The services whose resources can be recreated completely from a template, except for the types in [`WITH_DATA`] and
+/// [`NOT_FULLY_RECREATABLE`].
 const STATELESS_SERVICES: &[&str] = &[
     "ApiGateway",
     "ApiGatewayV2",
@@ -94,7 +95,7 @@ const STATELESS_SERVICES: &[&str] = &[
 ];
 
 /// The types of those services with something that a new resource would lack, such as an address or a disk.
-const WITH_CONTENT: &[&str] = &[
+const NOT_FULLY_RECREATABLE: &[&str] = &[
     "AWS::CloudFront::KeyValueStore",
     "AWS::EC2::EIP",
     "AWS::EC2::Instance",
@@ -104,7 +105,7 @@ const WITH_CONTENT: &[&str] = &[
 ];
 
 /// The suffixes of the types that only configure a database, in any service, such as `AWS::RDS::DBSubnetGroup`.
-const SETTINGS_OF_DATABASES: &[&str] = &["OptionGroup", "ParameterGroup", "SubnetGroup"];
+const DATABASE_SETTING_SUFFIXES: &[&str] = &["OptionGroup", "ParameterGroup", "SubnetGroup"];
 
 /// The names under which images have their root volume (Amazon EC2 User Guide, "Device names for volumes on Amazon EC2 instances").
 const ROOT_DEVICES: &[&str] = &["sda1", "xvda"];
@@ -116,32 +117,35 @@ pub(crate) fn is_stateless(type_name: &str) -> bool {
         return false;
     };
 
-    let is_known = STATELESS_SERVICES.contains(&service)
-        || SETTINGS_OF_DATABASES.iter().any(|ending| name.ends_with(ending));
-    is_known && !holds_data(type_name) && !WITH_CONTENT.contains(&type_name)
+    let is_of_stateless_family = STATELESS_SERVICES.contains(&service)
+        || DATABASE_SETTING_SUFFIXES.iter().any(|ending| name.ends_with(ending));
+    is_of_stateless_family && !holds_data(type_name) && !NOT_FULLY_RECREATABLE.contains(&type_name)
 }
 
 /// Whether a resource is an instance with a [data volume](maps_data_volume), by its own properties or by a launch template of its stack.
-/// `stack` has the type, the physical id and the properties of each resource there.
+/// `stack_resources` has the type, the physical id and the properties of each resource there.
 pub(crate) fn has_data_volume<'s>(
     type_name: &str,
     properties: &Value,
-    stack: impl Iterator<Item = (&'s str, &'s str, &'s Value)>,
+    stack_resources: impl Iterator<Item = (&'s str, &'s str, &'s Value)>,
 ) -> bool {
     if type_name != "AWS::EC2::Instance" {
         return false;
     }
 
-    let reference = &properties["LaunchTemplate"];
-    let is_named = |(type_name, id, template): &(&str, &str, &Value)| {
-        *type_name == "AWS::EC2::LaunchTemplate"
-            && (reference["LaunchTemplateId"] == *id
-                || template.get("LaunchTemplateName") == Some(&reference["LaunchTemplateName"]))
-    };
+    let launch_template_reference = &properties["LaunchTemplate"];
+    let is_referenced_launch_template =
+        |(candidate_type, physical_id, candidate_properties): &(&str, &str, &Value)| {
+            *candidate_type == "AWS::EC2::LaunchTemplate"
+                && (launch_template_reference["LaunchTemplateId"] == *physical_id
+                    || candidate_properties.get("LaunchTemplateName")
+                        == Some(&launch_template_reference["LaunchTemplateName"]))
+        };
 
-    let mut templates = stack.filter(is_named);
+    let mut launch_templates = stack_resources.filter(is_referenced_launch_template);
     maps_data_volume(properties)
-        || templates.any(|(_, _, template)| maps_data_volume(&template["LaunchTemplateData"]))
+        || launch_templates
+            .any(|(_, _, launch_template)| maps_data_volume(&launch_template["LaunchTemplateData"]))
 }
 
 /// Whether the properties of an instance give it an EBS volume beside its root volume, which EC2 deletes together with it.
@@ -211,7 +215,7 @@ mod tests {
     fn all_types_exist() {
         let unknown: Vec<_> = super::WITH_DATA
             .iter()
-            .chain(super::WITH_CONTENT)
+            .chain(super::NOT_FULLY_RECREATABLE)
             .filter(|name| !crate::schema::is_listed(name))
             .collect();
         assert!(unknown.is_empty(), "{unknown:?}");

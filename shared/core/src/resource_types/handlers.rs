@@ -9,7 +9,7 @@
 use serde_json::Value;
 
 /// The types whose second create changes nothing.
-const HARMLESS: &[&str] = &[
+const HARMLESS_TYPES: &[&str] = &[
     // `core`, `cfn-utils-provider`: they only convert their property.
     "Custom::AWSCDKCfnJson",
     "Custom::AWSCDKCfnJsonStringify",
@@ -37,7 +37,7 @@ const HARMLESS: &[&str] = &[
 
 /// The prefixes of CDK's other types, whose second create may do harm. A bucket deployment, for example, deletes the
 /// objects that were added since.
-const OTHERS_OF_CDK: &[&str] = &[
+const HARMFUL_TYPE_PREFIXES: &[&str] = &[
     "Custom::AWSCDK",
     "Custom::CDKBucketDeployment",
     "Custom::CrossRegionExportWriter",
@@ -50,7 +50,7 @@ const OTHERS_OF_CDK: &[&str] = &[
 ];
 
 /// CDK's handlers that use a generic type name. Each is recognized by a set of properties.
-const PROPERTIES_OF_CDK: &[&[&str]] = &[
+const HARMFUL_PROPERTY_SETS: &[&[&str]] = &[
     // `triggers/lambda`
     &["HandlerArn"],
     // `aws-certificatemanager/dns-validated-certificate-handler`
@@ -60,9 +60,9 @@ const PROPERTIES_OF_CDK: &[&[&str]] = &[
 ];
 
 /// The prefixes of the API actions that only read.
-const READING: [&str; 7] = ["batchget", "describe", "get", "head", "list", "query", "scan"];
+const READING_VERBS: [&str; 7] = ["batchget", "describe", "get", "head", "list", "query", "scan"];
 /// An action with one of these words generates something, even if its name sounds like a read.
-const GENERATING: [&str; 3] = ["credential", "random", "token"];
+const GENERATING_WORDS: [&str; 3] = ["credential", "random", "token"];
 
 /// Credentials whose names do not reveal them, each as the prefix of an action and the suffix of a field in its
 /// response.
@@ -90,7 +90,7 @@ pub enum SecondCreate {
 
 /// Says what a second `Create` request would do to a custom resource of this type with these properties.
 pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
-    if HARMLESS.contains(&type_name) {
+    if HARMLESS_TYPES.contains(&type_name) {
         return SecondCreate::Harmless;
     }
 
@@ -100,25 +100,25 @@ pub fn second_create(type_name: &str, properties: &Value) -> SecondCreate {
         return if only_reads { SecondCreate::Harmless } else { SecondCreate::Harmful };
     }
 
-    let has_all = |names: &&[&str]| names.iter().all(|name| properties.get(name).is_some());
-    let has_common_type = ["AWS::CloudFormation::CustomResource", "Custom::Trigger"].contains(&type_name);
-    let is_of_cdk = OTHERS_OF_CDK.iter().any(|beginning| type_name.starts_with(beginning))
-        || has_common_type && PROPERTIES_OF_CDK.iter().any(has_all);
+    let has_all_properties = |names: &&[&str]| names.iter().all(|name| properties.get(name).is_some());
+    let has_generic_type = ["AWS::CloudFormation::CustomResource", "Custom::Trigger"].contains(&type_name);
+    let is_of_cdk = HARMFUL_TYPE_PREFIXES.iter().any(|beginning| type_name.starts_with(beginning))
+        || has_generic_type && HARMFUL_PROPERTY_SETS.iter().any(has_all_properties);
     if is_of_cdk { SecondCreate::Harmful } else { SecondCreate::Unknown }
 }
 
-/// Whether a call of an `AwsCustomResource` returns a credential as this attribute. `data` has all of its attributes.
-pub(crate) fn returns_credential(properties: &Value, attribute: &str, data: &Value) -> bool {
+/// Whether a call of an `AwsCustomResource` returns a credential as this attribute. `response_data` has all of its attributes.
+pub(crate) fn returns_credential(properties: &Value, attribute: &str, response_data: &Value) -> bool {
     ["Create", "Update"].iter().filter_map(|name| properties.get(name)).map(SdkCall::parse).any(|call| {
         // A call with `WithDecryption` reads SSM parameters. Their values are secret, unless the response shows another type.
         if call.decrypts
             && let Some(parameter) = attribute.strip_suffix(".Value")
         {
-            return data.get(format!("{parameter}.Type")).is_none_or(|kind| kind == "SecureString");
+            return response_data.get(format!("{parameter}.Type")).is_none_or(|kind| kind == "SecureString");
         }
-        RETURNED_CREDENTIALS
-            .iter()
-            .any(|(action, end)| call.action.starts_with(action) && attribute.ends_with(end))
+        RETURNED_CREDENTIALS.iter().any(|(action_prefix, field_suffix)| {
+            call.action.starts_with(action_prefix) && attribute.ends_with(field_suffix)
+        })
     })
 }
 
@@ -141,8 +141,8 @@ impl SdkCall {
     }
 
     fn only_reads(&self) -> bool {
-        READING.iter().any(|verb| self.action.starts_with(verb))
-            && !GENERATING.iter().any(|word| self.action.contains(word))
+        READING_VERBS.iter().any(|verb| self.action.starts_with(verb))
+            && !GENERATING_WORDS.iter().any(|word| self.action.contains(word))
     }
 }
 

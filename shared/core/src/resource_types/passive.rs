@@ -5,8 +5,8 @@
 
 use serde_json::Value;
 
-// The lists of settings that several rows of `PASSIVE` share.
-const ACTIVE_IN_DATABASE: &[&str] = &[
+// The lists of settings that several rows of `PASSIVE_TYPES` share.
+const ACTIVATING_DATABASE_SETTINGS: &[&str] = &[
     "DeletionProtection",
     "DBClusterSnapshotIdentifier",
     "DBSnapshotIdentifier",
@@ -21,7 +21,7 @@ const ACTIVE_IN_DATABASE: &[&str] = &[
     "SourceDbClusterResourceId",
     "SourceDbiResourceId",
 ];
-const ACTIVE_IN_CACHE: &[&str] = &[
+const ACTIVATING_CACHE_SETTINGS: &[&str] = &[
     "GlobalReplicationGroupId",
     "NotificationTopicArn",
     "PrimaryClusterId",
@@ -29,31 +29,31 @@ const ACTIVE_IN_CACHE: &[&str] = &[
     "SnapshotArnsToRestore",
     "SnapshotName",
 ];
-const ACTIVE_IN_TABLE: &[&str] =
+const ACTIVATING_TABLE_SETTINGS: &[&str] =
     &["DeletionProtectionEnabled", "GlobalTableSourceArn", "ImportSourceSpecification"];
-const ACTIVE_IN_POLICY: &[&str] = &["Groups", "Users"];
+const ACTIVATING_POLICY_SETTINGS: &[&str] = &["Groups", "Users"];
 
 /// Each passive type, with the settings (at any depth) that make a resource not passive. With such a setting, it copies
 /// data that another stack may still write, contacts other resources, or refuses its delete.
 ///
 /// SSM parameters and DNS records are missing because they show values to others, and KMS keys because their delete takes a week.
-const PASSIVE: &[(&str, &[&str])] = &[
-    ("AWS::DocDB::DBCluster", ACTIVE_IN_DATABASE),
+const PASSIVE_TYPES: &[(&str, &[&str])] = &[
+    ("AWS::DocDB::DBCluster", ACTIVATING_DATABASE_SETTINGS),
     ("AWS::DocDB::DBClusterParameterGroup", &[]),
     ("AWS::DocDB::DBInstance", &[]),
     ("AWS::DocDB::DBSubnetGroup", &[]),
-    ("AWS::DynamoDB::GlobalTable", ACTIVE_IN_TABLE),
-    ("AWS::DynamoDB::Table", ACTIVE_IN_TABLE),
+    ("AWS::DynamoDB::GlobalTable", ACTIVATING_TABLE_SETTINGS),
+    ("AWS::DynamoDB::Table", ACTIVATING_TABLE_SETTINGS),
     ("AWS::EC2::SecurityGroup", &[]),
     ("AWS::ECR::Repository", &[]),
     ("AWS::ECS::Cluster", &["ServiceConnectDefaults"]),
     ("AWS::EFS::AccessPoint", &[]),
     ("AWS::EFS::FileSystem", &["ReplicationConfiguration"]),
     ("AWS::EFS::MountTarget", &[]),
-    ("AWS::ElastiCache::CacheCluster", ACTIVE_IN_CACHE),
+    ("AWS::ElastiCache::CacheCluster", ACTIVATING_CACHE_SETTINGS),
     ("AWS::ElastiCache::ParameterGroup", &[]),
-    ("AWS::ElastiCache::ReplicationGroup", ACTIVE_IN_CACHE),
-    ("AWS::ElastiCache::ServerlessCache", ACTIVE_IN_CACHE),
+    ("AWS::ElastiCache::ReplicationGroup", ACTIVATING_CACHE_SETTINGS),
+    ("AWS::ElastiCache::ServerlessCache", ACTIVATING_CACHE_SETTINGS),
     ("AWS::ElastiCache::SubnetGroup", &[]),
     (
         "AWS::ElasticLoadBalancingV2::LoadBalancer",
@@ -62,15 +62,15 @@ const PASSIVE: &[(&str, &[&str])] = &[
     ("AWS::ElasticLoadBalancingV2::TargetGroup", &["Targets"]),
     ("AWS::IAM::Group", &[]),
     ("AWS::IAM::InstanceProfile", &[]),
-    ("AWS::IAM::ManagedPolicy", ACTIVE_IN_POLICY),
-    ("AWS::IAM::Policy", ACTIVE_IN_POLICY),
+    ("AWS::IAM::ManagedPolicy", ACTIVATING_POLICY_SETTINGS),
+    ("AWS::IAM::Policy", ACTIVATING_POLICY_SETTINGS),
     ("AWS::IAM::Role", &[]),
     ("AWS::Kinesis::Stream", &[]),
     ("AWS::Logs::LogGroup", &["DeletionProtectionEnabled"]),
     ("AWS::OpenSearchService::Domain", &["CognitoOptions"]),
-    ("AWS::RDS::DBCluster", ACTIVE_IN_DATABASE),
+    ("AWS::RDS::DBCluster", ACTIVATING_DATABASE_SETTINGS),
     ("AWS::RDS::DBClusterParameterGroup", &[]),
-    ("AWS::RDS::DBInstance", ACTIVE_IN_DATABASE),
+    ("AWS::RDS::DBInstance", ACTIVATING_DATABASE_SETTINGS),
     ("AWS::RDS::DBParameterGroup", &[]),
     ("AWS::RDS::DBSubnetGroup", &[]),
     ("AWS::RDS::OptionGroup", &[]),
@@ -82,8 +82,8 @@ const PASSIVE: &[(&str, &[&str])] = &[
 
 /// Whether a resource does nothing until others use it, and can be deleted again. A setting that is not known yet counts as on.
 pub fn is_passive(type_name: &str, properties: &Value) -> bool {
-    let listed = PASSIVE.iter().find(|(listed, _)| *listed == type_name);
-    listed.is_some_and(|(_, settings)| !has_any(properties, settings))
+    let row = PASSIVE_TYPES.iter().find(|(passive_type, _)| *passive_type == type_name);
+    row.is_some_and(|(_, activating_settings)| !has_any_setting_on(properties, activating_settings))
 }
 
 /// Returns the roles to which a policy or an instance profile attaches itself, as the template writes them.
@@ -96,14 +96,16 @@ pub(crate) fn attached_roles(properties: &Value) -> &[Value] {
 }
 
 /// Whether any of these settings is switched on, at any depth of a value.
-fn has_any(value: &Value, settings: &[&str]) -> bool {
-    let is_set = |name: &str, value: &Value| settings.contains(&name) && is_on(value);
+fn has_any_setting_on(value: &Value, settings: &[&str]) -> bool {
+    let is_listed_and_on = |name: &str, setting: &Value| settings.contains(&name) && is_on(setting);
     match value {
-        Value::Array(items) => items.iter().any(|item| has_any(item, settings)),
+        Value::Array(items) => items.iter().any(|item| has_any_setting_on(item, settings)),
         Value::Object(fields) => {
             // Load balancers have their settings in a list of pairs.
-            value["Key"].as_str().is_some_and(|key| is_set(key, &value["Value"]))
-                || fields.iter().any(|(name, field)| is_set(name, field) || has_any(field, settings))
+            value["Key"].as_str().is_some_and(|key| is_listed_and_on(key, &value["Value"]))
+                || fields
+                    .iter()
+                    .any(|(name, field)| is_listed_and_on(name, field) || has_any_setting_on(field, settings))
         }
         _ => false,
     }
@@ -121,7 +123,7 @@ mod tests {
 
     #[test]
     fn all_passive_types_exist() {
-        for (type_name, _) in PASSIVE {
+        for (type_name, _) in PASSIVE_TYPES {
             assert!(crate::schema::is_listed(type_name), "{type_name}");
         }
     }

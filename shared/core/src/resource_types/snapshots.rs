@@ -22,7 +22,7 @@ pub struct Snapshot {
 }
 
 /// Returns the entry of a type whose sources cdkd cannot track.
-const fn always_new(type_name: &'static str) -> Snapshot {
+const fn with_untracked_sources(type_name: &'static str) -> Snapshot {
     Snapshot { type_name, sources: &[], ignored: &[], parent: None, has_indirect_parts: false, code: None }
 }
 
@@ -74,26 +74,26 @@ pub(super) const SNAPSHOTS: &[Snapshot] = &[
         has_indirect_parts: false,
         code: None,
     },
-    always_new("AWS::Bedrock::AutomatedReasoningPolicyVersion"),
-    always_new("AWS::Bedrock::FlowVersion"),
-    always_new("AWS::Bedrock::GuardrailVersion"),
-    always_new("AWS::Bedrock::PromptVersion"),
-    always_new("AWS::CloudFormation::PublicTypeVersion"),
-    always_new("AWS::CloudFormation::WaitCondition"),
-    always_new("AWS::CloudFormation::WaitConditionHandle"),
-    always_new("AWS::Connect::ContactFlowModuleVersion"),
-    always_new("AWS::Connect::ContactFlowVersion"),
-    always_new("AWS::Connect::ViewVersion"),
-    always_new("AWS::EC2::NetworkInsightsAccessScopeAnalysis"),
-    always_new("AWS::EC2::NetworkInsightsAnalysis"),
-    always_new("AWS::Lex::BotVersion"),
-    always_new("AWS::RoboMaker::RobotApplicationVersion"),
-    always_new("AWS::RoboMaker::SimulationApplicationVersion"),
-    always_new("AWS::SageMaker::ImageVersion"),
-    always_new("AWS::Wisdom::AIAgentVersion"),
-    always_new("AWS::Wisdom::AIGuardrailVersion"),
-    always_new("AWS::Wisdom::AIPromptVersion"),
-    always_new("AWS::Wisdom::MessageTemplateVersion"),
+    with_untracked_sources("AWS::Bedrock::AutomatedReasoningPolicyVersion"),
+    with_untracked_sources("AWS::Bedrock::FlowVersion"),
+    with_untracked_sources("AWS::Bedrock::GuardrailVersion"),
+    with_untracked_sources("AWS::Bedrock::PromptVersion"),
+    with_untracked_sources("AWS::CloudFormation::PublicTypeVersion"),
+    with_untracked_sources("AWS::CloudFormation::WaitCondition"),
+    with_untracked_sources("AWS::CloudFormation::WaitConditionHandle"),
+    with_untracked_sources("AWS::Connect::ContactFlowModuleVersion"),
+    with_untracked_sources("AWS::Connect::ContactFlowVersion"),
+    with_untracked_sources("AWS::Connect::ViewVersion"),
+    with_untracked_sources("AWS::EC2::NetworkInsightsAccessScopeAnalysis"),
+    with_untracked_sources("AWS::EC2::NetworkInsightsAnalysis"),
+    with_untracked_sources("AWS::Lex::BotVersion"),
+    with_untracked_sources("AWS::RoboMaker::RobotApplicationVersion"),
+    with_untracked_sources("AWS::RoboMaker::SimulationApplicationVersion"),
+    with_untracked_sources("AWS::SageMaker::ImageVersion"),
+    with_untracked_sources("AWS::Wisdom::AIAgentVersion"),
+    with_untracked_sources("AWS::Wisdom::AIGuardrailVersion"),
+    with_untracked_sources("AWS::Wisdom::AIPromptVersion"),
+    with_untracked_sources("AWS::Wisdom::MessageTemplateVersion"),
 ];
 
 pub fn snapshot(type_name: &str) -> Option<&'static Snapshot> {

@@ -195,6 +195,7 @@ pub enum Service {
 /// An ending such as `.fifo`, which a name needs if `FifoQueue` is true.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Suffix {
+    /// The boolean property that requires the ending.
     pub when: &'static str,
     pub text: &'static str,
 }

@@ -22,9 +22,9 @@ pub const KEPT_REVISIONS: usize = 20;
 /// How many entries a stack keeps for each revision that it keeps. Failed runs leave entries too.
 const ENTRIES_PER_REVISION: usize = 5;
 /// The object that says that the oldest entries are deleted.
-const TRIMMED: &str = "trimmed.json";
+const TRIMMED_MARKER_NAME: &str = "trimmed.json";
 /// The object that says that the last deploy has failed.
-const FAILED: &str = "failed.json";
+const FAILURE_MARKER_NAME: &str = "failed.json";
 
 /// Why a run has changed a stack.
 #[derive(
@@ -116,12 +116,12 @@ pub fn folder(stack: &RecordKey, prefix: &str) -> String {
 
 /// Returns the key of the object that marks a history as trimmed. It must be written before an entry is deleted.
 pub fn trimmed_marker(stack: &RecordKey, prefix: &str) -> String {
-    format!("{}{TRIMMED}", folder(stack, prefix))
+    format!("{}{TRIMMED_MARKER_NAME}", folder(stack, prefix))
 }
 
 /// Returns the key of the object that a failed deploy writes, and that the next successful one deletes.
 pub fn failure_marker(stack: &RecordKey, prefix: &str) -> String {
-    format!("{}{FAILED}", folder(stack, prefix))
+    format!("{}{FAILURE_MARKER_NAME}", folder(stack, prefix))
 }
 
 /// Returns the stack to whose history an object belongs, and the name of the object.
@@ -144,17 +144,18 @@ pub(crate) type Histories = std::collections::BTreeMap<RecordKey, History>;
 
 /// Reads the histories from the keys of objects. Other objects are ignored.
 pub fn from_object_keys<'p>(object_keys: impl IntoIterator<Item = &'p str>, prefix: &str) -> Histories {
-    let mut all = Histories::new();
+    let mut histories = Histories::new();
     // Sorting the keys puts the entries of a stack in the order of their times.
     for object_key in object_keys.into_iter().collect::<BTreeSet<_>>() {
-        let Some((stack, name)) = owner(object_key, prefix).filter(|(_, name)| *name != FAILED) else {
+        let Some((stack, name)) = owner(object_key, prefix).filter(|(_, name)| *name != FAILURE_MARKER_NAME)
+        else {
             continue;
         };
-        let history = all.entry(stack).or_default();
-        history.is_trimmed |= name == TRIMMED;
+        let history = histories.entry(stack).or_default();
+        history.is_trimmed |= name == TRIMMED_MARKER_NAME;
         history.entries.extend(EntryKey::parse(name));
     }
-    all
+    histories
 }
 
 impl History {
@@ -163,24 +164,24 @@ impl History {
         self.entries.iter().any(|entry| entry.before != Before::New)
     }
 
-    /// Divides the entries into those to delete and those to keep. At most `revisions` revisions stay,
+    /// Divides the entries into those to delete and those to keep. At most `max_revisions` revisions stay,
     /// including `current`.
-    pub fn split_expired(&self, current: &Digest, revisions: usize) -> (&[EntryKey], &[EntryKey]) {
+    pub fn split_expired(&self, current: &Digest, max_revisions: usize) -> (&[EntryKey], &[EntryKey]) {
         // Walk from the newest entry to the oldest, and count a revision wherever an entry names another one than its successor.
-        let mut newer = &Before::Revision(current.clone());
+        let mut newer_revision = &Before::Revision(current.clone());
         let mut revisions_seen = 1;
         let mut entries_to_keep = 0;
 
-        for entry in self.entries.iter().rev().take(revisions * ENTRIES_PER_REVISION) {
+        for entry in self.entries.iter().rev().take(max_revisions * ENTRIES_PER_REVISION) {
             // A failed run leaves the revision as it was, and must not push an older one out.
-            if matches!(entry.before, Before::Revision(_)) && entry.before != *newer {
+            if matches!(entry.before, Before::Revision(_)) && entry.before != *newer_revision {
                 revisions_seen += 1;
             }
-            if revisions_seen > revisions {
+            if revisions_seen > max_revisions {
                 break;
             }
 
-            newer = &entry.before;
+            newer_revision = &entry.before;
             entries_to_keep += 1;
         }
         self.entries.split_at(self.entries.len() - entries_to_keep)

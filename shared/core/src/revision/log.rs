@@ -21,7 +21,7 @@ use crate::timestamp::Timestamp;
 
 const DAY: Duration = Duration::from_hours(24);
 /// How long a summary stays in the log at least.
-const SHORTEST_STAY: Duration = DAY.saturating_mul(90);
+const MIN_SUMMARY_RETENTION: Duration = DAY.saturating_mul(90);
 /// In `rollbackTo`, this suffix after a run's name means the state just before that run.
 pub const BEFORE: &str = "~1";
 
@@ -98,8 +98,8 @@ fn parse_completion_marker<'p>(object_key: &'p str, prefix: &str) -> Option<(Tim
 
 /// Returns the key for the summary of a deploy that had nothing to change.
 pub fn confirmation_key(prefix: &str, run: &str, stacks: &BTreeSet<RecordKey>, now: Timestamp) -> String {
-    let stacks = digest(&stacks.iter().map(RecordKey::to_string).collect());
-    format!("{}unchanged/{:013}~{stacks}~{run}.json", folder(prefix), now.as_millis())
+    let stacks_digest = digest(&stacks.iter().map(RecordKey::to_string).collect());
+    format!("{}unchanged/{:013}~{stacks_digest}~{run}.json", folder(prefix), now.as_millis())
 }
 
 /// A deploy that had nothing to change. It confirms that the stacks match an app, even if the runs before it did not complete.
@@ -115,17 +115,17 @@ impl Confirmation {
     fn parse(object_key: &str, prefix: &str) -> Option<Self> {
         let name =
             object_key.strip_prefix(&folder(prefix))?.strip_prefix("unchanged/")?.strip_suffix(".json")?;
-        let [at, stacks, run] = name.splitn(3, '~').collect::<Vec<_>>()[..] else { return None };
+        let [at, stacks_digest, run_name] = name.splitn(3, '~').collect::<Vec<_>>()[..] else { return None };
 
         let run = LoggedRun {
-            name: run.to_owned(),
+            name: run_name.to_owned(),
             at: Timestamp::from_millis(at.parse().ok()?),
             kind: RunKind::Deploy,
             owner: Some(String::new()),
             object_key: object_key.to_owned(),
             changed: BTreeSet::new(),
         };
-        Some(Self { run, digest_of_stacks: stacks.to_owned() })
+        Some(Self { run, digest_of_stacks: stacks_digest.to_owned() })
     }
 }
 
@@ -229,11 +229,11 @@ impl Log {
 
     /// Returns the [confirmations](Confirmation) between two runs. For each set of stacks, only the first is returned.
     pub(crate) fn confirmations_between(&self, earlier: &LoggedRun, later: &LoggedRun) -> Vec<&LoggedRun> {
-        let mut seen = BTreeSet::new();
+        let mut seen_stack_digests = BTreeSet::new();
 
         let mut runs = Vec::new();
         for Confirmation { run, digest_of_stacks } in &self.confirmations {
-            if (earlier.at..later.at).contains(&run.at) && seen.insert(digest_of_stacks) {
+            if (earlier.at..later.at).contains(&run.at) && seen_stack_digests.insert(digest_of_stacks) {
                 runs.push(run);
             }
         }
@@ -250,8 +250,9 @@ impl Log {
         let mut needless = Vec::new();
         for Confirmation { run, digest_of_stacks } in &self.confirmations {
             // `insert` returns the time of the previous confirmation of the same stacks.
-            let since = last_confirmed_at.insert(digest_of_stacks, run.at).unwrap_or(Timestamp::MIN);
-            if incomplete_run_times.range(since..run.at).next().is_none() {
+            let previous_confirmation_at =
+                last_confirmed_at.insert(digest_of_stacks, run.at).unwrap_or(Timestamp::MIN);
+            if incomplete_run_times.range(previous_confirmation_at..run.at).next().is_none() {
                 needless.push(run.object_key.as_str());
             }
         }
@@ -281,12 +282,12 @@ impl Log {
         for (stack, history) in &self.histories {
             if history.is_trimmed
                 && is_deployed(stack)
-                && let Some(first) = history.entries.first()
+                && let Some(oldest_entry) = history.entries.first()
             {
                 for run in history.entries.iter().filter_map(|entry| self.run_of(entry)) {
                     // A trimmed history is complete only from its first entry on. The latest such time counts for the app.
-                    let horizon = horizons.entry(&run.owner).or_insert(first.time());
-                    *horizon = first.time().max(*horizon);
+                    let horizon = horizons.entry(&run.owner).or_insert(oldest_entry.time());
+                    *horizon = oldest_entry.time().max(*horizon);
                 }
             }
         }
@@ -303,21 +304,25 @@ impl Log {
         }
 
         // A rollback can go back to that run, and to every later run of the same owner.
-        let is_rollback_target =
-            |run: &LoggedRun| oldest_target_times.get(&run.owner).is_some_and(|first| *first <= run.at);
+        let is_rollback_target = |run: &LoggedRun| {
+            oldest_target_times.get(&run.owner).is_some_and(|oldest_target_at| *oldest_target_at <= run.at)
+        };
         // Runs from before the log have no owner, so they may belong to any app.
-        let follows_ownerless_target =
-            |run: &LoggedRun| oldest_target_times.get(&None).is_some_and(|first| *first <= run.at);
+        let follows_ownerless_target = |run: &LoggedRun| {
+            oldest_target_times.get(&None).is_some_and(|oldest_target_at| *oldest_target_at <= run.at)
+        };
         let is_kept = |run: &LoggedRun| {
-            is_rollback_target(run) || now.since(run.at) < SHORTEST_STAY && follows_ownerless_target(run)
+            is_rollback_target(run)
+                || now.since(run.at) < MIN_SUMMARY_RETENTION && follows_ownerless_target(run)
         };
 
         // The history of a destroyed stack goes once its last run is of no use any more.
         let mut obsolete = Obsolete::default();
         for (stack, history) in self.histories.iter().filter(|(stack, _)| !is_deployed(stack)) {
             // A first deploy writes its entry before its record.
-            let is_in_use =
-                |last: &EntryKey| now.since(last.time()) < DAY || self.run_of(last).is_some_and(is_kept);
+            let is_in_use = |last_entry: &EntryKey| {
+                now.since(last_entry.time()) < DAY || self.run_of(last_entry).is_some_and(is_kept)
+            };
             if !history.entries.last().is_some_and(is_in_use) {
                 obsolete.histories.push(stack);
             }
@@ -327,16 +332,18 @@ impl Log {
         // so it is empty once they are deleted. A run without an owner has no summary.
         let horizons = self.horizons(&is_deployed);
         for run in self.runs.iter().filter(|run| run.owner.is_some() && run.changed.is_empty()) {
-            if now.since(run.at) >= SHORTEST_STAY && (!is_rollback_target(run) || horizons.are_past(run)) {
+            if now.since(run.at) >= MIN_SUMMARY_RETENTION
+                && (!is_rollback_target(run) || horizons.are_past(run))
+            {
                 obsolete.summaries.push(&run.object_key);
             }
         }
 
         // A completion marker goes after its run has left the log.
-        let names: BTreeSet<&String> = self.runs.iter().map(|run| &run.name).collect();
-        for ((run, at), object_key) in &self.completions {
+        let logged_run_names: BTreeSet<&String> = self.runs.iter().map(|run| &run.name).collect();
+        for ((run_name, at), object_key) in &self.completions {
             // A listing of several pages may show the marker of a new run without its summary.
-            if !names.contains(run) && now.since(*at) >= DAY {
+            if !logged_run_names.contains(run_name) && now.since(*at) >= DAY {
                 obsolete.summaries.push(object_key);
             }
         }

@@ -23,7 +23,7 @@ use crate::text::parse_time;
 use crate::timestamp::Timestamp;
 
 /// The longest expected delay between the timestamp in a record and the time at which S3 stores it.
-const WRITE_TIME: Duration = Duration::from_secs(1);
+const MAX_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// How far the clocks of two writers may differ.
 const CLOCK_SKEW: Duration = Duration::from_mins(1);
 
@@ -216,11 +216,11 @@ impl Versions {
     pub fn is_removed_by_tool(&self) -> bool {
         let records = self.earlier.iter().filter_map(StoredVersion::record);
         let last_write = records.filter(|record| record.is_intact()).filter_map(Record::written_at).max();
-        let is_later = |removed_at: Timestamp| {
+        let is_after_last_write = |removed_at: Timestamp| {
             last_write.is_none_or(|written| removed_at.as_secs() >= written.as_secs())
         };
 
-        self.current.is_none() && self.removed_by_tool_at.is_some_and(is_later)
+        self.current.is_none() && self.removed_by_tool_at.is_some_and(is_after_last_write)
     }
 
     /// Returns the latest of the earlier versions that are records of this stack. A copy of an old version keeps its timestamp.
@@ -256,8 +256,8 @@ impl Traces {
 
     /// Whether the traces show a run that the record of the top-level stack (or its absence) does not reflect. This is only a
     /// suspicion, because that run may have changed nothing.
-    pub fn contradict(&self, root: Option<&Record>) -> bool {
-        match root {
+    pub fn contradict(&self, root_record: Option<&Record>) -> bool {
+        match root_record {
             None => !self.objects.is_empty(),
             Some(record) => self.entry_after_record(record).is_some(),
         }
@@ -276,9 +276,9 @@ impl Traces {
 
     /// Returns the last history entry, if its run has saved a revision (its templates) that neither the record nor the history
     /// names. That suggests a lost record, but the run may also have died right after it saved the revision.
-    fn entry_with_unknown_revision(&self, root: Option<&Record>) -> Option<&EntryKey> {
+    fn entry_with_unknown_revision(&self, root_record: Option<&Record>) -> Option<&EntryKey> {
         let Self { key, prefix, .. } = self;
-        let last = match root {
+        let last_entry = match root_record {
             Some(record) => self.entry_after_record(record)?,
             None => self.history.entries.last()?,
         };
@@ -286,29 +286,29 @@ impl Traces {
         let mut known_revisions: BTreeSet<String> =
             self.history.entries.iter().map(|entry| key.revision(prefix, &entry.before)).collect();
         known_revisions
-            .extend(root.and_then(|record| Some(key.revision(prefix, &record.deploy()?.revision?))));
+            .extend(root_record.and_then(|record| Some(key.revision(prefix, &record.deploy()?.revision?))));
 
-        let folder = format!("{}revisions/", key.templates(prefix));
-        let is_unknown = |(object_key, written): &(String, Timestamp)| {
-            object_key.starts_with(&folder)
+        let revisions_folder = format!("{}revisions/", key.templates(prefix));
+        let is_unknown_revision = |(object_key, stored_at): &(String, Timestamp)| {
+            object_key.starts_with(&revisions_folder)
                 && !known_revisions.contains(object_key)
-                && written.as_secs() >= last.time().as_secs()
+                && stored_at.as_secs() >= last_entry.time().as_secs()
         };
-        self.objects.iter().any(is_unknown).then_some(last)
+        self.objects.iter().any(is_unknown_revision).then_some(last_entry)
     }
 
-    /// Whether the traces prove, without any S3 version, that cdkd has written a record after `root`. That is the current record of
+    /// Whether the traces prove, without any S3 version, that cdkd has written a record after `root_record`. That is the current record of
     /// the top-level stack, or `None` if the bucket has none.
-    fn prove_later_record(&self, root: Option<&Record>, log: Option<&Log>) -> bool {
+    fn prove_later_record(&self, root_record: Option<&Record>, log: Option<&Log>) -> bool {
         let is_complete = |entry: &EntryKey| {
             log.is_some_and(|log| log.run_of(entry).is_some_and(|run| log.is_marked_complete(run)))
         };
-        if self.entry_with_unknown_revision(root).is_some_and(is_complete) {
+        if self.entry_with_unknown_revision(root_record).is_some_and(is_complete) {
             return true;
         }
 
         // A failed deploy leaves a record, so its marker proves that there was one.
-        let Some(record) = root else { return self.has_failure() };
+        let Some(record) = root_record else { return self.has_failure() };
         let recorded_revision = record.deploy().and_then(|deploy| deploy.revision);
         let Some(entry) = self.entry_after_record(record) else { return false };
 
@@ -320,7 +320,7 @@ impl Traces {
 /// Whether somebody other than cdkd may have uploaded a record. `stored_at` is S3's `LastModified`, and `has_nonce` says whether
 /// the object has the metadata that cdkd writes. A copy that was put back is stored later than the timestamp in it says.
 pub fn is_doubtful(key: &RecordKey, record: &Record, stored_at: Timestamp, has_nonce: bool) -> bool {
-    let is_late = record.written_at().is_some_and(|written_at| stored_at > written_at + WRITE_TIME);
+    let is_late = record.written_at().is_some_and(|written_at| stored_at > written_at + MAX_WRITE_DELAY);
     !record.belongs_to(key) || (is_late || !has_nonce) && record.deploy().is_some()
 }
 
@@ -359,55 +359,61 @@ pub fn examine(key: &RecordKey, versions: Versions, evidence: Evidence<'_>) -> O
 
 /// Whether somebody has edited all resources out of the last record. A tool that removes them on purpose renews the timestamp.
 fn is_emptied(record: &Record, last_written: Option<&Record>) -> bool {
-    let Some(last) = last_written else { return false };
-    let is_edit_of_last = last.is_intact() && !record.is_intact() && last.written_at() == record.written_at();
+    let Some(last_version) = last_written else { return false };
+    let is_edit_of_last =
+        last_version.is_intact() && !record.is_intact() && last_version.written_at() == record.written_at();
 
-    is_edit_of_last && record.is_empty() && !last.is_empty()
+    is_edit_of_last && record.is_empty() && !last_version.is_empty()
 }
 
 /// Whether a record that does not exist should exist.
 fn is_missing(versions: &Versions, last_written: Option<&Record>, evidence: Evidence<'_>) -> bool {
     // The tool may have deleted the record itself. It may also have written the last version, in a format that cdkd cannot
     // judge.
-    let is_of_tool = |version: &StoredVersion| version.content == Content::OfNewerTool;
-    if versions.is_removed_by_tool() || versions.earlier.first().is_some_and(is_of_tool) {
+    let has_newer_format = |version: &StoredVersion| version.content == Content::OfNewerTool;
+    if versions.is_removed_by_tool() || versions.earlier.first().is_some_and(has_newer_format) {
         return false;
     }
 
     // cdkd deletes a record only if it is empty, if the stack was never deployed, or if its resources have moved to other stacks.
     match (evidence, last_written) {
         (Evidence::None, _) => false,
-        (Evidence::OfParent { is_deployed_by_cdkd }, last) => {
-            is_deployed_by_cdkd && !last.is_some_and(Record::is_empty)
+        (Evidence::OfParent { is_deployed_by_cdkd }, last_version) => {
+            is_deployed_by_cdkd && !last_version.is_some_and(Record::is_empty)
         }
         (Evidence::OfRoot { traces, log }, None) => traces.prove_later_record(None, log),
-        (Evidence::OfRoot { traces, .. }, Some(last)) => {
+        (Evidence::OfRoot { traces, .. }, Some(last_version)) => {
             // A stack is dissolving while it is removed after it has left its app.
-            let is_meant_to_stay = last
+            let is_meant_to_stay = last_version
                 .deploy()
                 .is_some_and(|deploy| traces.has_failure() || deploy.deployed && !deploy.is_dissolving);
             // Without a record, `contradict` says that the folder of the stack has not been emptied.
-            traces.contradict(None) && !last.is_empty() && is_meant_to_stay
+            traces.contradict(None) && !last_version.is_empty() && is_meant_to_stay
         }
     }
 }
 
-/// Whether the current record is an outdated copy. `last` is the noncurrent version with the latest timestamp.
-fn is_older(record: &Record, versions: &Versions, last: Option<&Record>, evidence: Evidence<'_>) -> bool {
+/// Whether the current record is an outdated copy. `last_written` is the noncurrent version with the latest timestamp.
+fn is_older(
+    record: &Record,
+    versions: &Versions,
+    last_written: Option<&Record>,
+    evidence: Evidence<'_>,
+) -> bool {
     let Some(written_at) = record.written_at() else { return false };
 
-    if let Some(last) = last
+    if let Some(last_written) = last_written
         && let Some(last_written_at) =
-            last.written_at().filter(|last_written_at| *last_written_at > written_at)
+            last_written.written_at().filter(|last_written_at| *last_written_at > written_at)
     {
         // An earlier timestamp proves nothing, because the writer may have a slow clock. The record is outdated only if it repeats an
         // earlier version, or if cdkd wrote it and the gap is too large for clock skew.
-        let mut earlier = versions.earlier.iter().filter_map(StoredVersion::record);
+        let mut earlier_records = versions.earlier.iter().filter_map(StoredVersion::record);
         let is_old_version_again =
-            versions.is_repeated || earlier.any(|earlier| earlier.written_at() == Some(written_at));
+            versions.is_repeated || earlier_records.any(|earlier| earlier.written_at() == Some(written_at));
         let is_behind =
             is_old_version_again || record.is_intact() && last_written_at > written_at + CLOCK_SKEW;
-        return is_behind && !last.says_the_same(record);
+        return is_behind && !last_written.says_the_same(record);
     }
 
     // The later versions may have been deleted, or a copy of the bucket may lack them.

@@ -86,7 +86,7 @@ impl RestoredRecord {
             )));
         };
 
-        let mut forgotten = only_in(lost.current_record(), Some(&record));
+        let mut forgotten = resources_only_in(lost.current_record(), Some(&record));
         // During an unfinished move, it is correct that two stacks have the same resource.
         if !record.has_unfinished_moves() {
             forgotten.extend(remove_foreign_resources(&mut record, is_in_other_stack));
@@ -95,7 +95,7 @@ impl RestoredRecord {
         let report = RestoreReport {
             loss: lost.into(),
             written_at: record.written_at(),
-            restored: only_in(Some(&record), lost.current_record()),
+            restored: resources_only_in(Some(&record), lost.current_record()),
             forgotten,
         };
         Ok(Self { record, is_deleted: false, report })
@@ -124,7 +124,7 @@ impl RestoredRecord {
         }
         record.assign_to(&lost.key);
 
-        let mut forgotten = only_in(lost.last_written.as_ref(), Some(&record));
+        let mut forgotten = resources_only_in(lost.last_written.as_ref(), Some(&record));
         forgotten.extend(of_other_stacks);
         forgotten.sort();
         forgotten.dedup();
@@ -154,10 +154,13 @@ fn remove_foreign_resources(
 }
 
 /// Returns the addresses at which `one` has a resource, and `other` has none or one with another physical id.
-fn only_in(one: Option<&Record>, other: Option<&Record>) -> Vec<ResourceAddress> {
+fn resources_only_in(one: Option<&Record>, other: Option<&Record>) -> Vec<ResourceAddress> {
     let mut addresses = Vec::new();
     for (address, state) in one.into_iter().flat_map(Record::resource_states) {
-        if !other.and_then(|other| other.view(address)).is_some_and(|other| other.has_same_id(state)) {
+        if !other
+            .and_then(|other| other.view(address))
+            .is_some_and(|other_state| other_state.has_same_id(state))
+        {
             addresses.push(address.clone());
         }
     }

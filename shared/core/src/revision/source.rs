@@ -44,7 +44,7 @@ enum Location {
     Nowhere(&'static str),
 }
 
-const OF_ANOTHER_TOOL: &str = "another tool has deployed it";
+const DEPLOYED_BY_ANOTHER_TOOL: &str = "another tool has deployed it";
 
 impl RevisionSource {
     /// `records` are those of the stack and its nested stacks by path, as they are stored.
@@ -70,7 +70,7 @@ impl RevisionSource {
         match &self.location {
             Location::Stored(digest) => vec![self.key.revision(&self.prefix, digest)],
             Location::KeptTemplates { paths, .. } => {
-                paths.iter().map(|path| self.kept_template(path)).collect()
+                paths.iter().map(|path| self.kept_template_key(path)).collect()
             }
             Location::Nowhere(_) => Vec::new(),
         }
@@ -105,8 +105,8 @@ impl RevisionSource {
                     if !path.is_root() && !revision.templates.get(&parent).is_some_and(declares_stack) {
                         continue;
                     }
-                    let kept = objects.get(&self.kept_template(path));
-                    let template = match kept.and_then(|body| parse_document(body).ok()) {
+                    let kept_body = objects.get(&self.kept_template_key(path));
+                    let template = match kept_body.and_then(|body| parse_document(body).ok()) {
                         Some(template) => template.into(),
                         None if *has_stale_revision => {
                             return Err(self.mismatch(
@@ -114,7 +114,7 @@ impl RevisionSource {
                                  saved",
                             ));
                         }
-                        None => return Err(self.not_found(OF_ANOTHER_TOOL)),
+                        None => return Err(self.not_found(DEPLOYED_BY_ANOTHER_TOOL)),
                     };
                     revision.templates.insert(path.clone(), template);
                 }
@@ -125,7 +125,7 @@ impl RevisionSource {
     }
 
     /// Returns the object key of the template that an earlier version of cdkd kept for the stack at `path`.
-    fn kept_template(&self, path: &StackPath) -> String {
+    fn kept_template_key(&self, path: &StackPath) -> String {
         path.record_key(&self.key).kept_template(&self.prefix)
     }
 
@@ -150,7 +150,7 @@ impl Location {
         let Some(root) = records.get(StackPath::root()) else { return Self::Nowhere("it is not deployed") };
         // A stack is taken over if another tool has deployed it, and cdkd has published no revision since.
         let Some(deploy) = root.deploy().filter(|deploy| !deploy.is_taken_over) else {
-            return Self::Nowhere(OF_ANOTHER_TOOL);
+            return Self::Nowhere(DEPLOYED_BY_ANOTHER_TOOL);
         };
         match deploy.revision {
             _ if deploy.is_dissolving => {
@@ -166,7 +166,7 @@ impl Location {
             }
             None if !deploy.deployed => Self::Nowhere("no deploy of it has succeeded"),
             // A deploy that publishes a revision deletes the kept templates. So any that exist are newer than the revision.
-            named => Self::KeptTemplates {
+            stale_revision => Self::KeptTemplates {
                 settings: Box::new(Revision {
                     parameters: deploy.parameters,
                     tags: deploy.tags,
@@ -176,7 +176,7 @@ impl Location {
                     ..Revision::default()
                 }),
                 paths: records.keys().map(|path| (*path).to_owned()).collect(),
-                has_stale_revision: named.is_some(),
+                has_stale_revision: stale_revision.is_some(),
             },
         }
     }
@@ -200,8 +200,8 @@ pub fn is_obsolete(records: &StackRecords, prefix: &str, object_key: &str) -> bo
     }
 
     // The current revision stays. So does the attempted template, that of a failed deploy, of each stack that still has a record.
-    let mut attempts =
+    let mut attempted_template_keys =
         records.all_stored().keys().map(|path| records.key_of(path).attempted_template(prefix));
     object_key != records.key_of(&StackPath::ROOT).revision(prefix, &digest)
-        && attempts.all(|attempt| attempt != object_key)
+        && attempted_template_keys.all(|attempted_key| attempted_key != object_key)
 }

@@ -24,20 +24,22 @@ const DAY: Duration = Duration::from_hours(24);
 /// How many seconds a destroy waits for other runs.
 const LOCK_WAIT_SECONDS: u32 = 600;
 /// The length of the name of a destroy run.
-const NAME_LENGTH: usize = 31;
+const RUN_NAME_LENGTH: usize = 31;
 
 /// Returns the stacks that expire in less than a day, or have expired.
 pub fn ending<'r>(records: &[Extract<'r>], now: Timestamp) -> Vec<&'r RecordKey> {
-    let is_ending = |(_, record): &&Extract<'r>| {
-        record.is_ok_and(|record| record.expires_at.is_some_and(|end| end - DAY <= now))
+    let expires_within_a_day = |(_, record): &&Extract<'r>| {
+        record.is_ok_and(|record| record.expires_at.is_some_and(|expires_at| expires_at - DAY <= now))
     };
-    records.iter().filter(is_ending).map(|(key, _)| *key).collect()
+    records.iter().filter(expires_within_a_day).map(|(key, _)| *key).collect()
 }
 
 /// Whether a stack has expired and its own record allows the destroy. A *staged* deploy, which has not finished
 /// monitoring its alarms, prevents the destroy, because that deploy may have been about to remove the expiry.
 pub fn is_over(deploy: &Deploy, now: Timestamp) -> bool {
-    deploy.expiry().is_some_and(|end| end <= now) && !deploy.termination_protection && !deploy.is_staged
+    deploy.expiry().is_some_and(|expires_at| expires_at <= now)
+        && !deploy.termination_protection
+        && !deploy.is_staged
 }
 
 /// Returns the `expired` stacks that no other stack needs, in groups that are each destroyed by one run.
@@ -51,13 +53,13 @@ pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSe
         let mut group = edges.dependents([key]);
 
         // This is also true for the usual case, a stack without any dependents.
-        let is_cycle =
+        let all_dependents_are_in_expired_cycle =
             group.iter().all(|other| expired.contains(other) && edges.dependents([other]).contains(key));
         group.insert(key.clone());
 
         // The record of a consumer may name another producer than the one that has the export now. Only a scan finds
         // such an import.
-        let is_imported = |member: &RecordKey| {
+        let is_imported_outside_group = |member: &RecordKey| {
             let scanned = scan::consumers(member, None, records.iter().copied());
 
             // A scan that fails cannot exclude an importer, so the stack stays.
@@ -65,7 +67,10 @@ pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSe
                 scanned.consumers.iter().any(|consumer| !group.contains(&root_stack_of(&consumer.key)))
             })
         };
-        if is_cycle && readers::check_complete(key, records).is_ok() && !group.iter().any(is_imported) {
+        if all_dependents_are_in_expired_cycle
+            && readers::check_complete(key, records).is_ok()
+            && !group.iter().any(is_imported_outside_group)
+        {
             groups.insert(group);
         }
     }
@@ -73,8 +78,8 @@ pub fn unused(expired: &BTreeSet<RecordKey>, records: &[Extract<'_>]) -> BTreeSe
 }
 
 /// Returns the key of the object that records that the expiry warning was sent. A deploy or a destroy deletes it.
-pub fn warning_marker(key: &RecordKey, prefix: &str, end: Timestamp) -> String {
-    format!("{}expiry-{}.json", key.templates(prefix), end.as_millis())
+pub fn warning_marker(key: &RecordKey, prefix: &str, expires_at: Timestamp) -> String {
+    format!("{}expiry-{}.json", key.templates(prefix), expires_at.as_millis())
 }
 
 /// Returns why an expired stack is not destroyed, if the records show a reason.
@@ -92,11 +97,11 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
                 .to_owned(),
         );
     }
-    if let Some((id, _)) =
+    if let Some((address, _)) =
         record.resource_states().find(|(_, state)| state.is_imported() && is_deleted(state))
     {
         return Some(format!(
-            "cdkd does not destroy it, because that would delete `{id}`, an existing resource that was \
+            "cdkd does not destroy it, because that would delete `{address}`, an existing resource that was \
          imported into it. Destroy the stack yourself, or keep it by deploying with `--expire-in never`"
         ));
     }
@@ -114,9 +119,13 @@ pub fn obstacle(key: &RecordKey, record: &Record, records: &[Extract<'_>]) -> Op
     (!names.is_empty()).then(|| format!("these stacks need it: {}", abridged(&names, MAX_LISTED, ", ")))
 }
 
-/// Returns the name and the input of the run that destroys a group. `end` is the latest expiry in the group. All
+/// Returns the name and the input of the run that destroys a group. `expires_at` is the latest expiry in the group. All
 /// sweeps of a day compute the same name, so Step Functions starts the run only once.
-pub fn destroy_of(group: &BTreeSet<RecordKey>, end: Timestamp, now: Timestamp) -> (String, StartDestroy) {
+pub fn destroy_of(
+    group: &BTreeSet<RecordKey>,
+    expires_at: Timestamp,
+    now: Timestamp,
+) -> (String, StartDestroy) {
     let regions: BTreeSet<_> = group.iter().map(|key| key.region.to_string()).collect();
     let input = StartDestroy {
         stacks: group.iter().map(|key| key.stack.to_string()).collect(),
@@ -127,9 +136,10 @@ pub fn destroy_of(group: &BTreeSet<RecordKey>, end: Timestamp, now: Timestamp) -
         ..StartDestroy::default()
     };
     let stacks: Vec<String> = group.iter().map(ToString::to_string).collect();
-    let days_late = now.since(end).as_secs() / DAY.as_secs();
-    let attempt = Digest::compute(format!("{} {} {days_late}", stacks.join(" "), end.as_millis()).as_bytes());
-    (format!("expiry-{attempt}").chars().take(NAME_LENGTH).collect(), input)
+    let days_late = now.since(expires_at).as_secs() / DAY.as_secs();
+    let attempt_digest =
+        Digest::compute(format!("{} {} {days_late}", stacks.join(" "), expires_at.as_millis()).as_bytes());
+    (format!("expiry-{attempt_digest}").chars().take(RUN_NAME_LENGTH).collect(), input)
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ impl StoredEntry {
     pub fn is_needed(stack: &UnplannedStack, plan: &Plan) -> Result<bool> {
         let deploy = stack.record.deploy().unwrap_or_default();
         // These are the deletes that have failed before, and those that wait for them.
-        let failing = stuck(&plan.deletes);
+        let stuck_deletes = stuck(&plan.deletes);
 
         // The record lists what its deploy has yet to delete, with one address such as `Queue#` for all pending deletes of a
         // resource. A custom leftover is a custom resource whose handler has refused the delete.
@@ -48,7 +48,7 @@ impl StoredEntry {
             let is_custom_leftover = step.before.as_ref().is_some_and(ResourceState::is_custom_leftover);
             let is_delete = step.operation == Operation::Delete
                 || step.operation == Operation::Retain && is_custom_leftover;
-            is_delete && (deploy.has_left_over(&id) || failing.contains(&step.id))
+            is_delete && (deploy.has_left_over(&id) || stuck_deletes.contains(&step.id))
         };
 
         Ok(!changing_steps(plan).all(is_left_over)
@@ -56,7 +56,7 @@ impl StoredEntry {
             || stack.record.is_staged()
             || gets_other_producer(stack, plan)
             || stack.reason().leaves()
-            || state_before(stack) != Before::Revision(revision(stack, plan)?))
+            || state_before(stack) != Before::Revision(revision_to_deploy(stack, plan)?))
     }
 
     /// Returns the entry for the plan of a stack, if it [needs one](Self::is_needed). The *turn* of a stack is its part of the run.
@@ -76,36 +76,43 @@ impl StoredEntry {
         let stack_config = &stack.stack.inputs.config;
         let record = &stack.record;
 
-        let lost = deleted_with_parent(plan.steps());
-        let is_lost = |step: &Step| lost.iter().any(|(other, _)| other.id == step.id);
-        let context_of =
-            |step: &Step| StepContext { is_lost: is_lost(step), stack_leaves: stack_config.reason.leaves() };
+        let cascaded_deletes = deleted_with_parent(plan.steps());
+        let is_deleted_with_parent =
+            |step: &Step| cascaded_deletes.iter().any(|(deleted_step, _)| deleted_step.id == step.id);
+        let context_of = |step: &Step| StepContext {
+            is_deleted_with_parent: is_deleted_with_parent(step),
+            stack_leaves: stack_config.reason.leaves(),
+        };
 
         let describe_move = |address: &ResourceAddress| {
             let to = ResourceLocation::new(&stack_config.stack, address);
             Some(Moved { from: record.view(address)?.arrival()?.from, to })
         };
 
-        let is_not_follower = |level: &&StackOfLevel| {
-            task.stack(&level.key()).is_ok_and(|config| config.reason != StackReason::Follower)
+        let is_not_follower = |place: &&StackOfLevel| {
+            task.stack(&place.key()).is_ok_and(|config| config.reason != StackReason::Follower)
         };
 
         // The entry lists the stacks of the run only if there are few of them.
-        let is_small = task.stacks.len() <= STACKS_PER_WAVE;
+        let has_few_stacks = task.stacks.len() <= STACKS_PER_WAVE;
         let entry = Entry {
             execution: config.run.execution.clone(),
             claims: task.claims.clone(),
-            revision: if stack_config.reason.leaves() { None } else { Some(revision(stack, plan)?) },
+            revision: if stack_config.reason.leaves() {
+                None
+            } else {
+                Some(revision_to_deploy(stack, plan)?)
+            },
             app: stack_config.app.as_ref().map(|app| app.name.clone()),
             stage: stack_config.stage.clone(),
             stacks: config
                 .levels
                 .iter()
                 .flatten()
-                .filter(|level| is_small && is_not_follower(level))
+                .filter(|place| has_few_stacks && is_not_follower(place))
                 .cloned()
                 .collect(),
-            changes: changing_steps(plan).map(|step| change_by(step, context_of(step))).collect(),
+            changes: changing_steps(plan).map(|step| describe_change(step, context_of(step))).collect(),
             moves: record.arrived_resources().filter_map(describe_move).collect(),
             imported: stack
                 .existing
@@ -117,18 +124,18 @@ impl StoredEntry {
 
         // The record of a removed stack is deleted. So the entry keeps its alarms and its expiry, for a rollback that
         // brings it back.
-        let settings = if stack_config.reason.leaves() { record.deploy() } else { None };
-        let settings = settings.unwrap_or_default();
+        let leaving_deploy = if stack_config.reason.leaves() { record.deploy() } else { None };
+        let leaving_deploy = leaving_deploy.unwrap_or_default();
         let stored = Self {
             entry,
             found: published_resources(record),
-            removed: plan.steps().filter_map(|step| removal_by(step, context_of(step))).collect(),
+            removed: plan.steps().filter_map(|step| describe_removal(step, context_of(step))).collect(),
             is_rolled_back: false,
-            rollback_triggers: settings.rollback_triggers,
-            expires_at: settings.expires_at,
+            rollback_triggers: leaving_deploy.rollback_triggers,
+            expires_at: leaving_deploy.expires_at,
         };
 
-        let kind = if only_follows(stack) { RunKind::Follow } else { task.kind };
+        let kind = if is_incidental(stack) { RunKind::Follow } else { task.kind };
         let key = EntryKey {
             at: stack.begun_at.as_millis(),
             occasion: kind,
@@ -143,14 +150,14 @@ impl StoredEntry {
 #[derive(Clone, Copy)]
 struct StepContext {
     /// Whether the resource is deleted together with its parent resource, even if the step retains it.
-    is_lost: bool,
+    is_deleted_with_parent: bool,
     /// Whether the stack leaves the app.
     stack_leaves: bool,
 }
 
 /// Describes a step for the history.
-fn change_by(step: &Step, context: StepContext) -> Change {
-    let is_retained = step.operation == Operation::Retain && !context.is_lost;
+fn describe_change(step: &Step, context: StepContext) -> Change {
+    let is_retained = step.operation == Operation::Retain && !context.is_deleted_with_parent;
     Change {
         operation: step.operation,
         logical_id: step.address.to_string(),
@@ -160,13 +167,13 @@ fn change_by(step: &Step, context: StepContext) -> Change {
 }
 
 /// Returns the identity of the resource that a step takes out of the stack, if any, and what becomes of that resource.
-fn removal_by(step: &Step, context: StepContext) -> Option<(String, Removal)> {
+fn describe_removal(step: &Step, context: StepContext) -> Option<(String, Removal)> {
     if !step.removes() && !step.has_moved_away() {
         return None;
     }
 
     let state = step.before.as_ref()?;
-    let stays = (step.operation == Operation::Retain || step.retains()) && !context.is_lost;
+    let stays = (step.operation == Operation::Retain || step.retains()) && !context.is_deleted_with_parent;
     // A stack that leaves the app abandons a resource whose delete fails a second time. A rollback checks whether the
     // resource still exists.
     let may_be_abandoned = context.stack_leaves
@@ -189,7 +196,7 @@ fn removal_by(step: &Step, context: StepContext) -> Option<(String, Removal)> {
 
 /// Whether a stack is in the run only incidentally: it is redeployed to get new values (a follower), or the run
 /// retries a delete that failed when an earlier run pruned the stack.
-fn only_follows(stack: &UnplannedStack) -> bool {
+fn is_incidental(stack: &UnplannedStack) -> bool {
     let record = &stack.record;
     // `is_dissolving` says that a run has already deployed the stack with an empty template, in order to remove it.
     let was_pruned =
@@ -225,7 +232,7 @@ fn changing_steps(plan: &Plan) -> impl Iterator<Item = &Step> {
 }
 
 /// Returns the digest of the revision that the run deploys.
-fn revision(stack: &UnplannedStack, plan: &Plan) -> Result<Digest> {
+fn revision_to_deploy(stack: &UnplannedStack, plan: &Plan) -> Result<Digest> {
     let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
     Ok(stack.stack.revision(proxy)?.encode().digest)
 }
@@ -256,7 +263,7 @@ impl DeploySummary {
                 continue;
             };
 
-            if only_follows(stack) {
+            if is_incidental(stack) {
                 continue;
             }
 

@@ -142,8 +142,8 @@ impl StackRef {
 
     /// Tells the next step where the journal ends.
     #[must_use]
-    pub fn with_journal(self, next: u64) -> Self {
-        Self { journal: Some(next), ..self }
+    pub fn with_journal(self, next_journal_number: u64) -> Self {
+        Self { journal: Some(next_journal_number), ..self }
     }
 }
 

@@ -139,10 +139,10 @@ impl<'d> StackSurvey<'d> {
             let Readings { found, missing } = &self.readings;
             !found.contains(&step.id) && !missing.contains(&step.id)
         };
-        let mut waiting: Vec<&'d Step> = self.steps.values().copied().filter(is_unread).collect();
+        let mut steps_to_visit: Vec<&'d Step> = self.steps.values().copied().filter(is_unread).collect();
         let mut reads = Vec::new();
         let mut visited = BTreeSet::new();
-        while let Some(step) = waiting.pop() {
+        while let Some(step) = steps_to_visit.pop() {
             // An *opaque* resource, such as a custom resource, is managed by a third party, and cannot be read.
             if step.provisioner.is_opaque() || self.requested.contains(&step.id) || !visited.insert(&step.id)
             {
@@ -154,11 +154,11 @@ impl<'d> StackSurvey<'d> {
             if let Some(read) = self.identify_resource(step) {
                 reads.push(read);
             } else {
-                let needed = self.missing_attributes.take();
-                if needed.is_empty() && self.properties(&step.id).unknown().is_none() {
+                let needed_attributes = self.missing_attributes.take();
+                if needed_attributes.is_empty() && self.properties(&step.id).unknown().is_none() {
                     self.unidentified.insert(&step.id);
                 }
-                waiting.extend(needed.iter().filter_map(|(id, _)| self.steps.get(&id)));
+                steps_to_visit.extend(needed_attributes.iter().filter_map(|(id, _)| self.steps.get(&id)));
             }
         }
         self.requested.extend(reads.iter().map(|read| read.id.clone()));
@@ -170,15 +170,17 @@ impl<'d> StackSurvey<'d> {
     fn identify_resource(&self, step: &Step) -> Option<ResourceRead> {
         let properties = self.properties(&step.id);
         let mut state = self.record.resource(&step.id)?;
-        let with_other_unknowns = self.addresses(step, &properties.with_underscores_for_unknowns())?;
-        let addresses =
-            self.addresses(step, &properties.preview()).filter(|address| *address == with_other_unknowns)?;
+        let identifiers_with_other_placeholders =
+            self.typed_identifiers(step, &properties.with_underscores_for_unknowns())?;
+        let typed_identifiers = self
+            .typed_identifiers(step, &properties.preview())
+            .filter(|identifiers| *identifiers == identifiers_with_other_placeholders)?;
         state.set_properties(properties.into_preview());
-        Some(ResourceRead { id: step.id.clone(), state, addresses })
+        Some(ResourceRead { id: step.id.clone(), state, addresses: typed_identifiers })
     }
 
     /// Returns the type and the identifier of a resource, or of each of its parts.
-    fn addresses(&self, step: &Step, properties: &Value) -> Option<Vec<(ResourceType, PhysicalId)>> {
+    fn typed_identifiers(&self, step: &Step, properties: &Value) -> Option<Vec<(ResourceType, PhysicalId)>> {
         if step.provisioner.has_parts() {
             let parts = described(&step.type_name, properties).into_iter();
             return parts.map(|part| Some((part.type_name, part.identifier?))).collect();
@@ -215,52 +217,59 @@ impl<'d> StackSurvey<'d> {
     /// Returns `CannotAdopt` for a resource that cannot be identified, and for a stack that has no room for the
     /// temporary resource through which attributes are read.
     pub fn conclude(&self, survey: &mut Survey) -> Result<()> {
-        for step in self.readings.missing.iter().filter_map(|id| self.steps.get(&id)) {
+        for step in self.readings.missing.iter().filter_map(|address| self.steps.get(&address)) {
             let physical_id = step.existing_id()?;
-            survey.warnings.push(warning_of_missing(&self.qualified(&step.id), &step.type_name, physical_id));
+            survey.warnings.push(warning_of_missing(
+                &self.qualified_name(&step.id),
+                &step.type_name,
+                physical_id,
+            ));
         }
 
-        let ids = self.deployment.planned.plan.applies.iter().map(|step| &step.id);
-        let properties: BTreeMap<&ResourceAddress, Node> = ids.map(|id| (id, self.properties(id))).collect();
+        let addresses = self.deployment.planned.plan.applies.iter().map(|step| &step.id);
+        let properties: BTreeMap<&ResourceAddress, Node> =
+            addresses.map(|address| (address, self.properties(address))).collect();
         for (path, _) in self.tree.stacks() {
             // The outputs are evaluated only to collect the attributes that they use.
             let _outputs = self.tree.outputs(path, self.value_sources());
         }
 
         let previews: BTreeMap<&ResourceAddress, Value> =
-            properties.iter().map(|(id, value)| (*id, value.preview())).collect();
-        let unidentified = self.unidentified.iter().filter_map(|id| self.steps.get(id));
+            properties.iter().map(|(address, value)| (*address, value.preview())).collect();
+        let unidentified = self.unidentified.iter().filter_map(|address| self.steps.get(address));
         let mut errors: Vec<Error> = unidentified.map(|step| self.no_identifier(step)).collect();
 
         // Choose the attributes to ask CloudFormation for: those of opaque and of deleted resources, which no read can
         // provide.
-        for (id, name) in self.missing_attributes.take() {
-            let (Some(step), Some(resource_properties)) = (self.steps.get(&id), properties.get(&id)) else {
+        for (address, attribute_name) in self.missing_attributes.take() {
+            let (Some(step), Some(resource_properties)) =
+                (self.steps.get(&address), properties.get(&address))
+            else {
                 continue;
             };
 
-            if !step.provisioner.is_opaque() && !self.readings.missing.contains(&id) {
+            if !step.provisioner.is_opaque() && !self.readings.missing.contains(&address) {
                 continue;
             }
 
             let is_custom = schema::is_custom(&step.type_name);
             // The attribute repeats a secret if the property of the same name has one.
             let repeats_secret = resource_properties
-                .pointer(&json::member("", &name))
+                .pointer(&json::member("", &attribute_name))
                 .is_some_and(|property| !property.secrets().is_empty());
             if step.type_name == CFN_JSON || repeats_secret && !is_custom {
                 // The attribute can be derived from the properties. That of CDK's `CfnJson` is its parsed property.
                 continue;
             }
 
-            let (path, _) = id.parts();
+            let (path, _) = address.parts();
             let stack_attributes =
                 survey.attributes.entry(self.adopted.stack_id_at(&path).to_owned()).or_default();
             let stack = self.tree.stack(&path)?;
             if stack_attributes.is_empty() && stack.template.resources.len() >= MOST_RESOURCES {
                 errors.push(no_room_for_probes(&stack.key));
             }
-            stack_attributes.push(self.describe_use(step, &name, &previews));
+            stack_attributes.push(self.describe_use(step, &attribute_name, &previews));
         }
         Error::all(errors)
     }
@@ -270,13 +279,13 @@ impl<'d> StackSurvey<'d> {
             Ok(physical_id) => physical_id,
             Err(error) => return error,
         };
-        no_identifier(&self.qualified(&step.id), &step.type_name, physical_id).hint(
+        no_identifier(&self.qualified_name(&step.id), &step.type_name, physical_id).hint(
             "give the resource `DeletionPolicy: Retain`, remove it from the stack with `cdk deploy`, and adopt the stack again",
         )
     }
 
     /// Returns `Stack.LogicalId`, for messages.
-    fn qualified(&self, address: &ResourceAddress) -> String {
+    fn qualified_name(&self, address: &ResourceAddress) -> String {
         format!("{}.{address}", self.deployment.stack.key().stack)
     }
 
@@ -310,15 +319,15 @@ impl<'d> StackSurvey<'d> {
         // If one part of a split value names a resource, the physical id shows that part anyway. The other parts can
         // stay secret.
         let schema = schema::lookup(&step.type_name).unwrap_or_default();
-        let mut names = schema
+        let mut naming_properties = schema
             .primary_identifier
             .iter()
             .map(PropertyPath::top)
             .chain(schema.name.iter().map(|naming| naming.property.as_str()));
-        let addresses = self.addresses(step, properties).unwrap_or_default();
+        let typed_identifiers = self.typed_identifiers(step, properties).unwrap_or_default();
         !is_split
-            && (names.any(|name| uses_attribute(&properties[name]))
-                || addresses.iter().any(|(_, identifier)| identifier.contains(placeholder)))
+            && (naming_properties.any(|name| uses_attribute(&properties[name]))
+                || typed_identifiers.iter().any(|(_, identifier)| identifier.contains(placeholder)))
     }
 
     /// Decides whether an attribute is recorded as plain text or as a secret. `previews` has the properties of all

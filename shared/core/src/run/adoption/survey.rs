@@ -99,8 +99,8 @@ impl Probing {
         // too.
         match &failed[..] {
             [] => {}
-            [only] if only.is_list => self.untold.push(only.clone()),
-            [only] => return Ok(Some(vec![Probe { is_list: true, ..only.clone() }])),
+            [single_probe] if single_probe.is_list => self.untold.push(single_probe.clone()),
+            [single_probe] => return Ok(Some(vec![Probe { is_list: true, ..single_probe.clone() }])),
             _ => {
                 failed.truncate(failed.len() / 2);
                 return Ok(Some(failed));
@@ -132,7 +132,7 @@ impl Probing {
 
     /// Returns the attributes of a resource that were probed.
     pub fn attributes(&self, logical_id: &LogicalId) -> Vec<&UsedAttribute> {
-        self.wanted.iter().filter(|used| used.logical_id == logical_id).collect()
+        self.wanted.iter().filter(|attribute| attribute.logical_id == logical_id).collect()
     }
 }
 
@@ -163,19 +163,22 @@ impl ProbedResource<'_> {
     /// references to them. `content` is the value of the temporary secret.
     pub fn conceal(&self, content: &str, store: &mut AttributeStore) -> Map<String, Value> {
         let mut attributes = Map::new();
-        for used in &self.attributes {
-            let Some(mut value) = probes::read(content, &used.logical_id, &used.name) else {
-                attributes.insert(used.name.clone(), json!(MASK));
+        for used_attribute in &self.attributes {
+            let Some(mut value) = probes::read(content, &used_attribute.logical_id, &used_attribute.name)
+            else {
+                attributes.insert(used_attribute.name.clone(), json!(MASK));
                 continue;
             };
 
             let is_visible = |text: &str| is_address(text) || self.visible.contains(text);
-            edit_strings(&mut value, &mut |text| match used.visibility {
+            edit_strings(&mut value, &mut |text| match used_attribute.visibility {
                 Visibility::Plain => {}
-                Visibility::IfVisible => *text = store.conceal_parts(text, &used.delimiters, &is_visible),
-                Visibility::Secret => *text = store.conceal_credential(text, &used.delimiters),
+                Visibility::IfVisible => {
+                    *text = store.conceal_parts(text, &used_attribute.delimiters, &is_visible)
+                }
+                Visibility::Secret => *text = store.conceal_credential(text, &used_attribute.delimiters),
             });
-            attributes.insert(used.name.clone(), value);
+            attributes.insert(used_attribute.name.clone(), value);
         }
         attributes
     }
@@ -208,9 +211,13 @@ pub fn how_to_roll_back<'n>(stacks: impl IntoIterator<Item = &'n str>, region: &
 }
 
 /// Returns the warning about a resource that somebody has deleted.
-pub(crate) fn warning_of_missing(id: &str, type_name: &ResourceType, physical_id: &PhysicalId) -> String {
+pub(crate) fn warning_of_missing(
+    qualified_name: &str,
+    type_name: &ResourceType,
+    physical_id: &PhysicalId,
+) -> String {
     format!(
-        "`{id}` ({type_name}) does not exist any more: AWS has no `{physical_id}`. The next deploy \
+        "`{qualified_name}` ({type_name}) does not exist any more: AWS has no `{physical_id}`. The next deploy \
          creates it again; no action is needed"
     )
 }

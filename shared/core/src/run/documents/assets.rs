@@ -95,31 +95,36 @@ impl Listing {
     /// Creates a listing from the keys of the objects, without the prefix, and their `ETag`s.
     pub fn new<'o>(objects: impl IntoIterator<Item = (&'o str, &'o str)>) -> Self {
         // An invalid path can stay as it is, because no asset has one.
-        let path = |path: &str| canonical(path.as_bytes()).unwrap_or_else(|_| path.to_owned());
-        Self(objects.into_iter().map(|(key, etag)| (path(key), etag.to_owned())).collect())
+        let canonical_path = |path: &str| canonical(path.as_bytes()).unwrap_or_else(|_| path.to_owned());
+        Self(objects.into_iter().map(|(key, etag)| (canonical_path(key), etag.to_owned())).collect())
     }
 
     /// Returns the digest of a file, or of all files in a folder.
     fn digest(&self, path: &str) -> Digest {
         let folder = format!("{path}/");
-        let below = self.0.range(folder.clone()..).take_while(|(key, _)| key.starts_with(&folder));
-        let mut text = String::new();
-        for (key, etag) in self.0.get_key_value(path).into_iter().chain(below) {
+        let objects_in_folder =
+            self.0.range(folder.clone()..).take_while(|(key, _)| key.starts_with(&folder));
+        let mut keys_and_etags = String::new();
+        for (key, etag) in self.0.get_key_value(path).into_iter().chain(objects_in_folder) {
             // Writing to a string cannot fail.
-            let _ = writeln!(text, "{key:?} {etag:?}");
+            let _ = writeln!(keys_and_etags, "{key:?} {etag:?}");
         }
-        Digest::compute(text.as_bytes())
+        Digest::compute(keys_and_etags.as_bytes())
     }
 }
 
 impl Upload {
-    /// Describes the upload at an address. `assets` are the paths of the assets to be published from it.
-    pub fn new<'p>(address: String, found: &FoundUpload, assets: impl IntoIterator<Item = &'p str>) -> Self {
+    /// Describes the upload at an address. `asset_paths` are the paths of the assets to be published from it.
+    pub fn new<'p>(
+        address: String,
+        found: &FoundUpload,
+        asset_paths: impl IntoIterator<Item = &'p str>,
+    ) -> Self {
         let version = match found {
             FoundUpload::Zip(etag) => UploadVersion::Zip(etag.clone()),
             FoundUpload::Prefix(listing) => {
-                let digest = |path: &str| (path.to_owned(), listing.digest(path));
-                UploadVersion::Prefix(assets.into_iter().map(digest).collect())
+                let path_and_digest = |path: &str| (path.to_owned(), listing.digest(path));
+                UploadVersion::Prefix(asset_paths.into_iter().map(path_and_digest).collect())
             }
         };
         Self { address, version }
@@ -131,8 +136,8 @@ impl Upload {
         let version = match &self.version {
             UploadVersion::Zip(etag) => UploadVersion::Zip(etag.clone()),
             UploadVersion::Prefix(digests) => {
-                let digest = |path: &str| Some((path.to_owned(), digests.get(path)?.clone()));
-                UploadVersion::Prefix(paths.into_iter().filter_map(digest).collect())
+                let path_and_digest = |path: &str| Some((path.to_owned(), digests.get(path)?.clone()));
+                UploadVersion::Prefix(paths.into_iter().filter_map(path_and_digest).collect())
             }
         };
         Self { address: self.address.clone(), version }
@@ -155,13 +160,16 @@ impl Upload {
 }
 
 /// Returns a warning for each asset path that is neither one of the uploaded `files` nor a folder with one of them.
-pub fn missing_assets<'f>(assets: &BTreeSet<String>, files: impl Iterator<Item = &'f str>) -> Vec<String> {
+pub fn missing_assets<'f>(
+    asset_paths: &BTreeSet<String>,
+    files: impl Iterator<Item = &'f str>,
+) -> Vec<String> {
     let mut missing: BTreeSet<&str> =
-        assets.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
+        asset_paths.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
     for file in files {
         // Tick off the file itself, and each folder above it.
-        for end in file.match_indices('/').map(|(index, _)| index).chain([file.len()]) {
-            missing.remove(file.get(..end).unwrap_or_default());
+        for prefix_end in file.match_indices('/').map(|(index, _)| index).chain([file.len()]) {
+            missing.remove(file.get(..prefix_end).unwrap_or_default());
         }
     }
     let warning = |path: &str| {
@@ -194,10 +202,10 @@ pub fn together(lists: Vec<StackAssets>) -> Result<Option<(Upload, Assets)>> {
     let Some(StackAssets { mut upload, mut assets, .. }) = lists.next() else { return Ok(None) };
 
     for list in lists {
-        if let (UploadVersion::Prefix(digests), UploadVersion::Prefix(more)) =
+        if let (UploadVersion::Prefix(digests), UploadVersion::Prefix(other_digests)) =
             (&mut upload.version, list.upload.version)
         {
-            digests.extend(more);
+            digests.extend(other_digests);
         }
         assets.files.extend(list.assets.files);
         assets.images.extend(list.assets.images);

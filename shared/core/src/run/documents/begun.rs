@@ -66,14 +66,14 @@ pub struct Begun {
 document!(Begun, "begun.json", execution);
 
 impl Begun {
-    /// Describes the records that a run found. `stack_id` is for a stack that has no id on record.
+    /// Describes the records that a run found. `new_stack_id` is for a stack that has no id on record.
     ///
     /// The step `begin` then sets `recovers`, `has_failed_deploy`, `at` and `earlier_expiry`.
-    pub fn new(execution: &str, records: &StackRecords, stack_id: &str) -> Self {
+    pub fn new(execution: &str, records: &StackRecords, new_stack_id: &str) -> Self {
         let withdrawing = |record: &Record| by_export(record.withdrawing()).into_keys().collect();
         Self {
             execution: execution.to_owned(),
-            stack_id: stack_id_of(&records.record, stack_id),
+            stack_id: stack_id_of(&records.record, new_stack_id),
             version: records.stored(&StackPath::ROOT).map(Record::version),
             withdrawing: records
                 .all_records()
@@ -107,19 +107,19 @@ impl Begun {
     /// Whether the run may call the handler of a custom resource in this stack. This is derived from the plan,
     /// because the reports of the steps can be lost.
     pub fn may_call_handlers(&self, plan: &Plan) -> bool {
-        let earlier = plan.steps().filter_map(|step| Some(step.before.as_ref()?.type_name()));
+        let previous_type_names = plan.steps().filter_map(|step| Some(step.before.as_ref()?.type_name()));
         self.recovers
             || plan
                 .steps()
                 .map(|step| &step.type_name)
-                .chain(earlier)
+                .chain(previous_type_names)
                 .any(|type_name| schema::is_custom(type_name))
     }
 
     /// Returns a text such as `8→9` if this run raises the record to the current version.
     pub fn migrated(&self) -> Option<String> {
-        let from = self.version.filter(|version| *version < CURRENT_VERSION)?;
-        Some(format!("{from}→{CURRENT_VERSION}"))
+        let old_version = self.version.filter(|version| *version < CURRENT_VERSION)?;
+        Some(format!("{old_version}→{CURRENT_VERSION}"))
     }
 }
 
@@ -127,7 +127,7 @@ impl Begun {
 pub(crate) fn retained(record: &Record) -> BTreeSet<ResourceAddress> {
     let states =
         record.resource_states().filter(|(_, state)| state.deletion_policy() == Some(DeletionPolicy::Retain));
-    states.map(|(id, _)| id.to_owned()).collect()
+    states.map(|(address, _)| address.to_owned()).collect()
 }
 
 /// Returns the recorded `AWS::StackId`, or `new_id` if there is none.

@@ -26,22 +26,22 @@ document!(Constructs, "constructs.json", execution);
 
 impl Constructs {
     pub fn new(execution: &str, selection: &Selection) -> Self {
-        let known = selection.stacks.iter().filter(|stack| !stack.constructs.is_empty());
-        let stacks = known.map(|stack| (id_in_run(&stack.key()), stack.constructs.clone()));
+        let stacks_with_constructs = selection.stacks.iter().filter(|stack| !stack.constructs.is_empty());
+        let stacks = stacks_with_constructs.map(|stack| (id_in_run(&stack.key()), stack.constructs.clone()));
         Self { execution: execution.to_owned(), stacks: stacks.collect() }
     }
 
-    /// Returns the construct path of a resource, or else its logical id. `stack` is `name/region`.
-    pub fn name<'a>(&'a self, stack: &str, logical_id: &'a str) -> &'a str {
+    /// Returns the construct path of a resource, or else its logical id. `stack_id` is `name/region`.
+    pub fn name<'a>(&'a self, stack_id: &str, logical_id: &'a str) -> &'a str {
         self.stacks
-            .get(stack)
-            .and_then(|all| all.get(logical_id))
+            .get(stack_id)
+            .and_then(|constructs| constructs.get(logical_id))
             .map_or(logical_id, |construct| &construct.path)
     }
 
-    /// Adds construct paths by the ids of resources. A path that is known already stays. `stack` is `name/region`.
-    pub fn add_paths(&mut self, stack: &str, paths: BTreeMap<ResourceAddress, String>) {
-        let constructs = self.stacks.entry(stack.to_owned()).or_default();
+    /// Adds construct paths by the ids of resources. A path that is known already stays. `stack_id` is `name/region`.
+    pub fn add_paths(&mut self, stack_id: &str, paths: BTreeMap<ResourceAddress, String>) {
+        let constructs = self.stacks.entry(stack_id.to_owned()).or_default();
         for (id, path) in paths {
             constructs.entry(id).or_insert(Construct { path, source: None });
         }
@@ -60,16 +60,18 @@ impl Constructs {
     pub fn locate(&self, error: Error) -> Error {
         // An error that combines several errors is located part by part.
         if error.each().len() > 1 {
-            return Error::all(error.each().iter().map(|one| self.locate(one.clone())).collect())
-                .err()
-                .unwrap_or(error);
+            return Error::all(
+                error.each().iter().map(|single_error| self.locate(single_error.clone())).collect(),
+            )
+            .err()
+            .unwrap_or(error);
         }
 
         let Some(Construct { path, source }) = self.construct_in_error(&Cause::from(&error)) else {
             return error;
         };
-        let at = source.as_ref().map(|source| format!(", at {source}")).unwrap_or_default();
-        let message = format!("{} [{path}{at}]", error.message());
+        let source_suffix = source.as_ref().map(|source| format!(", at {source}")).unwrap_or_default();
+        let message = format!("{} [{path}{source_suffix}]", error.message());
         let error = error.with_message(message).detail("construct", path.as_str());
 
         match source {
@@ -81,30 +83,31 @@ impl Constructs {
     /// Returns the construct of the resource that the details of an error name, unless the error has its construct
     /// already.
     fn construct_in_error(&self, Cause { details, .. }: &Cause) -> Option<&Construct> {
-        let text = |name: &str| details.get(name)?.as_str();
-        if text("construct").is_some() {
+        let detail_text = |name: &str| details.get(name)?.as_str();
+        if detail_text("construct").is_some() {
             return None;
         }
-        let stack = text("stack")?;
-        let logical_id = text("logicalId")?;
-        let (root, nested) = StackPath::split_stack_name(stack);
-        let is_stack_of_error = |key: &str| {
-            key.split_once('/').is_some_and(|(name, region)| {
-                name == root && text("region").is_none_or(|error_region| error_region == region)
+        let stack = detail_text("stack")?;
+        let logical_id = detail_text("logicalId")?;
+        let (root_stack_name, nested_path) = StackPath::split_stack_name(stack);
+        let is_stack_of_error = |stack_id: &str| {
+            stack_id.split_once('/').is_some_and(|(name, region)| {
+                name == root_stack_name
+                    && detail_text("region").is_none_or(|error_region| error_region == region)
             })
         };
-        let (_, constructs) = self.stacks.iter().find(|(key, _)| is_stack_of_error(key))?;
-        constructs.get(&nested.join(logical_id)).or_else(|| constructs.get(logical_id))
+        let (_, constructs) = self.stacks.iter().find(|(stack_id, _)| is_stack_of_error(stack_id))?;
+        constructs.get(&nested_path.join(logical_id)).or_else(|| constructs.get(logical_id))
     }
 
     /// Returns a result whose steps have construct paths instead of logical ids. It is only for pages that people read.
     pub fn with_paths(&self, result: &RunResult) -> RunResult {
         let mut result = result.clone();
         for stack in &mut result.stacks {
-            let key = id_in_run(&stack.summary.key());
+            let stack_id = id_in_run(&stack.summary.key());
             for step in stack.steps.iter_mut().flatten().chain(&mut stack.failed) {
                 for name in std::iter::once(&mut step.logical_id).chain(&mut step.waited_for) {
-                    *name = self.name(&key, name).to_owned();
+                    *name = self.name(&stack_id, name).to_owned();
                 }
             }
         }

@@ -103,10 +103,12 @@ impl DeploySummary {
     /// Whether a later run includes all stacks that this run was to change. Stacks that were to be created or pruned
     /// are exempt, because the app may no longer have them.
     pub(crate) fn is_covered_by(&self, later: &Self) -> bool {
-        let stacks = later.keys();
-        let mut staying = self.stacks.iter().filter(|stack| stack.changes && !stack.is_new && !stack.leaves);
+        let later_stacks = later.keys();
+        let mut stacks_to_change =
+            self.stacks.iter().filter(|stack| stack.changes && !stack.is_new && !stack.leaves);
 
-        staying.all(|stack| stacks.contains(&stack.key())) && !stacks.is_disjoint(&self.keys())
+        stacks_to_change.all(|stack| later_stacks.contains(&stack.key()))
+            && !later_stacks.is_disjoint(&self.keys())
     }
 
     /// Parses the object at the [key](LoggedRun::object_key) of a run.
@@ -116,18 +118,18 @@ impl DeploySummary {
     pub fn read(run: &LoggedRun, body: &[u8]) -> Result<Self> {
         // The key of a summary has the *owner* of its run, a digest of the app or the caller. A run without an owner has no
         // summary, and its key is that of an entry in the history of a stack.
-        let read = match run.owner {
+        let parsed = match run.owner {
             Some(_) => format::read(body),
             None => format::read(body).map(|entry| Self::from_entry(run, entry)),
         };
-        read.map_err(|why| why.into_error(&format!("`{}`", run.object_key), "roll back to another deploy"))
+        parsed.map_err(|why| why.into_error(&format!("`{}`", run.object_key), "roll back to another deploy"))
     }
 
     /// Builds the summary of a run that is not in the log from an entry in the history of one of its stacks.
     fn from_entry(run: &LoggedRun, entry: Entry) -> Self {
         let listed: BTreeSet<RecordKey> = entry.keys().collect();
         let unlisted = run.changed.difference(&listed).map(|key| StackOfLevel::new(key, []));
-        let stack = |place: StackOfLevel| LoggedStack {
+        let to_logged_stack = |place: StackOfLevel| LoggedStack {
             changes: run.changed.contains(&place.key()),
             place,
             app: entry.app.clone(),
@@ -137,7 +139,7 @@ impl DeploySummary {
             leaves: false,
             depended_on: BTreeSet::new(),
         };
-        let stacks = entry.stacks.iter().cloned().chain(unlisted).map(stack).collect();
+        let stacks = entry.stacks.iter().cloned().chain(unlisted).map(to_logged_stack).collect();
         Self { claims: entry.claims, app: entry.app, stacks, ..Self::default() }
     }
 
@@ -173,12 +175,13 @@ impl DeploySummary {
             self.stacks.iter().map(|stack| (id_in_run(&stack.key()), stack.key())).collect();
         let mut order = BTreeMap::<RecordKey, BTreeSet<RecordKey>>::new();
         for stack in self.stacks.iter().filter(|stack| !stack.leaves) {
-            let direct = stack.place.needs.iter().filter_map(|need| keys.get(need));
-            let all = direct
+            let direct_dependencies = stack.place.needs.iter().filter_map(|need| keys.get(need));
+            // The stacks are in deploy order, so `order` already has the dependencies of each direct dependency.
+            let all_dependencies = direct_dependencies
                 .flat_map(|need| order.get(need).into_iter().flatten().chain([need]))
                 .cloned()
                 .collect();
-            order.insert(stack.key(), all);
+            order.insert(stack.key(), all_dependencies);
         }
         let leaving = self.stacks.iter().filter(|stack| stack.leaves);
         order.extend(leaving.map(|stack| (stack.key(), stack.depended_on.clone())));

@@ -120,18 +120,22 @@ impl StoredEntry {
     pub fn retained(&self, kind: RunKind) -> impl Iterator<Item = Retained<'_>> {
         self.removed.iter().filter_map(move |(identity, removal)| {
             let Removal::Retained(state) = removal else { return None };
-            let earlier_id =
-                self.found.iter().flatten().find(|(_, other)| *other == identity).map(|(id, _)| id);
+            let address_before_run = self
+                .found
+                .iter()
+                .flatten()
+                .find(|(_, found_identity)| *found_identity == identity)
+                .map(|(address, _)| address);
 
             // If a redeploy retains a resource that the last deploy had, or may have had, the user has released it.
-            if kind == RunKind::Redeploy && (earlier_id.is_some() || self.found.is_none()) {
+            if kind == RunKind::Redeploy && (address_before_run.is_some() || self.found.is_none()) {
                 return None;
             }
 
             let change =
                 self.entry.changes.iter().find(|change| change.retained.as_deref() == Some(state.id()));
             Some(Retained {
-                id: earlier_id.or(change.map(|change| ResourceAddress::borrowed(&change.logical_id))),
+                id: address_before_run.or(change.map(|change| ResourceAddress::borrowed(&change.logical_id))),
                 state,
             })
         })

@@ -140,12 +140,12 @@ impl PlanDocument {
 
     pub fn into_plan(self) -> Plan {
         // Split the list again: a name is the id of a step if the plan has such a step, and otherwise an export.
-        let (steps, exports): (Vec<String>, Vec<String>) =
+        let (step_ids, export_names): (Vec<String>, Vec<String>) =
             self.replaced.into_iter().partition(|name| self.applies.iter().any(|step| step.id == *name));
         let coordination = Coordination {
             exports_kept_until_clean_up: self.held,
-            exports_of_replaced: exports.into_iter().map(ExportName::from).collect(),
-            steps_replacing_held: steps.into_iter().map(ResourceAddress::from).collect(),
+            exports_of_replaced: export_names.into_iter().map(ExportName::from).collect(),
+            steps_replacing_held: step_ids.into_iter().map(ResourceAddress::from).collect(),
             follows_permissions: self.follows_permissions,
             awaits_dependents: self.awaits_dependents,
             offers: self.offers,

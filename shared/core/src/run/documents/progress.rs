@@ -16,7 +16,7 @@ use crate::text::format_time;
 use crate::timestamp::Timestamp;
 
 /// The number of finished steps that the document lists.
-const LISTED: usize = 50;
+const MAX_LISTED_STEPS: usize = 50;
 
 /// What one invocation of `provision` does at the moment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -73,18 +73,18 @@ pub struct WaitingStep {
 }
 
 impl Progress {
-    /// Describes the current state of a schedule. `planned` has the work of each step, and `running` the start time
+    /// Describes the current state of a schedule. `planned` has the work of each step, and `start_times` the start time
     /// of each running step, both by step id. `ended` lists the steps that succeeded, and `failed` those that failed.
     pub fn from_schedule(
         execution: &str,
         schedule: &Schedule,
         planned: &BTreeMap<ResourceAddress, PlannedStep>,
-        running: &BTreeMap<ResourceAddress, Timestamp>,
+        start_times: &BTreeMap<ResourceAddress, Timestamp>,
         ended: &[DoneStep],
         failed: &[DoneStep],
     ) -> Self {
         let type_name = |address: &ResourceAddress| planned.get(address).map(|step| step.type_name.clone());
-        let running: Vec<RunningStep> = running
+        let running: Vec<RunningStep> = start_times
             .iter()
             .map(|(address, since)| RunningStep {
                 address: address.without_number(),
@@ -111,20 +111,20 @@ impl Progress {
             left,
             running,
             waiting,
-            ended: newest(ended),
-            failed: newest(failed),
+            ended: newest_steps(ended),
+            failed: newest_steps(failed),
         }
     }
 
     /// Puts the finished steps of an earlier invocation before those of this one.
     pub fn keep_steps_of(&mut self, earlier: &Self) {
-        self.ended = newest(&[earlier.ended.as_slice(), &self.ended].concat());
-        self.failed = newest(&[earlier.failed.as_slice(), &self.failed].concat());
+        self.ended = newest_steps(&[earlier.ended.as_slice(), &self.ended].concat());
+        self.failed = newest_steps(&[earlier.failed.as_slice(), &self.failed].concat());
     }
 }
 
-fn newest(steps: &[DoneStep]) -> Vec<DoneStep> {
-    steps.iter().rev().take(LISTED).rev().cloned().collect()
+fn newest_steps(steps: &[DoneStep]) -> Vec<DoneStep> {
+    steps.iter().rev().take(MAX_LISTED_STEPS).rev().cloned().collect()
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::template::{DeletionPolicy, Reads, Template};
 /// The changing stacks on which a stack depends, directly or indirectly.
 #[derive(Default)]
 struct Upstream {
-    all: BTreeSet<RecordKey>,
+    stacks: BTreeSet<RecordKey>,
     /// The upstream stacks that have to finish before this stack, or any stack after it, creates anything.
     barriers: BTreeSet<RecordKey>,
 }
@@ -40,9 +40,10 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
         return Ok(());
     }
 
-    let mut changing: BTreeMap<String, &Deployment> =
+    let mut changing_deployments: BTreeMap<String, &Deployment> =
         plan.deployments().map(|deployment| (id_in_run(deployment.stack.key()), deployment)).collect();
-    changing.retain(|id, _| prepared.get(id).is_none_or(|stack| !stack.unchanged));
+    changing_deployments
+        .retain(|id, _| prepared.get(id).is_none_or(|prepared_stack| !prepared_stack.unchanged));
 
     // Producers come before their consumers, so each stack can inherit the upstream stacks and barriers of its
     // producers.
@@ -52,26 +53,33 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
 
         let mut upstream = Upstream::default();
         for inherited in stack.needs.iter().filter_map(|need| upstreams.get(need)) {
-            upstream.all.extend(inherited.all.iter().cloned());
+            upstream.stacks.extend(inherited.stacks.iter().cloned());
             upstream.barriers.extend(inherited.barriers.iter().cloned());
         }
 
-        let producers = stack.needs.iter().filter_map(|need| changing.get(need));
-        let needs: BTreeSet<RecordKey> = producers.map(|producer| producer.stack.key().clone()).collect();
-        upstream.all.extend(needs.iter().cloned());
+        let producers = stack.needs.iter().filter_map(|need| changing_deployments.get(need));
+        let changing_producers: BTreeSet<RecordKey> =
+            producers.map(|producer| producer.stack.key().clone()).collect();
+        upstream.stacks.extend(changing_producers.iter().cloned());
 
-        if let Some(deployment) = changing.get(&stack_id).filter(|deployment| is_new(deployment)) {
-            upstream.barriers.extend(dependencies_without_values(deployment, &needs, &upstream.all));
-            if let Some(start) = early_start(deployment, needs, &upstream)? {
-                ask_for_values(&start, &upstream, prepared);
+        if let Some(deployment) =
+            changing_deployments.get(&stack_id).filter(|deployment| is_new_stack(deployment))
+        {
+            upstream.barriers.extend(dependencies_without_values(
+                deployment,
+                &changing_producers,
+                &upstream.stacks,
+            ));
+            if let Some(start) = early_start(deployment, changing_producers, &upstream)? {
+                request_offers(&start, &upstream, prepared);
                 prepared.entry(stack_id.clone()).or_default().early = Some(start);
             }
-        } else if changing.contains_key(&stack_id) {
+        } else if changing_deployments.contains_key(&stack_id) {
             // An update can change which resource a name refers to, so later stacks wait for it.
             upstream.barriers = BTreeSet::from([stack.key()]);
         } else {
             // This stack is unchanged. The stacks after it wait for all changing stacks before it.
-            upstream.barriers.extend(upstream.all.iter().cloned());
+            upstream.barriers.extend(upstream.stacks.iter().cloned());
         }
         upstreams.insert(stack_id, upstream);
     }
@@ -79,7 +87,7 @@ pub fn choose(plan: &RunPlan<'_>, prepared: &mut BTreeMap<String, PreparedStack>
 }
 
 /// Whether the stack has no record, and its plan only creates new resources.
-fn is_new(Deployment { stack, planned }: &Deployment) -> bool {
+fn is_new_stack(Deployment { stack, planned }: &Deployment) -> bool {
     let is_create = |step: &Step| step.operation == Operation::Create && step.restores.is_none();
     stack.before(&StackPath::ROOT).is_none() && planned.plan.steps().all(is_create)
 }
@@ -88,23 +96,24 @@ fn is_new(Deployment { stack, planned }: &Deployment) -> bool {
 /// become barriers.
 fn dependencies_without_values(
     deployment: &Deployment,
-    needs: &BTreeSet<RecordKey>,
-    upstream: &BTreeSet<RecordKey>,
+    direct_producers: &BTreeSet<RecordKey>,
+    upstream_stacks: &BTreeSet<RecordKey>,
 ) -> BTreeSet<RecordKey> {
     let reads = deployment.stack.reads();
-    let referenced = uses_of_upstream_values(deployment, &reads, upstream)
+    let producers_of_used_values = uses_of_upstream_values(deployment, &reads, upstream_stacks)
         .iter()
-        .map(|used| root_stack_of(&used.key.producer))
+        .map(|value_use| root_stack_of(&value_use.key.producer))
         .collect();
-    let declared = &deployment.stack.stack.inputs.config.depends_on & upstream;
-    &(&declared | needs) - &referenced
+    let declared_dependencies = &deployment.stack.stack.inputs.config.depends_on & upstream_stacks;
+    // `|` is the union of the sets, and `-` their difference.
+    &(&declared_dependencies | direct_producers) - &producers_of_used_values
 }
 
 /// Notes in `prepared` which outputs each producer has to offer for this early start.
-fn ask_for_values(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeMap<String, PreparedStack>) {
+fn request_offers(start: &EarlyStart, upstream: &Upstream, prepared: &mut BTreeMap<String, PreparedStack>) {
     // Even a producer that offers no value gets an empty list. That makes its rollback wait for the early creates,
     // which may refer to its resources by a literal name.
-    for producer in upstream.all.difference(&upstream.barriers) {
+    for producer in upstream.stacks.difference(&upstream.barriers) {
         let wanted = start.creates.values().flatten().filter(|value| value.producer == *producer);
         let offers = prepared.entry(id_in_run(producer)).or_default().offers.get_or_insert_default();
         offers.extend(wanted.map(|value| value.name.clone()));
@@ -143,7 +152,7 @@ fn early_start(
     let root_uses = stack
         .own_reads
         .get("")
-        .map(|reads| uses_of_upstream_values(deployment, reads, &upstream.all))
+        .map(|reads| uses_of_upstream_values(deployment, reads, &upstream.stacks))
         .unwrap_or_default();
 
     // A resource qualifies only if all its dependencies do. It needs the values that it uses itself, and those that its
@@ -153,7 +162,10 @@ fn early_start(
         let values_of_dependencies: Option<Vec<_>> =
             step.needs.iter().map(|need| creates.get(need)).collect();
         let Some(values_of_dependencies) = values_of_dependencies else { continue };
-        let direct_values = root_uses.iter().filter(|used| used.is_in(&step.address)).map(|used| &used.key);
+        let direct_values = root_uses
+            .iter()
+            .filter(|value_use| value_use.is_in(&step.address))
+            .map(|value_use| &value_use.key);
         let values = direct_values.chain(values_of_dependencies.into_iter().flatten()).cloned().collect();
         creates.insert(step.id.clone(), values);
     }
@@ -163,13 +175,17 @@ fn early_start(
     }
 
     let reads = stack.reads();
-    let all_uses = uses_of_upstream_values(deployment, &reads, &upstream.all);
+    let all_uses = uses_of_upstream_values(deployment, &reads, &upstream.stacks);
     Ok(Some(EarlyStart {
         creates,
         barriers: upstream.barriers.clone(),
         needs,
-        exports: all_uses.iter().filter(|used| used.is_export).map(|used| used.key.clone()).collect(),
-        sources: all_uses.iter().map(|used| used.key.producer.clone()).collect(),
+        exports: all_uses
+            .iter()
+            .filter(|value_use| value_use.is_export)
+            .map(|value_use| value_use.key.clone())
+            .collect(),
+        sources: all_uses.iter().map(|value_use| value_use.key.producer.clone()).collect(),
     }))
 }
 
@@ -185,24 +201,24 @@ fn is_harmless(step: &Step, template: &Template) -> bool {
 }
 
 /// A value of another stack, with the places that use it.
-struct Use<'r> {
+struct UpstreamValueUse<'r> {
     key: OutputKey,
     is_export: bool,
     locations: &'r [TemplateLocation],
 }
 
-impl Use<'_> {
+impl UpstreamValueUse<'_> {
     fn is_in(&self, address: &ResourceAddress) -> bool {
         self.locations.iter().any(|location| location.logical_id.as_deref() == Some(address))
     }
 }
 
-/// Returns the imports and output reads whose values come from the `upstream` stacks.
+/// Returns the imports and output reads whose values come from the `upstream_stacks`.
 fn uses_of_upstream_values<'r>(
     deployment: &Deployment,
     reads: &'r Reads,
-    upstream: &BTreeSet<RecordKey>,
-) -> Vec<Use<'r>> {
+    upstream_stacks: &BTreeSet<RecordKey>,
+) -> Vec<UpstreamValueUse<'r>> {
     let imports = &deployment.planned.plan.imports;
     let account = deployment.stack.routing.account.as_str();
     let mut uses = Vec::new();
@@ -210,14 +226,14 @@ fn uses_of_upstream_values<'r>(
         let current_producer = imports.exports.get(name).map(|found| &found.producer);
         if let Some(producer) = current_producer.or_else(|| imports.later_exports.get(name)) {
             let key = OutputKey { producer: producer.clone(), name: name.to_string() };
-            uses.push(Use { key, is_export: true, locations });
+            uses.push(UpstreamValueUse { key, is_export: true, locations });
         }
     }
 
     for (read, locations) in reads.outputs.iter().filter(|(read, _)| read.other_account(account).is_none()) {
         let key = OutputKey { producer: read.source.clone(), name: read.output.clone() };
-        uses.push(Use { key, is_export: false, locations });
+        uses.push(UpstreamValueUse { key, is_export: false, locations });
     }
-    uses.retain(|used| upstream.contains(&root_stack_of(&used.key.producer)));
+    uses.retain(|value_use| upstream_stacks.contains(&root_stack_of(&value_use.key.producer)));
     uses
 }

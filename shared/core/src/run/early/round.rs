@@ -23,7 +23,7 @@ use crate::run::plan::Deployment;
 use crate::run::{Document as _, StackRef, document};
 
 /// The limit of rounds. Each round adds events to the execution history, which has to fit a hundred stacks.
-const MOST_ROUNDS: usize = 6;
+const MAX_ROUNDS: usize = 6;
 
 /// The progress of a producer.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,9 +51,11 @@ impl Producers {
     }
 
     /// Whether an output can be used: its stack has been deployed, or offers it already.
-    fn has_value(&self, value: &OutputKey) -> bool {
-        self.has_succeeded(&root_stack_of(&value.producer))
-            || self.offered(&value.producer).is_some_and(|offered| offered.outputs.contains_key(&value.name))
+    fn has_value(&self, output: &OutputKey) -> bool {
+        self.has_succeeded(&root_stack_of(&output.producer))
+            || self
+                .offered(&output.producer)
+                .is_some_and(|offered| offered.outputs.contains_key(&output.name))
     }
 }
 
@@ -75,7 +77,7 @@ impl EarlyStart {
 
     /// Whether the early creates need a value of the stack `key`.
     pub fn needs_values_of(&self, key: &RecordKey) -> bool {
-        self.creates.values().flatten().any(|value| value.producer == *key)
+        self.creates.values().flatten().any(|output| output.producer == *key)
     }
 
     /// Whether the early start is over: all producers have succeeded, or one has failed.
@@ -89,8 +91,10 @@ impl EarlyStart {
         if !self.barriers.iter().all(|key| producers.has_succeeded(key)) {
             return BTreeSet::new();
         }
-        let ready =
-            self.creates.iter().filter(|(_, values)| values.iter().all(|value| producers.has_value(value)));
+        let ready = self
+            .creates
+            .iter()
+            .filter(|(_, needed_outputs)| needed_outputs.iter().all(|output| producers.has_value(output)));
         ready.map(|(id, _)| id.clone()).collect()
     }
 
@@ -146,12 +150,12 @@ impl EarlyPlan {
 
     /// Returns how many rounds have been planned for a stack.
     pub fn count(stack: &StackRef) -> usize {
-        (0..MOST_ROUNDS).take_while(|round| stack.documents.contains_key(&Self::name(*round))).count()
+        (0..MAX_ROUNDS).take_while(|round| stack.documents.contains_key(&Self::name(*round))).count()
     }
 
     /// Whether no later round could create anything more.
     pub fn is_last(&self) -> bool {
-        self.round + 1 >= MOST_ROUNDS || self.ready.len() == self.start.creates.len()
+        self.round + 1 >= MAX_ROUNDS || self.ready.len() == self.start.creates.len()
     }
 
     /// Returns what follows this round, or `None` if the producers have made no progress that ends it.
@@ -159,8 +163,9 @@ impl EarlyPlan {
         if self.start.is_over(producers) {
             return Some(NextStep::Turn);
         }
-        let has_more = !self.is_last() && !self.start.ready(producers).is_subset(&self.ready);
-        has_more.then_some(NextStep::Round)
+        let has_newly_ready_resources =
+            !self.is_last() && !self.start.ready(producers).is_subset(&self.ready);
+        has_newly_ready_resources.then_some(NextStep::Round)
     }
 }
 
@@ -193,7 +198,7 @@ mod tests {
             (pending(&[]), pending(&["A", "B"]), 0, 0, None),
             (Succeeded, pending(&["A"]), 0, 1, None),
             (Succeeded, pending(&["A", "B"]), 0, 2, Some(NextStep::Round)),
-            (Succeeded, pending(&["A", "B"]), MOST_ROUNDS - 1, 2, None),
+            (Succeeded, pending(&["A", "B"]), MAX_ROUNDS - 1, 2, None),
             (Succeeded, Succeeded, 0, 2, Some(NextStep::Turn)),
             (Failed, pending(&[]), 0, 0, Some(NextStep::Turn)),
         ];

@@ -53,8 +53,8 @@ struct Removal {
 impl PlanOutline {
     pub fn new(record: &Record, open_calls: &BTreeSet<ResourceAddress>, plan: &Plan) -> Self {
         let mut known_resources = BTreeSet::new();
-        for (id, state) in record.resource_states().chain(record.pending_resources()) {
-            if open_calls.contains(id) {
+        for (address, state) in record.resource_states().chain(record.pending_resources()) {
+            if open_calls.contains(address) {
                 known_resources.insert(identity_of(state));
             }
         }
@@ -68,13 +68,13 @@ impl PlanOutline {
     }
 
     /// Whether no other deploy has succeeded since this outline was made.
-    pub(super) fn has_same_deploy(&self, now: &Self) -> bool {
-        self.revision == now.revision
+    pub(super) fn has_same_deploy(&self, current: &Self) -> bool {
+        self.revision == current.revision
     }
 
     /// Whether this approved plan allows all steps of the plan after the recovery.
-    pub(super) fn covers(&self, now: &Self) -> bool {
-        now.steps.iter().all(|step| self.allows_operation(step) && self.allows_removal(step))
+    pub(super) fn covers(&self, current: &Self) -> bool {
+        current.steps.iter().all(|step| self.allows_operation(step) && self.allows_removal(step))
     }
 
     /// Returns the approved steps for the same logical id as `step`.
@@ -111,17 +111,18 @@ impl PlanOutline {
 
         let was_made_by_open_call =
             self.unfinished.contains(&step.address) && !self.known_resources.contains(&removal.identity);
-        let mut approved = self.steps_for(step).filter_map(|approved| approved.removal.as_ref());
+        let mut approved_removals = self.steps_for(step).filter_map(|approved| approved.removal.as_ref());
 
         // A resource that the stopped run has created may be removed, unless it holds data: no plan has shown that
         // loss.
-        was_made_by_open_call && !removal.loses_data || approved.any(|approved| approved.covers(removal))
+        was_made_by_open_call && !removal.loses_data
+            || approved_removals.any(|approved| approved.covers(removal))
     }
 }
 
 impl StepOutline {
     fn new(step: &Step) -> Self {
-        let start = step
+        let starting_state = step
             .before
             .as_ref()
             .map(|state| json!({ "identity": identity_of(state), "properties": state.properties() }));
@@ -137,7 +138,7 @@ impl StepOutline {
         Self {
             address: step.address.clone(),
             operation: step.operation,
-            start: digest(start.unwrap_or_default()),
+            start: digest(starting_state.unwrap_or_default()),
             removal,
         }
     }
@@ -146,10 +147,10 @@ impl StepOutline {
 impl Removal {
     /// Whether this approved removal allows the current one: it concerns the same resource in the same way, and loses
     /// no more data.
-    fn covers(&self, now: &Self) -> bool {
-        self.identity == now.identity
-            && self.is_retained == now.is_retained
-            && (self.loses_data || !now.loses_data)
+    fn covers(&self, current: &Self) -> bool {
+        self.identity == current.identity
+            && self.is_retained == current.is_retained
+            && (self.loses_data || !current.loses_data)
     }
 }
 

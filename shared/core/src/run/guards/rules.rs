@@ -22,7 +22,7 @@ use crate::text::one_line;
 const FORMAT_VERSION: u64 = 1;
 /// How many stacks or reasons a refusal names, and how many characters a reason may have.
 const MAX_LISTED: usize = 10;
-const LONGEST_REASON: usize = 500;
+const MAX_REASON_LENGTH: usize = 500;
 
 /// The rules of an installation. Each list has glob patterns of stack names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +91,7 @@ pub fn saved_plan_rule_in_words(stacks: &[String]) -> String {
 
 /// Returns the plan id of a destroy. It is a digest of the steps of all stacks, so nothing has to be stored.
 pub(crate) fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> String {
-    let steps = |plan: &Plan| {
+    let key_and_sorted_steps = |plan: &Plan| {
         let mut steps: Vec<_> = plan
             .steps()
             .map(|step| json!([step.address, step.operation, step.identifier]).to_string())
@@ -100,17 +100,17 @@ pub(crate) fn id_of_destroy<'p>(plans: impl IntoIterator<Item = &'p Plan>) -> St
         (plan.key.to_string(), steps)
     };
     id_of(
-        json!(plans.into_iter().map(steps).collect::<std::collections::BTreeMap<_, _>>())
+        json!(plans.into_iter().map(key_and_sorted_steps).collect::<std::collections::BTreeMap<_, _>>())
             .to_string()
             .as_bytes(),
     )
 }
 
-/// Returns the event of the review function. `shown` are the views of the stacks.
-pub fn review_request(run: &Run, action: Action, claims: &Claims, shown: &[StackView]) -> Value {
+/// Returns the event of the review function.
+pub fn review_request(run: &Run, action: Action, claims: &Claims, stack_views: &[StackView]) -> Value {
     json!({
         "formatVersion": FORMAT_VERSION, "action": action.to_string(), "dryRun": run.dry_run, "execution": run.execution,
-        "claims": claims, "stacks": shown,
+        "claims": claims, "stacks": stack_views,
     })
 }
 
@@ -125,9 +125,9 @@ pub fn verdict(response: std::result::Result<Value, String>) -> Result<()> {
     match response {
         Ok(response) if response["allow"] == true => Ok(()),
         Ok(response) if response["allow"] == false => {
-            let given = response["reasons"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let raw_reasons = response["reasons"].as_array().into_iter().flatten().filter_map(Value::as_str);
             let reasons: Vec<String> =
-                given.map(|reason| one_line(reason).chars().take(LONGEST_REASON).collect()).collect();
+                raw_reasons.map(|reason| one_line(reason).chars().take(MAX_REASON_LENGTH).collect()).collect();
             let why = if reasons.is_empty() {
                 "it gives no reason".to_owned()
             } else {

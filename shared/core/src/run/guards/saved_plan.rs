@@ -74,8 +74,8 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
         return Ok(None);
     }
 
-    let (mut given, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
-    let id = given.start.plan_id.clone().filter(|id| is_plan_id(id));
+    let (mut request, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
+    let id = request.start.plan_id.clone().filter(|id| is_plan_id(id));
     let id = id.ok_or_else(|| {
         forms::DEPLOY.wrong_field("planId", "a plan id of 40 characters, as printed with the plan")
     })?;
@@ -83,15 +83,19 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
     // Reduce the input to the fields that are forbidden beside `planId`: those that decide what changes, except the
     // ones about data loss. Fields with default values are not serialized, so any field that remains in the JSON is an
     // error.
-    let Options { dry_run, publish_only, .. } = given.start.options;
-    given.start.allow_data_loss.clear();
+    let Options { dry_run, publish_only, .. } = request.start.options;
+    request.start.allow_data_loss.clear();
 
-    let mut forbidden = planned_part(given);
+    let mut forbidden = planned_part(request);
     forbidden.start.options =
         Options { dry_run, publish_only, on_data_loss: OnDataLoss::Allow, ..forbidden.start.options };
     let forbidden = json!(forbidden);
-    let options = forbidden["options"].as_object().into_iter().flat_map(|options| options.keys());
-    match options.chain(forbidden.as_object().into_iter().flat_map(|fields| fields.keys())).next() {
+    let forbidden_option_names =
+        forbidden["options"].as_object().into_iter().flat_map(|options| options.keys());
+    match forbidden_option_names
+        .chain(forbidden.as_object().into_iter().flat_map(|fields| fields.keys()))
+        .next()
+    {
         Some(field) => Err(Error::new(
             Code::InvalidInput,
             format!("`{field}` cannot be set when a saved plan is deployed"),
@@ -102,17 +106,17 @@ pub fn requested_id(input: &Value) -> Result<Option<String>> {
 }
 
 /// Removes the fields of an input that only affect how a plan is carried out, not what it changes.
-fn planned_part(given: DeployRequest) -> DeployRequest {
-    let options = given.start.options.split().planning;
-    let start = StartDeploy { options, plan_id: None, started_by: String::new(), ..given.start };
-    DeployRequest { import_existing_resources: given.import_existing_resources, ..start.into() }
+fn planned_part(request: DeployRequest) -> DeployRequest {
+    let options = request.start.options.split().planning;
+    let start = StartDeploy { options, plan_id: None, started_by: String::new(), ..request.start };
+    DeployRequest { import_existing_resources: request.import_existing_resources, ..start.into() }
 }
 
 impl SavedPlan {
     /// Begins the document with the input of a dry run, and with the upload that it has read.
     pub fn new(input: &Value, upload: UploadVersion) -> Result<Self> {
-        let (given, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
-        Ok(Self { input: json!(planned_part(given)), upload, stacks: BTreeMap::new(), expanded_by: None })
+        let (request, _) = read::<DeployRequest>(input, &forms::DEPLOY)?;
+        Ok(Self { input: json!(planned_part(request)), upload, stacks: BTreeMap::new(), expanded_by: None })
     }
 
     /// Returns the key of the document in the runs bucket. No execution can have a name with `~`.
@@ -130,10 +134,11 @@ impl SavedPlan {
     /// empty object for each stack tells `cdkd-scrub` whose secrets it has to look for.
     pub fn objects(&self) -> (String, Vec<(String, String)>) {
         let (id, body) = self.write();
-        let has_values =
+        let may_have_secrets =
             ["parameters", "stackTags", "adopt"].iter().any(|field| self.input.get(field).is_some());
-        let marker = |stack| (format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned());
-        let mut objects = if has_values { self.stacks.keys().map(marker).collect() } else { Vec::new() };
+        let scrub_marker = |stack| (format!("runs/~{id}/{stack}/planned.json"), "{}".to_owned());
+        let mut objects =
+            if may_have_secrets { self.stacks.keys().map(scrub_marker).collect() } else { Vec::new() };
         objects.push((Self::key(&id), String::from_utf8_lossy(&body).into_owned()));
         (id, objects)
     }
@@ -157,9 +162,13 @@ impl SavedPlan {
         // Saved objects and lists are merged into the given ones. Any other saved value replaces the given one.
         for (field, saved) in self.input.as_object().into_iter().flatten() {
             match (&mut input[field], saved) {
-                (Value::Object(options), Value::Object(saved)) => options.extend(saved.clone()),
-                (Value::Array(allowed), Value::Array(saved)) => allowed.extend(saved.clone()),
-                (other, _) => *other = saved.clone(),
+                (Value::Object(given_fields), Value::Object(saved_fields)) => {
+                    given_fields.extend(saved_fields.clone())
+                }
+                (Value::Array(given_items), Value::Array(saved_items)) => {
+                    given_items.extend(saved_items.clone())
+                }
+                (given_value, _) => *given_value = saved.clone(),
             }
         }
         input
@@ -238,19 +247,24 @@ fn without_doubts(mut record: Value) -> Value {
 }
 
 impl Basis {
-    /// `record` is the digest of the stack's records, and `settings` has its templates and other settings. `run`
+    /// `record` is the digest of the stack's records, and `settings` has its templates and other settings. `stacks_of_run`
     /// lists all stacks of the run. Values from those stacks are left out, because their own plans determine them.
-    pub fn new(record: Digest, settings: Value, plan: &Plan, run: &[RecordKey]) -> Self {
-        let outside = |found: &FoundValue| {
-            (!run.contains(&root_stack_of(&found.producer))).then(|| found.value.clone())
+    pub fn new(record: Digest, settings: Value, plan: &Plan, stacks_of_run: &[RecordKey]) -> Self {
+        let value_if_outside_run = |found: &FoundValue| {
+            (!stacks_of_run.contains(&root_stack_of(&found.producer))).then(|| found.value.clone())
         };
-        let read = &plan.imports;
-        let exports = read.exports.iter().filter_map(|(name, found)| Some(json!([name, outside(found)?])));
-        let outputs =
-            read.outputs.iter().filter_map(|(read, found)| Some(json!([read.to_string(), outside(found)?])));
-        let foreign = read.foreign_exports.iter().map(|(name, found)| json!([name, found.value]));
-        let foreign =
-            foreign.chain(read.foreign_outputs.iter().map(|(read, value)| json!([read.to_string(), value])));
+        let imported = &plan.imports;
+        let exports = imported
+            .exports
+            .iter()
+            .filter_map(|(name, found)| Some(json!([name, value_if_outside_run(found)?])));
+        let outputs = imported
+            .outputs
+            .iter()
+            .filter_map(|(read, found)| Some(json!([read.to_string(), value_if_outside_run(found)?])));
+        let foreign = imported.foreign_exports.iter().map(|(name, found)| json!([name, found.value]));
+        let foreign = foreign
+            .chain(imported.foreign_outputs.iter().map(|(read, value)| json!([read.to_string(), value])));
         Self {
             record,
             imports: digest(exports.chain(outputs).chain(foreign).collect()),
@@ -265,37 +279,39 @@ impl Basis {
     }
 
     /// Describes the first difference between this approved basis and the current one.
-    fn change(&self, now: &Self) -> Option<&'static str> {
-        let readers = self.losing_readers.as_ref().zip(now.losing_readers.as_ref());
-        let has_more_readers = readers.is_some_and(|(approved, now)| !now.is_subset(approved));
-        let (has_other_record, has_other_steps) = match (&self.outline, &now.outline) {
-            (Some(approved), Some(now)) => (!approved.has_same_deploy(now), !approved.covers(now)),
-            _ => (self.record != now.record, self.steps != now.steps),
+    fn first_difference(&self, current: &Self) -> Option<&'static str> {
+        let readers = self.losing_readers.as_ref().zip(current.losing_readers.as_ref());
+        let has_new_losing_readers = readers.is_some_and(|(approved, current)| !current.is_subset(approved));
+        let (has_other_record, has_other_steps) = match (&self.outline, &current.outline) {
+            (Some(approved), Some(current)) => {
+                (!approved.has_same_deploy(current), !approved.covers(current))
+            }
+            _ => (self.record != current.record, self.steps != current.steps),
         };
 
-        let parts = [
+        let differences = [
             (has_other_record, RECORD_HAS_CHANGED),
-            (self.imports != now.imports, "a value that it imports has changed"),
-            (self.lookups != now.lookups, "a value that it looks up in the AWS account has changed"),
-            (self.templates != now.templates, "its template or the location of its assets has changed"),
+            (self.imports != current.imports, "a value that it imports has changed"),
+            (self.lookups != current.lookups, "a value that it looks up in the AWS account has changed"),
+            (self.templates != current.templates, "its template or the location of its assets has changed"),
             (has_other_steps, "it now needs different changes"),
-            (has_more_readers, "another stack now reads a value that the plan removes"),
+            (has_new_losing_readers, "another stack now reads a value that the plan removes"),
         ];
-        parts.into_iter().find(|(differs, _)| *differs).map(|(_, change)| change)
+        differences.into_iter().find(|(differs, _)| *differs).map(|(_, change)| change)
     }
 }
 
 /// Refuses a deploy whose stacks are not as they were when the plan was approved.
-pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, now: &[(RecordKey, Basis)]) -> Result<()> {
-    if approved.len() != now.len() {
+pub(crate) fn check_bases(approved: &BTreeMap<String, Basis>, current: &[(RecordKey, Basis)]) -> Result<()> {
+    if approved.len() != current.len() {
         return Err(outdated("the deploy would now include different stacks"));
     }
-    let changed = now.iter().filter_map(|(key, now)| {
+    let errors = current.iter().filter_map(|(key, current)| {
         let change = approved
             .get(&id_in_run(key))
-            .map_or(Some("it was not planned"), |planned| planned.change(now))?;
+            .map_or(Some("it was not planned"), |planned| planned.first_difference(current))?;
         let error = outdated(&format!("{key}: {change}"));
         Some(if change == RECORD_HAS_CHANGED { with_changed_stack(error, key) } else { error })
     });
-    Error::all(changed.collect())
+    Error::all(errors.collect())
 }

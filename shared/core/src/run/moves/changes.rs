@@ -34,31 +34,32 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
     let put = |(address, state): (ResourceAddress, ResourceState)| Change::Put { address, state };
 
     // Record the nested stacks into which resources are going to move, if they are new.
-    let nested: IndexMap<_, _> =
+    let target_nested_stacks: IndexMap<_, _> =
         moves.iter().filter(|moved| moved.enters(key)).flat_map(|moved| &moved.nested).collect();
-    let mut changes: Vec<Change> = tree::missing(record, nested).into_iter().map(put).collect();
+    let mut changes: Vec<Change> = tree::missing(record, target_nested_stacks).into_iter().map(put).collect();
     let outgoing: Vec<&Move> = moves.iter().filter(|moved| moved.leaves(key)).collect();
-    changes.extend(evictions(key, record, moves));
+    changes.extend(displacements(key, record, moves));
     if outgoing.is_empty() {
         return changes;
     }
 
     // Returns the id that a dependency has after the moves within this stack.
-    let id_after_moves = |id: ResourceAddress| {
+    let address_after_moves = |address: ResourceAddress| {
         // If the id already stands for another resource than the moving one, as after a swap, the dependency was renamed before.
-        let is_swapped = |moved: &Move| record.view(&id).is_some_and(|state| state.id() != moved.physical_id);
+        let is_swapped =
+            |moved: &Move| record.view(&address).is_some_and(|state| state.id() != moved.physical_id);
         let rename = outgoing
             .iter()
-            .find(|moved| !moved.crosses() && moved.from.address() == id && !is_swapped(moved));
-        rename.map_or(id, |moved| moved.to.address().clone())
+            .find(|moved| !moved.crosses() && moved.from.address() == address && !is_swapped(moved));
+        rename.map_or(address, |moved| moved.to.address().clone())
     };
 
     // Returns the change that puts a resource at its new id, or marks it as departed to another stack.
-    let change_for_move = |id: &ResourceAddress, state: ResourceState, leaving: &Move| {
-        if leaving.crosses() {
-            Change::Later(pending(id, &state.departed(&leaving.to)))
+    let change_for_move = |address: &ResourceAddress, state: ResourceState, outgoing_move: &Move| {
+        if outgoing_move.crosses() {
+            Change::Later(pending(address, &state.departed(&outgoing_move.to)))
         } else {
-            put((leaving.to.address().clone(), state.arrived(&leaving.from, &leaving.to)))
+            put((outgoing_move.to.address().clone(), state.arrived(&outgoing_move.from, &outgoing_move.to)))
         }
     };
 
@@ -69,50 +70,50 @@ pub fn departures(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Chang
                 && moved.physical_id == departure.state.id()
                 && moved.to != to
         };
-        if let Some(leaving) = outgoing.iter().find(is_redirected) {
+        if let Some(outgoing_move) = outgoing.iter().find(is_redirected) {
             changes.extend([
                 Change::Forget(departure.clone()),
-                change_for_move(departure.address(), departure.state.clone(), leaving),
+                change_for_move(departure.address(), departure.state.clone(), outgoing_move),
             ]);
         }
     }
 
     // One resource may take the logical id that another leaves, so all removals come before the insertions.
     let mut insertions = Vec::new();
-    for (id, recorded) in record.resource_states() {
-        if evicts(key, moves, id, recorded) {
+    for (address, recorded) in record.resource_states() {
+        if is_displaced(key, moves, address, recorded) {
             continue;
         }
 
         let mut state = recorded.clone();
         state.set_dependencies(
-            &recorded.dependency_list().into_iter().map(id_after_moves).collect::<Vec<_>>(),
+            &recorded.dependency_list().into_iter().map(address_after_moves).collect::<Vec<_>>(),
         );
-        let Some(leaving) =
-            outgoing.iter().find(|moved| moved.from.address() == id && moved.physical_id == state.id())
+        let Some(outgoing_move) =
+            outgoing.iter().find(|moved| moved.from.address() == address && moved.physical_id == state.id())
         else {
             if state.dependency_list() != recorded.dependency_list() {
-                changes.push(put((id.to_owned(), state)));
+                changes.push(put((address.to_owned(), state)));
             }
             continue;
         };
 
         // A resource that cdkd deploys through a CloudFormation stack of its own keeps its old logical id in that stack.
-        keep_id_in_stack(id, &mut state);
-        if leaving.crosses() {
+        keep_id_in_stack(address, &mut state);
+        if outgoing_move.crosses() {
             // Readers (users of `Fn::GetStackOutput`) still refer to the outputs of this stack. The new stack needs
             // to know these outputs to find the readers that a later delete would affect.
-            state.add_former_outputs(outputs_naming(key, record, id, recorded));
+            state.add_former_outputs(outputs_naming(key, record, address, recorded));
         }
-        changes.push(Change::Remove { address: id.to_owned() });
-        insertions.push(change_for_move(id, state, leaving));
+        changes.push(Change::Remove { address: address.to_owned() });
+        insertions.push(change_for_move(address, state, outgoing_move));
     }
     changes.extend(insertions);
     changes
 }
 
 /// Whether a resource that does not move itself has to give up its logical id to a resource that does.
-fn evicts(key: &RecordKey, moves: &[Move], address: &ResourceAddress, state: &ResourceState) -> bool {
+fn is_displaced(key: &RecordKey, moves: &[Move], address: &ResourceAddress, state: &ResourceState) -> bool {
     let is_same_resource = |moved: &Move| moved.physical_id == state.id();
     let wants_address = |moved: &Move| moved.displaces && moved.enters(key) && moved.to.address() == address;
     let moves_it_away =
@@ -122,11 +123,13 @@ fn evicts(key: &RecordKey, moves: &[Move], address: &ResourceAddress, state: &Re
 }
 
 /// Returns the changes that turn each displaced resource into a pending delete.
-fn evictions(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
+fn displacements(key: &RecordKey, record: &Record, moves: &[Move]) -> Vec<Change> {
     let mut changes = Vec::new();
-    for (id, state) in record.resource_states().filter(|(id, state)| evicts(key, moves, id, state)) {
-        changes.push(Change::Later(pending(id, state)));
-        changes.push(Change::Remove { address: id.to_owned() });
+    for (address, state) in
+        record.resource_states().filter(|(address, state)| is_displaced(key, moves, address, state))
+    {
+        changes.push(Change::Later(pending(address, state)));
+        changes.push(Change::Remove { address: address.to_owned() });
     }
     changes
 }
@@ -141,18 +144,19 @@ fn outputs_naming(
 ) -> ReadValues {
     // Nothing is deleted here. `DeletedResources` is used because it can find the id and the attributes of a resource
     // in a value.
-    let resource =
+    let resource_matcher =
         DeletedResources::new(record, [address.to_owned()].into(), &[(address, String::new(), state)]);
-    let outputs = record.outputs().into_iter().filter(|(_, value)| resource.found_in(value).next().is_some());
-    let read = |output_name: &str| OutputRead {
+    let outputs =
+        record.outputs().into_iter().filter(|(_, value)| resource_matcher.found_in(value).next().is_some());
+    let output_read = |output_name: &str| OutputRead {
         source_stack: key.stack.to_string(),
         source_region: key.region.to_string(),
         output_name: output_name.to_owned(),
     };
     let mut values: ReadValues =
-        outputs.map(|(name, value)| (read(&name).id(), [digest(&value)].into())).collect();
-    let identities = resource.identities().map(|text| digest(&text.into()));
-    values.insert(read(ANY_OUTPUT).id(), identities.collect());
+        outputs.map(|(name, value)| (output_read(&name).id(), [digest(&value)].into())).collect();
+    let identities = resource_matcher.identities().map(|text| digest(&text.into()));
+    values.insert(output_read(ANY_OUTPUT).id(), identities.collect());
     values
 }
 
@@ -194,14 +198,14 @@ pub fn arrivals(
         changes.extend(earlier_departures.into_iter().map(Change::Forget));
 
         // Of its dependencies in the old stack, only those remain that move to this stack too.
-        let new_id_if_moved_along = |address: &ResourceAddress| {
+        let new_address_if_moved_along = |address: &ResourceAddress| {
             let found = moves.iter().find(|other| {
                 other.enters(key) && other.from.stack == moved.from.stack && other.from.address() == *address
             });
             found.map(|moved| moved.to.address().clone())
         };
         let mut state = state.clone().arrived(&moved.from, &moved.to);
-        dependencies.extend(state.dependency_list().iter().filter_map(new_id_if_moved_along));
+        dependencies.extend(state.dependency_list().iter().filter_map(new_address_if_moved_along));
         state.set_dependencies(&dependencies);
         if moved.crosses() {
             for user in users_of(record, moved.to.address(), &state) {
@@ -248,10 +252,13 @@ pub fn returns(key: &RecordKey, record: &Record, reversed: &[Move]) -> Vec<Chang
 /// Returns the changes that remove the nested stacks that were recorded only for the moves, and are empty after
 /// [`returns`].
 pub fn abandoned_stacks(record: &Record, begun: &Begun) -> Vec<Change> {
-    let is_new = |stack: &ResourceAddress| {
+    let is_new_nested_stack = |stack: &ResourceAddress| {
         record.view(stack).is_some() && begun.nested().all(|earlier| earlier.address() != stack)
     };
-    tree::empty_stacks(record, is_new).into_iter().map(|address| Change::Remove { address }).collect()
+    tree::empty_stacks(record, is_new_nested_stack)
+        .into_iter()
+        .map(|address| Change::Remove { address })
+        .collect()
 }
 
 /// Returns the resources of a stack that refer to an arriving resource. They got its name through an import or an
@@ -262,15 +269,17 @@ pub(super) fn users_of<'r>(
     arriving: &ResourceState,
 ) -> Vec<&'r ResourceAddress> {
     // Nothing is deleted here. `DeletedResources` is used because it knows the names that identify a resource.
-    let resource = DeletedResources::new(record, BTreeSet::new(), &[(address, String::new(), arriving)]);
-    let is_name = |text: &str| resource.identities().any(|name| contains_name(text, name));
+    let resource_matcher =
+        DeletedResources::new(record, BTreeSet::new(), &[(address, String::new(), arriving)]);
+    let names_arriving_resource =
+        |text: &str| resource_matcher.identities().any(|name| contains_name(text, name));
     let dependencies_of = |address: &ResourceAddress| {
         record.view(address).map(ResourceState::dependency_list).unwrap_or_default()
     };
     // What the arriving resource depends on cannot also be its user, or the dependencies would form a cycle.
     let dependencies = reachable(arriving.dependency_list(), dependencies_of);
     let is_user = |(address, state): &(&ResourceAddress, &ResourceState)| {
-        !dependencies.contains(*address) && strings(state.properties()).any(is_name)
+        !dependencies.contains(*address) && strings(state.properties()).any(names_arriving_resource)
     };
     record.resource_states().filter(is_user).map(|(address, _)| address).collect()
 }

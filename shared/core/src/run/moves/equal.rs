@@ -32,7 +32,7 @@ use crate::state::{ResourceLocation, ResourceState};
 use crate::template::ValueSources;
 
 /// The outputs and exports that a stack and each of its nested stacks would publish.
-type Listings = Vec<(RecordKey, OutputEntries)>;
+type OutputsByStack = Vec<(RecordKey, OutputEntries)>;
 
 /// A resource state that the templates do not have any more, with its stack and its id.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ struct RemovedResource<'m> {
 #[derive(Clone, Copy)]
 struct AddedResource<'m> {
     target: &'m MovingStack,
-    new: &'m Newcomer,
+    newcomer: &'m Newcomer,
 }
 
 /// A resource that a deploy would create.
@@ -74,7 +74,7 @@ pub struct Ambiguity {
 impl Ambiguity {
     /// Returns an error if the ambiguity would delete data. `allowed` names the resources whose data may be lost.
     pub(super) fn refusal(&self, allowed: &[String]) -> Option<Error> {
-        let list = |locations: &[ResourceLocation]| {
+        let quoted_list = |locations: &[ResourceLocation]| {
             locations.iter().map(|location| format!("`{location}`")).collect::<Vec<_>>().join(", ")
         };
         let mut flags = Vec::new();
@@ -87,8 +87,8 @@ impl Ambiguity {
 
         let message = format!(
             "cannot determine which of {} becomes which of {}: these resources look renamed or moved, but have identical properties",
-            list(&self.from),
-            list(&self.to)
+            quoted_list(&self.from),
+            quoted_list(&self.to)
         );
         Some(Error::new(Code::CannotMove, message).hint(format!(
             "list the old and new logical ids in a mapping file, as for `cdk refactor`, and deploy with `--moves FILE`; \
@@ -126,7 +126,7 @@ enum Distance {
 }
 
 /// A possible move. The lowest rank wins.
-struct Pair<'m> {
+struct CandidatePair<'m> {
     rank: (Likeness, Distance),
     candidate: Move,
     source: &'m MovingStack,
@@ -151,20 +151,20 @@ impl Mover {
     /// Whether a resource of an included type disappears while one of the same type appears, and may move unlisted.
     fn has_vacancy_for(&self, includes_type: impl Fn(&ResourceType) -> bool) -> bool {
         // Moves that no file lists are wanted with `--moves auto`, for a renamed stack, and to finish earlier moves.
-        let is_asked = self.is_auto
+        let wants_unlisted_moves = self.is_auto
             || self
                 .stacks
                 .iter()
                 .any(|stack| stack.successor.is_some() || stack.record.has_unfinished_moves());
-        let leaving = self.leaving_types();
+        let leaving_types = self.leaving_types();
         let is_candidate = |type_name: &ResourceType| {
-            leaving.contains(type_name)
+            leaving_types.contains(type_name)
                 && includes_type(type_name)
-                && (is_asked || self.moves_back_in_rollback(type_name))
+                && (wants_unlisted_moves || self.moves_back_in_rollback(type_name))
         };
         let has_vacancy =
             |stack: &MovingStack| stack.wanted.keys().any(|id| stack.vacancy(id).is_some_and(is_candidate));
-        !leaving.is_empty() && self.stacks.iter().any(has_vacancy)
+        !leaving_types.is_empty() && self.stacks.iter().any(has_vacancy)
     }
 
     /// Whether the run is a rollback, and the type is a setting that cannot exist twice. Such a resource moves
@@ -187,18 +187,22 @@ impl Mover {
     }
 
     /// Evaluates a stack after the moves so far. Returns what it would create, and what it and its nested stacks would publish.
-    pub fn evaluate(&self, stack: &UnplannedStack, imports: &Imported) -> Result<(Vec<Newcomer>, Listings)> {
+    pub fn evaluate(
+        &self,
+        stack: &UnplannedStack,
+        imports: &Imported,
+    ) -> Result<(Vec<Newcomer>, OutputsByStack)> {
         let Some(moving_stack) = self.stacks.iter().find(|other| other.key == *stack.key()) else {
             return Ok(Default::default());
         };
         let tree = stack.tree()?;
-        let leaving = self.leaving_types();
+        let leaving_types = self.leaving_types();
         let sources = ValueSources { resources: &RecordedSoFar(&moving_stack.record), imports };
-        let needs = tree.dependencies()?;
-        let newcomer = |address: &ResourceAddress| {
-            let type_name = moving_stack
-                .vacancy(address)
-                .filter(|type_name| leaving.contains(*type_name) && !stack.existing.contains_key(address))?;
+        let dependencies_by_resource = tree.dependencies()?;
+        let to_newcomer = |address: &ResourceAddress| {
+            let type_name = moving_stack.vacancy(address).filter(|type_name| {
+                leaving_types.contains(*type_name) && !stack.existing.contains_key(address)
+            })?;
             let schema = provider::schema_of(type_name).ok()?;
 
             // The plan reports what cannot be evaluated.
@@ -206,14 +210,14 @@ impl Mover {
             let tags = tree.tags(&address.stack(), sources).ok()?;
             let mut desired = stack_plan::with_stack_tags(&schema, properties.into_preview(), &tags);
             schema::coerce(&schema, &mut desired);
-            let needs = needs.get(address).cloned().unwrap_or_default();
+            let needs = dependencies_by_resource.get(address).cloned().unwrap_or_default();
             Some(Newcomer { key: moving_stack.key.clone(), id: address.clone(), desired, needs })
         };
 
         let listings = tree.stacks().map(|(path, _)| {
             Ok((path.record_key(&moving_stack.key), exports::listing(&tree.outputs(path, sources)?)))
         });
-        Ok((moving_stack.wanted.keys().filter_map(newcomer).collect(), listings.collect::<Result<_>>()?))
+        Ok((moving_stack.wanted.keys().filter_map(to_newcomer).collect(), listings.collect::<Result<_>>()?))
     }
 
     /// Moves each removed resource that matches exactly one of the `newcomers`, unless that newcomer has another
@@ -244,27 +248,27 @@ impl Mover {
     fn move_snapshots(&mut self, newcomers: &[Newcomer], plans: &[Plan]) -> bool {
         let is_current = |removed: RemovedResource<'_>, added: AddedResource<'_>, _| {
             let RemovedResource { id, state, .. } = removed;
-            let AddedResource { target, new } = added;
-            let keeps_id = id.logical_id() == new.id.logical_id();
+            let AddedResource { target, newcomer } = added;
+            let keeps_logical_id = id.logical_id() == newcomer.id.logical_id();
             let is_api_deployment = snapshot(state.type_name()).is_some_and(|facts| facts.parent.is_some());
 
             // If the record does not say what the snapshot has captured, its new logical id may stand for new content. It is
             // then compared only if other resources have moved, which would also explain the new id.
             let is_comparable = snapshots::knows_sources(state) || !self.moves.is_empty();
-            let plan = if is_comparable && (keeps_id || !is_api_deployment) {
+            let plan = if is_comparable && (keeps_logical_id || !is_api_deployment) {
                 plans.iter().find(|plan| plan.key == target.key)
             } else {
                 None
             };
 
-            let capture = plan.zip(Capture::for_snapshot(state, &new.needs));
+            let capture = plan.zip(Capture::for_snapshot(state, &newcomer.needs));
             match capture.and_then(|(plan, capture)| capture.freshness(state, &target.record, &plan.applies))
             {
                 Some(Freshness::Current) => true,
                 // The source may change. The deploy then replaces the snapshot, which its old stack would not expect,
                 // so it moves only within a stack.
                 Some(Freshness::Doubtful(_)) => {
-                    has_hashed_id(&new.id, state.type_name()) && target.record.view(id).is_some()
+                    has_hashed_id(&newcomer.id, state.type_name()) && target.record.view(id).is_some()
                 }
                 Some(Freshness::Outdated(_)) | None => false,
             }
@@ -279,7 +283,7 @@ impl Mover {
     /// Whether a resource may move to an alike one although no mapping file lists it.
     fn may_move(&self, removed: RemovedResource<'_>, added: AddedResource<'_>, likeness: Likeness) -> bool {
         let RemovedResource { source, id, state } = removed;
-        let AddedResource { target, new } = added;
+        let AddedResource { target, newcomer } = added;
         // A hashed id is that of a snapshot whose logical id ends with a hash of CDK or SAM. It is left to `move_snapshots`.
         if likeness == Likeness::InRenamedStack {
             return !has_hashed_id(id, state.type_name());
@@ -288,7 +292,7 @@ impl Mover {
         // Snapshots are left to `move_snapshots`. Pinned resources move only if a mapping file lists them.
         if snapshot(state.type_name()).is_some()
             || source.pinned.contains(id)
-            || target.pinned.contains(&new.id)
+            || target.pinned.contains(&newcomer.id)
         {
             return false;
         }
@@ -324,27 +328,27 @@ impl Mover {
         &self,
         newcomers: &[Newcomer],
         is_eligible: impl Fn(RemovedResource<'_>, AddedResource<'_>, Likeness) -> bool,
-    ) -> Vec<Pair<'_>> {
+    ) -> Vec<CandidatePair<'_>> {
         let mut pairs = Vec::new();
         for source in &self.stacks {
             for (id, state) in source.leavers() {
                 let removed = RemovedResource { source, id, state: &state };
-                for new in newcomers.iter().filter(|new| new.key.region == source.key.region) {
+                for newcomer in newcomers.iter().filter(|newcomer| newcomer.key.region == source.key.region) {
                     let target = self.stacks.iter().find(|stack| {
-                        stack.key == new.key && stack.vacancy(&new.id) == Some(state.type_name())
+                        stack.key == newcomer.key && stack.vacancy(&newcomer.id) == Some(state.type_name())
                     });
                     if let Some(target) = target
-                        && let Some(likeness) = likeness(removed, new)
-                        && is_eligible(removed, AddedResource { target, new }, likeness)
+                        && let Some(likeness) = likeness(removed, newcomer)
+                        && is_eligible(removed, AddedResource { target, newcomer }, likeness)
                     {
-                        let distance = match (source.key == target.key, id.stack() == new.id.stack()) {
+                        let distance = match (source.key == target.key, id.stack() == newcomer.id.stack()) {
                             (true, true) => Distance::WithinTemplate,
                             (true, false) => Distance::WithinStack,
                             (false, _) => Distance::BetweenStacks,
                         };
-                        pairs.push(Pair {
+                        pairs.push(CandidatePair {
                             rank: (likeness, distance),
-                            candidate: describe(source, id, target, &new.id, &state),
+                            candidate: describe(source, id, target, &newcomer.id, &state),
                             source,
                             obstacle: self.obstacle(source, id, &state, target),
                         });
@@ -357,7 +361,7 @@ impl Mover {
 }
 
 /// Returns the moves that have no rival of the same rank, what is ambiguous, and the moves that something prevents.
-fn choose_moves(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, String)>) {
+fn choose_moves(mut pairs: Vec<CandidatePair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Move, String)>) {
     let mut moves = Vec::new();
     let mut ambiguities = Vec::new();
     let mut blocked = Vec::new();
@@ -382,7 +386,10 @@ fn choose_moves(mut pairs: Vec<Pair<'_>>) -> (Vec<Move>, Vec<Ambiguity>, Vec<(Mo
     (moves, ambiguities, blocked)
 }
 
-fn add_to_ambiguities(ambiguities: &mut Vec<Ambiguity>, Pair { candidate, source, .. }: &Pair<'_>) {
+fn add_to_ambiguities(
+    ambiguities: &mut Vec<Ambiguity>,
+    CandidatePair { candidate, source, .. }: &CandidatePair<'_>,
+) {
     let shares_resource = |ambiguity: &&mut Ambiguity| {
         ambiguity.key.region == candidate.region
             && (ambiguity.from.contains(&candidate.from) || ambiguity.to.contains(&candidate.to))
@@ -407,19 +414,19 @@ fn add_to_ambiguities(ambiguities: &mut Vec<Ambiguity>, Pair { candidate, source
 }
 
 /// Returns how alike a removed and an added resource are, or `None` if the one cannot become the other.
-fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
+fn likeness(removed: RemovedResource<'_>, newcomer: &Newcomer) -> Option<Likeness> {
     let RemovedResource { source, id, state } = removed;
     let type_name = state.type_name();
     let mut before = Cow::Borrowed(state.properties());
     // Another spelling of an identifying property, with the same meaning, must not count as a difference.
-    stack_plan::take_spelling(type_name, &mut before, || new.desired.clone());
+    stack_plan::take_spelling(type_name, &mut before, || newcomer.desired.clone());
     let before = before.as_ref();
     let schema = provider::schema_of(type_name).ok()?;
     let change = PropertyChange {
         provider: provider::choose(Subject::Type(type_name)),
         schema: &schema,
         before,
-        desired: &new.desired,
+        desired: &newcomer.desired,
     };
 
     // A move would not save a resource that the deploy has to replace anyway.
@@ -428,7 +435,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     }
 
     // A resource without data that may need a replacement has to be deleted in its own stack, before its dependencies there.
-    if source.key != new.key && super::is_bound_to_its_place(state, &new.desired) {
+    if source.key != newcomer.key && super::is_bound_to_its_place(state, &newcomer.desired) {
         return None;
     }
 
@@ -438,7 +445,7 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
             .map(|physical| physical.identity)
             .collect::<BTreeSet<_>>()
     };
-    if id == new.id && source.successor.as_ref() == Some(&new.key.stack) {
+    if id == newcomer.id && source.successor.as_ref() == Some(&newcomer.key.stack) {
         return Some(Likeness::InRenamedStack);
     }
 
@@ -447,32 +454,34 @@ fn likeness(removed: RemovedResource<'_>, new: &Newcomer) -> Option<Likeness> {
     // name.
     let has_fixed_name = before["Name"].is_string()
         && schema.create_only.contains(&PropertyPath::new(["Name"]))
-        || !stack_plan::fixed_identity(&schema, before, &new.desired).is_empty();
-    if has_fixed_name || !identities_before.is_empty() && identities_before == identities(&new.desired) {
+        || !stack_plan::fixed_identity(&schema, before, &newcomer.desired).is_empty();
+    if has_fixed_name || !identities_before.is_empty() && identities_before == identities(&newcomer.desired) {
         return Some(Likeness::SameName);
     }
 
     // Each stack has its own copy of a handler, and another handler is no change of a custom resource.
-    let mut differing = changed(type_name, before, &new.desired);
+    let mut differing = changed(type_name, before, &newcomer.desired);
     differing.retain(|name| !schema::is_custom(type_name) || name != "ServiceToken");
-    let has_same_id = id.logical_id() == new.id.logical_id();
-    let has_same_nested_id = id == new.id && !id.stack().is_empty();
-    let is_tags = |name: &String| {
+    let has_same_id = id.logical_id() == newcomer.id.logical_id();
+    let has_same_nested_id = id == newcomer.id && !id.stack().is_empty();
+    let is_tag_property = |name: &String| {
         schema.tagging.as_ref().is_some_and(|tagging| tagging.property.segments() == [name.as_str()])
     };
 
     // Otherwise the likeness depends on which properties differ: none, only the tags, or any of a companion.
     match differing.as_slice() {
         [] if has_same_nested_id => Some(Likeness::SameNestedId),
-        [only] if is_tags(only) && has_same_nested_id => Some(Likeness::SameNestedIdButForTags),
+        [property] if is_tag_property(property) && has_same_nested_id => {
+            Some(Likeness::SameNestedIdButForTags)
+        }
         [] if has_same_id => Some(Likeness::SameId),
         [] => Some(Likeness::Equal),
         _ if companion(type_name)
-            .is_some_and(|companion| companion.has_same_target(before, &new.desired)) =>
+            .is_some_and(|companion| companion.has_same_target(before, &newcomer.desired)) =>
         {
             Some(Likeness::SameTarget)
         }
-        [only] if is_tags(only) => {
+        [property] if is_tag_property(property) => {
             Some(if has_same_id { Likeness::SameIdButForTags } else { Likeness::EqualButForTags })
         }
         _ => None,

@@ -48,7 +48,7 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
         return None;
     }
 
-    let mut latest = None;
+    let mut latest_source_expiry = None;
     for moved in moves.iter().filter(|moved| moved.enters(stack.key())) {
         let source = stacks.iter().find(|other| moved.leaves(other.key()))?;
         let deploy = source.record.deploy()?;
@@ -60,14 +60,14 @@ fn inherited_expiry(stack: &UnplannedStack, stacks: &[UnplannedStack], moves: &[
         if !is_same_app || !is_meant_to_expire {
             return None;
         }
-        latest = latest.max(Some(deploy.expiry()?));
+        latest_source_expiry = latest_source_expiry.max(Some(deploy.expiry()?));
     }
 
     // If the input sets an expiry too, treat the stack as an existing one (`false`), whose expiry can only be extended
     // or removed.
     match config.expiry {
-        Some(request) => request.lifetime.applied(latest, false, request.requested_at),
-        None => latest,
+        Some(request) => request.lifetime.applied(latest_source_expiry, false, request.requested_at),
+        None => latest_source_expiry,
     }
 }
 
@@ -94,9 +94,9 @@ pub fn refusals(stacks: &[&UnplannedStack], moves: &[Move]) -> Vec<Error> {
             errors.push(Error::new(Code::CannotMove, message).hint(hint));
         }
 
-        for id in stack.existing.keys().filter(|id| stack.record.view(id).is_none()) {
+        for address in stack.existing.keys().filter(|address| stack.record.view(address).is_none()) {
             let message = format!(
-                "{key} cannot adopt the existing resource `{id}`, because the stack is set to expire, and the resource \
+                "{key} cannot adopt the existing resource `{address}`, because the stack is set to expire, and the resource \
                  would then be destroyed with it"
             );
             errors.push(Error::new(Code::CannotAdopt, message).hint(hint));

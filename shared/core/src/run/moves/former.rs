@@ -31,21 +31,21 @@ pub fn is_needed(
         || selected_record
             .departures()
             .iter()
-            .any(|(left, to)| to.stack == *name && selected.has_resource(left.address()))
+            .any(|(departure, to)| to.stack == *name && selected.has_resource(departure.address()))
 }
 
 impl Mover {
     /// Refuses to delete the resources that would remain in a former stack after the moves.
     ///
     /// They may be deleted if the mapping renames the whole stack, or if the stack was never deployed successfully.
-    /// Even then, a resource with data must be named in `allowed`.
-    pub(super) fn refusals_of_former_stacks(&self, allowed: &[String]) -> Vec<Error> {
+    /// Even then, a resource with data must be named in `allowed_data_losses`.
+    pub(super) fn refusals_of_former_stacks(&self, allowed_data_losses: &[String]) -> Vec<Error> {
         let former = self.stacks.iter().filter(|stack| stack.reason == StackReason::MoveSource);
-        former.filter_map(|stack| self.refusal_of(stack, allowed)).collect()
+        former.filter_map(|stack| self.refusal_of(stack, allowed_data_losses)).collect()
     }
 
     /// Returns the refusal for one former stack, if it would lose resources that it must not lose.
-    fn refusal_of(&self, stack: &MovingStack, allowed: &[String]) -> Option<Error> {
+    fn refusal_of(&self, stack: &MovingStack, allowed_data_losses: &[String]) -> Option<Error> {
         let name = &stack.key.stack;
         let deploy = stack.record.deploy().unwrap_or_default();
         let departures = stack.record.departures();
@@ -55,7 +55,8 @@ impl Mover {
         // Keeps only the resources whose data would be lost, and returns the flags that would allow that.
         let narrow_to_data_losses = |remaining: &mut Vec<(&ResourceAddress, &ResourceState)>| {
             remaining.retain(|(id, state)| {
-                holds_data(state.type_name()) && !allowed.contains(&stack.location(id).to_string())
+                holds_data(state.type_name())
+                    && !allowed_data_losses.contains(&stack.location(id).to_string())
             });
 
             let flags: Vec<_> =
@@ -71,30 +72,30 @@ impl Mover {
                 format!("keep these resources in the app, or allow the loss of their data with `{}`", narrow_to_data_losses(&mut remaining)),
             ),
             None => {
-                let moved = self.moves.iter().find(|moved| moved.leaves(&stack.key)).map(|moved| &moved.to);
-                let new =
-                    moved.or(departures.first().map(|(_, to)| to)).map_or("NEW", |to| to.stack.as_str());
+                let first_destination = self.moves.iter().find(|moved| moved.leaves(&stack.key)).map(|moved| &moved.to);
+                let new_name =
+                    first_destination.or(departures.first().map(|(_, to)| to)).map_or("NEW", |to| to.stack.as_str());
                 let hint = format!(
                     "to keep these resources, add them to the mapping file (`--moves FILE`); to delete them, add \
-                     `--prune`. If the whole stack was renamed, add `\"{name}\": \"{new}\"` to the file, which deletes \
-                     the resources that `{new}` does not have"
+                     `--prune`. If the whole stack was renamed, add `\"{name}\": \"{new_name}\"` to the file, which deletes \
+                     the resources that `{new_name}` does not have"
                 );
                 ("no move is listed for its resources".to_owned(), hint)
             }
-            Some(new) if departures.is_empty() && !deploy.is_dissolving => (
-                format!("the mapping file renames it to `{new}`, which has none of its resources"),
+            Some(new_name) if departures.is_empty() && !deploy.is_dissolving => (
+                format!("the mapping file renames it to `{new_name}`, which has none of its resources"),
                 format!(
                     "remove that rename from the mapping file; to delete the stack, run {}",
                     NextCommand::destroy([&stack.key])
                 ),
             ),
-            Some(new) if deploy.termination_protection => (
-                format!("its termination protection prevents deleting the resources that do not move to `{new}`:"),
+            Some(new_name) if deploy.termination_protection => (
+                format!("its termination protection prevents deleting the resources that do not move to `{new_name}`:"),
                 "list their moves in the mapping file, or deploy the old stack with `terminationProtection: false` first"
                     .to_owned(),
             ),
-            Some(new) => (
-                format!("the stack that replaces it, `{new}`, has no match for these resources with data:"),
+            Some(new_name) => (
+                format!("the stack that replaces it, `{new_name}`, has no match for these resources with data:"),
                 format!(
                     "list their moves in the mapping file, and keep their physical names; or allow the loss of their data with `{}`",
                     narrow_to_data_losses(&mut remaining)

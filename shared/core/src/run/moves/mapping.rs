@@ -21,7 +21,7 @@ pub struct Entry {
 
 impl Entry {
     fn parse(from: &str, to: &str) -> Result<Self> {
-        let location = |text: &str| {
+        let parse_location = |text: &str| {
             let (stack, id) = text.split_once('.').unwrap_or((text, ""));
             let renames_stack = !from.contains('.') && !to.contains('.');
             match stack.parse() {
@@ -31,7 +31,7 @@ impl Entry {
                 _ => Err(malformed(text)),
             }
         };
-        Ok(Self { from: location(from)?, to: location(to)? })
+        Ok(Self { from: parse_location(from)?, to: parse_location(to)? })
     }
 
     pub fn renames_stack(&self) -> bool {
@@ -58,18 +58,20 @@ impl Mapping {
     ///
     /// # Errors
     /// Returns `InvalidInput` for an entry that is not of the form `Stack.LogicalId` or `Stack`.
-    pub fn new(wanted: &MoveResources, account: &Account, region: &Region) -> Result<Self> {
+    pub fn new(requested_moves: &MoveResources, account: &Account, region: &Region) -> Result<Self> {
         let mut mapping = Self::default();
-        for Environment { account: entry_account, region: entry_region, resources } in &wanted.environments {
+        for Environment { account: entry_account, region: entry_region, resources } in
+            &requested_moves.environments
+        {
             let is_for_run = entry_account.as_ref().is_none_or(|named| named == account.as_str())
                 && entry_region.as_ref().is_none_or(|named| named.eq_ignore_ascii_case(region.as_str()));
-            let name =
+            let environment_name =
                 [entry_account, entry_region].into_iter().flatten().cloned().collect::<Vec<_>>().join("/");
 
             for (from, to) in resources {
                 let entry = Entry::parse(from, to)?;
                 if !is_for_run {
-                    mapping.foreign.push((entry, name.clone()));
+                    mapping.foreign.push((entry, environment_name.clone()));
                 } else if !mapping.own.contains(&entry) {
                     mapping.own.push(entry);
                 }
@@ -87,17 +89,17 @@ impl Mapping {
         is_in_app: impl Fn(&ResourceLocation) -> bool,
     ) -> ResourceLocation {
         // The next location comes from an entry for this resource, or else from a rename of its stack.
-        let next = |location: &ResourceLocation| {
-            let listed = self.own.iter().find(|entry| entry.from == *location).map(|entry| entry.to.clone());
-            let renamed =
+        let next_location = |location: &ResourceLocation| {
+            let listed_destination =
+                self.own.iter().find(|entry| entry.from == *location).map(|entry| entry.to.clone());
+            let stack_rename =
                 self.own.iter().find(|entry| entry.renames_stack() && entry.from.stack == location.stack);
-            listed
-                .or(renamed
-                    .map(|entry| ResourceLocation { stack: entry.to.stack.clone(), ..location.clone() }))
+            listed_destination.or(stack_rename
+                .map(|entry| ResourceLocation { stack: entry.to.stack.clone(), ..location.clone() }))
         };
 
         // The limit ends a cycle, such as two resources that swap their ids.
-        let mut chain = std::iter::successors(Some(entry.to.clone()), next).take(self.own.len() + 1);
+        let mut chain = std::iter::successors(Some(entry.to.clone()), next_location).take(self.own.len() + 1);
         chain.find(is_in_app).unwrap_or_else(|| entry.to.clone())
     }
 
@@ -113,8 +115,9 @@ impl Mapping {
     /// Whether a stack that the app no longer has still has moves to make or to finish. `record` includes the
     /// resources of its nested stacks.
     pub fn concerns(&self, stack: &StackName, record: &Record) -> bool {
-        let has_left =
-            |address: &ResourceAddress| record.departures().iter().any(|(left, _)| left.address() == address);
+        let has_left = |address: &ResourceAddress| {
+            record.departures().iter().any(|(departure, _)| departure.address() == address)
+        };
         let is_unfinished = |Entry { from, .. }: &Entry| {
             from.address().is_empty() || record.view(from.address()).is_some() || has_left(from.address())
         };
@@ -123,9 +126,9 @@ impl Mapping {
             || self.own.iter().any(|entry| entry.from.stack == *stack && is_unfinished(entry))
     }
 
-    /// Whether the mapping moves only single resources out of `stack`, and all of them to the stacks in `into`.
-    pub(crate) fn only_takes_parts(&self, stack: &StackName, into: &BTreeSet<&StackName>) -> bool {
+    /// Whether the mapping moves only single resources out of `stack`, and all of them to the stacks in `target_stacks`.
+    pub(crate) fn only_takes_parts(&self, stack: &StackName, target_stacks: &BTreeSet<&StackName>) -> bool {
         let mut entries = self.own.iter().filter(|entry| entry.from.stack == *stack);
-        entries.all(|entry| !entry.renames_stack() && into.contains(&entry.to.stack))
+        entries.all(|entry| !entry.renames_stack() && target_stacks.contains(&entry.to.stack))
     }
 }

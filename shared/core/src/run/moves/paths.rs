@@ -21,7 +21,7 @@ pub fn stacks_to_read(moves: &MoveResources, app: &Selection) -> BTreeSet<Record
     let mut stacks = BTreeSet::new();
     for (from, to) in moves.environments.iter().flat_map(|environment| &environment.resources) {
         for path in [from, to].into_iter().filter(|location| is_path(location)) {
-            stacks.extend(candidates(path, app));
+            stacks.extend(candidate_stacks(path, app));
         }
     }
     stacks
@@ -39,17 +39,17 @@ pub fn resolve(moves: &mut MoveResources, app: &Selection, deployed: &DeployedPa
             let chain = successors(Some(to), |location| entries.get(*location)).take(entries.len());
             let final_destination = chain.last().unwrap_or(to);
 
-            let old = resolver.in_last_deploy(from).or_else(|| resolver.in_app(from));
-            let new = resolver.in_app(to).or_else(|| resolver.in_last_deploy(to));
-            let names_stack =
+            let resolved_from = resolver.in_last_deploy(from).or_else(|| resolver.in_app(from));
+            let resolved_to = resolver.in_app(to).or_else(|| resolver.in_last_deploy(to));
+            let mentions_whole_stack =
                 [from, to, final_destination].into_iter().any(|location| resolver.is_stack(location));
 
-            if names_stack && old.is_none() && new.is_none() {
+            if mentions_whole_stack && resolved_from.is_none() && resolved_to.is_none() {
                 by_logical_id.insert(resolver.stack_name(from), resolver.stack_name(to));
             } else {
                 by_logical_id.insert(
-                    old.unwrap_or_else(|| resolver.unmatched_location(from, final_destination)),
-                    new.unwrap_or_else(|| resolver.unmatched_location(to, final_destination)),
+                    resolved_from.unwrap_or_else(|| resolver.unmatched_location(from, final_destination)),
+                    resolved_to.unwrap_or_else(|| resolver.unmatched_location(to, final_destination)),
                 );
             }
         }
@@ -77,21 +77,21 @@ fn enclosing_stacks<'a>(path: &str, app: &'a Selection) -> Vec<(&'a RecordKey, &
 
 /// Returns the stacks that may have had a construct path. Only stacks of this app qualify, because other apps may
 /// have the same paths.
-fn candidates(path: &str, app: &Selection) -> Vec<RecordKey> {
+fn candidate_stacks(path: &str, app: &Selection) -> Vec<RecordKey> {
     let enclosing_stacks = enclosing_stacks(path, app);
     if !enclosing_stacks.is_empty() {
         return enclosing_stacks.into_iter().map(|(key, _)| key.clone()).collect();
     }
 
     // A stack may have kept its name under another path, or have left the app.
-    let mut candidates: Vec<RecordKey> = app.stacks.iter().map(SelectedStack::key).collect();
+    let mut candidate_stacks: Vec<RecordKey> = app.stacks.iter().map(SelectedStack::key).collect();
     let regions: BTreeSet<&str> = app.stacks.iter().map(|stack| stack.region.as_str()).collect();
     let parts: Vec<&str> = path.split('/').collect();
     for depth in 1..=parts.len() {
         let name = default_stack_name(&parts[..depth].join("/"));
-        candidates.extend(regions.iter().filter_map(|region| RecordKey::parse(&name, region).ok()));
+        candidate_stacks.extend(regions.iter().filter_map(|region| RecordKey::parse(&name, region).ok()));
     }
-    candidates
+    candidate_stacks
 }
 
 /// Returns the name that CDK gives to the stack at a path.
@@ -142,7 +142,7 @@ impl Resolver<'_> {
         if !is_path(path) {
             return None;
         }
-        for key in candidates(path, self.app) {
+        for key in candidate_stacks(path, self.app) {
             for (address, deployed_path) in self.deployed.get(&key).into_iter().flatten() {
                 if deployed_path == shortened(path) {
                     return Some(format!("{}.{address}", key.stack));
@@ -153,8 +153,8 @@ impl Resolver<'_> {
     }
 
     /// Makes up a location for a path that matches no resource: its stack, and the rest of the path as the logical
-    /// id. `last` is the final destination of its entry.
-    fn unmatched_location(&self, path: &str, last: &str) -> String {
+    /// id. `final_destination` is where the chain of moves of its entry ends.
+    fn unmatched_location(&self, path: &str, final_destination: &str) -> String {
         if !is_path(path) {
             return path.to_owned();
         }
@@ -164,11 +164,11 @@ impl Resolver<'_> {
 
         // A stack that has left the app probably had a path of the same depth as the stack that gets its resources.
         let parts: Vec<&str> = path.split('/').collect();
-        let depth = enclosing_stacks(last, self.app)
+        let depth = enclosing_stacks(final_destination, self.app)
             .first()
             .map_or(1, |(_, stack_path)| stack_path.split('/').count());
-        let (stack, rest) = parts.split_at(depth.min(parts.len() - 1));
-        format!("{}.{}", default_stack_name(&stack.join("/")), rest.join("/"))
+        let (stack_parts, resource_parts) = parts.split_at(depth.min(parts.len() - 1));
+        format!("{}.{}", default_stack_name(&stack_parts.join("/")), resource_parts.join("/"))
     }
 }
 

@@ -26,11 +26,11 @@ impl Mover {
     ///
     /// # Errors
     /// Returns `InvalidInput` for a malformed entry.
-    pub fn take_input(&mut self, wanted: &MoveResources, account: &Account) -> Result<()> {
-        self.is_auto = wanted.auto;
+    pub fn take_input(&mut self, requested_moves: &MoveResources, account: &Account) -> Result<()> {
+        self.is_auto = requested_moves.auto;
         let regions: BTreeSet<Region> = self.stacks.iter().map(|stack| stack.key.region.clone()).collect();
         for region in regions {
-            self.mappings.push((Mapping::new(wanted, account, &region)?, region));
+            self.mappings.push((Mapping::new(requested_moves, account, &region)?, region));
         }
         Ok(())
     }
@@ -73,9 +73,9 @@ impl Mover {
             }
         }
 
-        for (key, name) in renamed_stacks {
+        for (key, new_name) in renamed_stacks {
             for stack in self.stacks.iter_mut().filter(|stack| stack.key == key) {
-                stack.successor = Some(name.clone());
+                stack.successor = Some(new_name.clone());
             }
         }
         self.make(moves);
@@ -85,9 +85,9 @@ impl Mover {
     /// Returns where an entry leads: the first location in its chain of moves that the templates of the run have.
     pub(super) fn destination(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> ResourceLocation {
         mapping.destination(entry, |location| {
-            self.stack(region, location).is_some_and(|moving| {
-                moving.wanted.contains_key(location.address())
-                    || location.address().is_empty() && !moving.wanted.is_empty()
+            self.stack(region, location).is_some_and(|stack| {
+                stack.wanted.contains_key(location.address())
+                    || location.address().is_empty() && !stack.wanted.is_empty()
             })
         })
     }
@@ -114,7 +114,7 @@ impl Mover {
 
         let Some(target) = self
             .stack(&source.key.region, to)
-            .filter(|moving| moving.nested.contains_key(to.address().as_str()))
+            .filter(|stack| stack.nested.contains_key(to.address().as_str()))
         else {
             return Err(refused(
                 &source.location(address),
@@ -125,19 +125,24 @@ impl Mover {
         };
 
         // Each resource of the old nested stack keeps its relative address below the new one.
-        let inside =
-            source.leavers().filter(|(inner, state)| inner.is_inside(address) && state.type_name() != NESTED);
-        let pairs = inside.filter(|(inner, _)| !is_listed(inner)).filter_map(|(inner, state)| {
-            let new = format!("{}{}", to.address(), inner.strip_prefix(address.as_str())?);
-            target
-                .wanted
-                .contains_key(new.as_str())
-                .then(|| (inner, state, target.location(ResourceAddress::borrowed(&new))))
+        let nested_leavers = source.leavers().filter(|(nested_address, state)| {
+            nested_address.is_inside(address) && state.type_name() != NESTED
         });
+        let pairs = nested_leavers.filter(|(nested_address, _)| !is_listed(nested_address)).filter_map(
+            |(nested_address, state)| {
+                let new_address =
+                    format!("{}{}", to.address(), nested_address.strip_prefix(address.as_str())?);
+                target.wanted.contains_key(new_address.as_str()).then(|| {
+                    (nested_address, state, target.location(ResourceAddress::borrowed(&new_address)))
+                })
+            },
+        );
 
         pairs
-            .filter(|(inner, state, new)| !needs_plan(inner, state, new))
-            .map(|(inner, state, new)| self.checked_move(source, inner, &state, &new))
+            .filter(|(nested_address, state, new_location)| !needs_plan(nested_address, state, new_location))
+            .map(|(nested_address, state, new_location)| {
+                self.checked_move(source, nested_address, &state, &new_location)
+            })
             .collect()
     }
 
@@ -192,13 +197,17 @@ fn needs_plan(address: &ResourceAddress, state: &ResourceState, to: &ResourceLoc
         || snapshot(type_name).is_some() && address.logical_id() != to.address().logical_id()
 }
 
-/// Returns the error for a move whose end `missing` is in a stack that the run does not have.
+/// Returns the error for a move of which one end, `end_outside_run`, is in a stack that the run does not have.
 pub(super) fn not_in_run(
     from: &ResourceLocation,
     to: &ResourceLocation,
-    missing: &ResourceLocation,
+    end_outside_run: &ResourceLocation,
     region: &Region,
 ) -> crate::Error {
-    refused(from, to, &format!("the stack `{}` in {region} is not part of this deploy", missing.stack))
-        .hint(format!("deploy `{}` and `{}` together", from.stack, to.stack))
+    refused(
+        from,
+        to,
+        &format!("the stack `{}` in {region} is not part of this deploy", end_outside_run.stack),
+    )
+    .hint(format!("deploy `{}` and `{}` together", from.stack, to.stack))
 }

@@ -23,16 +23,16 @@ use crate::state::ResourceLocation;
 /// How many entries a note names.
 const MAX_LISTED: usize = 5;
 
-/// Why an entry needs no move. [`Reason::in_words`] explains each variant.
+/// Why an entry needs no move. [`SkipReason::in_words`] explains each variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Reason {
+enum SkipReason {
     Done,
     NotDeployed,
     OutdatedSnapshot,
     OtherStacks,
 }
 
-impl Reason {
+impl SkipReason {
     const fn in_words(self) -> &'static str {
         match self {
             Self::Done => "these moves in the mapping file are done already, and are skipped",
@@ -68,9 +68,12 @@ impl UnmadeEntries {
             let mut steps = plan.applies.iter().filter(|step| step.id == location.address());
             location.stack == plan.key.stack && steps.any(|step| step.operation == Operation::Replace)
         };
-        let here =
+        let entries_in_region =
             self.doubtful.iter().filter(|(region, _)| *region == plan.key.region).map(|(_, entry)| entry);
-        here.filter(|entry| is_replaced(&entry.from) || is_replaced(&entry.to)).map(both_in_use).collect()
+        entries_in_region
+            .filter(|entry| is_replaced(&entry.from) || is_replaced(&entry.to))
+            .map(both_in_use)
+            .collect()
     }
 }
 
@@ -90,16 +93,18 @@ impl Mover {
     pub fn account_for_entries(&self, account: &Account) -> Result<UnmadeEntries> {
         let mut unmade = UnmadeEntries::default();
         let mut errors = Vec::new();
-        let mut skipped: BTreeMap<(&RecordKey, Reason), Vec<String>> = BTreeMap::new();
+        let mut skipped: BTreeMap<(&RecordKey, SkipReason), Vec<String>> = BTreeMap::new();
         let mut entries_for_run = Vec::new();
         let Some(first_stack) = self.stacks.first() else { return Ok(unmade) };
 
         // Sort each entry into made, skipped or mistaken. `entry` is the listed one, with the final destination of a
         // chain of moves.
         for (mapping, region) in &self.mappings {
-            for listed in &mapping.own {
-                let entry =
-                    Entry { from: listed.from.clone(), to: self.destination(mapping, region, listed) };
+            for listed_entry in &mapping.own {
+                let entry = Entry {
+                    from: listed_entry.from.clone(),
+                    to: self.destination(mapping, region, listed_entry),
+                };
                 let Some(stack) = self.stack(region, &entry.to).or(self.stack(region, &entry.from)) else {
                     // An entry without dots renames a stack. If its "stack" is a deployed logical id, the user has
                     // forgotten the stack name.
@@ -111,11 +116,11 @@ impl Mover {
                     continue;
                 };
 
-                entries_for_run.push(listed);
+                entries_for_run.push(listed_entry);
                 match self.reason_to_skip(mapping, region, &entry) {
                     Ok(Some(reason)) => {
-                        skipped.entry((&stack.key, reason)).or_default().push(listed.to_string());
-                        if reason == Reason::Done
+                        skipped.entry((&stack.key, reason)).or_default().push(listed_entry.to_string());
+                        if reason == SkipReason::Done
                             && entry.from != entry.to
                             && self.is_deployed(region, &entry.from)
                         {
@@ -145,17 +150,17 @@ impl Mover {
             .filter(|entry| !entries_for_run.contains(entry));
 
         for entry in entries_for_other_stacks.map(ToString::to_string).collect::<indexmap::IndexSet<_>>() {
-            skipped.entry((&first_stack.key, Reason::OtherStacks)).or_default().push(entry);
+            skipped.entry((&first_stack.key, SkipReason::OtherStacks)).or_default().push(entry);
         }
 
         // Write one note for each stack and reason, but only if the skipped entries may explain something in this
         // deploy.
         for ((key, reason), entries) in skipped {
             let may_matter = match reason {
-                Reason::Done => !unmade.doubtful.is_empty(),
-                Reason::NotDeployed => self.loses_resources() || !self.moves.is_empty(),
-                Reason::OutdatedSnapshot => true,
-                Reason::OtherStacks => self.loses_resources(),
+                SkipReason::Done => !unmade.doubtful.is_empty(),
+                SkipReason::NotDeployed => self.loses_resources() || !self.moves.is_empty(),
+                SkipReason::OutdatedSnapshot => true,
+                SkipReason::OtherStacks => self.loses_resources(),
             };
 
             if !may_matter {
@@ -206,8 +211,9 @@ impl Mover {
 
     /// Whether an entry would have moved a resource to a location at which the run now creates one.
     fn would_move(&self, region: &Region, Entry { from, to }: &Entry) -> bool {
-        let is_snapshot =
-            |stack: &MovingStack| stack.wanted.get(to.address()).is_some_and(|name| snapshot(name).is_some());
+        let is_snapshot = |stack: &MovingStack| {
+            stack.wanted.get(to.address()).is_some_and(|type_name| snapshot(type_name).is_some())
+        };
         self.is_deployed(region, from)
             && self.is_wanted(region, from) != Some(true)
             && !self.is_deployed(region, to)
@@ -216,7 +222,12 @@ impl Mover {
     }
 
     /// Returns why an entry needs no move, or `None` if the run makes it.
-    fn reason_to_skip(&self, mapping: &Mapping, region: &Region, entry: &Entry) -> Result<Option<Reason>> {
+    fn reason_to_skip(
+        &self,
+        mapping: &Mapping,
+        region: &Region,
+        entry: &Entry,
+    ) -> Result<Option<SkipReason>> {
         let Entry { from, to } = entry;
         let refuse = |why: &str, hint: &str| Err(refused(from, to, why).hint(hint));
         let is_made =
@@ -224,7 +235,7 @@ impl Mover {
                 || entry.renames_stack()
                     && self.stack(region, from).is_some_and(|stack| stack.successor.is_some());
         if is_made || from == to {
-            return Ok((!is_made).then_some(Reason::Done));
+            return Ok((!is_made).then_some(SkipReason::Done));
         }
 
         let is_at_source = self.is_deployed(region, from);
@@ -244,7 +255,7 @@ impl Mover {
             // or a nested stack.
             (true, Some(false)) => {
                 let state = self.stack(region, from).and_then(|stack| stack.record.view(from.address()));
-                Ok(state.and_then(|state| snapshot(state.type_name())).map(|_| Reason::OutdatedSnapshot))
+                Ok(state.and_then(|state| snapshot(state.type_name())).map(|_| SkipReason::OutdatedSnapshot))
             }
             // The resource is still in a stack outside of the run.
             (true, None) if !is_at_destination => Err(not_in_run(from, to, from, region)),
@@ -265,13 +276,13 @@ impl Mover {
             }
             // The arms above leave only a destination in a stack outside of the run.
             (true, Some(true)) if !is_at_destination => Err(not_in_run(from, to, to, region)),
-            _ if is_at_destination => Ok(Some(Reason::Done)),
+            _ if is_at_destination => Ok(Some(SkipReason::Done)),
             _ => match self.probably_meant(region, entry) {
                 Some(near) => refuse(
                     "no resource is deployed with the old logical id",
                     &format!("did you mean `{near}`?"),
                 ),
-                None => Ok(Some(Reason::NotDeployed)),
+                None => Ok(Some(SkipReason::NotDeployed)),
             },
         }
     }
@@ -306,15 +317,17 @@ impl Mover {
             near == Some(location.address()) || location.address().starts_with(from.address().as_str())
         };
         let found = leavers.iter().find(|(location, _)| is_near(location));
-        found.or_else(|| leavers.iter().find(|(_, has_type)| *has_type)).map(|(location, _)| location.clone())
+        found
+            .or_else(|| leavers.iter().find(|(_, has_destination_type)| *has_destination_type))
+            .map(|(location, _)| location.clone())
     }
 }
 
 impl MovingStack {
     /// Whether the run creates a resource with this id, or with a similar id.
     fn may_create(&self, address: &ResourceAddress) -> bool {
-        let created: Vec<&ResourceAddress> =
+        let vacancies: Vec<&ResourceAddress> =
             self.wanted.keys().filter(|id| self.vacancy(id).is_some()).collect();
-        created.iter().any(|id| id.starts_with(address.as_str())) || nearest(address, created).is_some()
+        vacancies.iter().any(|id| id.starts_with(address.as_str())) || nearest(address, vacancies).is_some()
     }
 }

@@ -80,8 +80,8 @@ pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack],
             }
 
             let addresses = record.addresses().chain(record.pending_resources().map(|(address, _)| address));
-            let called = addresses.filter(|address| names.is_called(address, name));
-            matches.extend(called.map(|address| (position, address.clone())));
+            let matching_addresses = addresses.filter(|address| names.is_called(address, name));
+            matches.extend(matching_addresses.map(|address| (position, address.clone())));
         }
 
         // The conversion succeeds only for exactly one match. A name allows nothing if it matches several resources, as
@@ -95,7 +95,7 @@ pub fn mark_allowed_leftovers(allowed: &[String], stacks: &mut [UnplannedStack],
 /// A resource that is deployed, and that its template still has.
 struct Candidate<'s> {
     /// The position of its stack in the run.
-    stack: usize,
+    stack_position: usize,
     names: Names<'s>,
     id: &'s ResourceAddress,
     state: &'s ResourceState,
@@ -106,8 +106,12 @@ struct Candidate<'s> {
 /// # Errors
 /// Returns `InvalidInput` for a name that matches no deployed resource or several, or a resource that cannot be
 /// replaced.
-pub fn mark_recreated(wanted: &[String], stacks: &mut [UnplannedStack], paths: &[Paths]) -> Result<()> {
-    if wanted.is_empty() {
+pub fn mark_recreated(
+    names_to_recreate: &[String],
+    stacks: &mut [UnplannedStack],
+    paths: &[Paths],
+) -> Result<()> {
+    if names_to_recreate.is_empty() {
         return Ok(());
     }
 
@@ -116,27 +120,27 @@ pub fn mark_recreated(wanted: &[String], stacks: &mut [UnplannedStack], paths: &
         let names = Names { key: stack.key(), paths };
         let tree = stack.tree()?;
         for (id, state) in stack.record.resource_states().filter(|(id, _)| is_wanted_in(&tree, id)) {
-            candidates.push(Candidate { stack: position, names, id, state });
+            candidates.push(Candidate { stack_position: position, names, id, state });
         }
     }
 
-    let mut found = Vec::new();
-    for name in wanted {
-        let candidate = find(name, &candidates)?;
+    let mut to_recreate = Vec::new();
+    for name in names_to_recreate {
+        let candidate = find_only_match(name, &candidates)?;
         check_replaceable(name, candidate.state.type_name())?;
-        found.push((candidate.stack, candidate.id.to_owned()));
+        to_recreate.push((candidate.stack_position, candidate.id.to_owned()));
     }
 
-    for (position, id) in found {
+    for (position, id) in to_recreate {
         stacks[position].recreate.push(id);
     }
     Ok(())
 }
 
-fn find<'c, 's>(name: &str, candidates: &'c [Candidate<'s>]) -> Result<&'c Candidate<'s>> {
-    let called: Vec<_> =
+fn find_only_match<'c, 's>(name: &str, candidates: &'c [Candidate<'s>]) -> Result<&'c Candidate<'s>> {
+    let matching_candidates: Vec<_> =
         candidates.iter().filter(|candidate| candidate.names.is_called(candidate.id, name)).collect();
-    match called[..] {
+    match matching_candidates[..] {
         [one] => Ok(one),
         [] => {
             let hint = match nearest(name, candidates.iter().map(|candidate| candidate.id)) {

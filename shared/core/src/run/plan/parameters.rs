@@ -50,18 +50,19 @@ impl WrittenParameters {
 impl RunPlan<'_> {
     /// Refuses to delete a parameter that a later stack looks up, because that stack would fail when the parameter is gone already.
     pub(super) fn lost_parameters(&self) -> Vec<Error> {
-        let mut kept = BTreeSet::new();
+        let mut desired_parameters = BTreeSet::new();
         for stack in &self.stacks {
             let names = stack.plan().applies.iter().filter_map(desired_name);
-            kept.extend(names.map(|name| (&stack.key().region, name)));
+            desired_parameters.extend(names.map(|name| (&stack.key().region, name)));
         }
 
         let mut errors = Vec::new();
         for stack in &self.stacks {
             let key = stack.key();
-            let deleted = stack.plan().steps().filter_map(deleted_name);
-            let lost: Vec<_> = deleted.filter(|name| !kept.contains(&(&key.region, *name))).collect();
-            for (reader, name, _) in self.later_lookups(stack, &lost) {
+            let deleted_names = stack.plan().steps().filter_map(deleted_name);
+            let lost_names: Vec<_> =
+                deleted_names.filter(|name| !desired_parameters.contains(&(&key.region, *name))).collect();
+            for (reader, name, _) in self.later_lookups(stack, &lost_names) {
                 let message = format!(
                     "{reader} looks up the SSM parameter `{name}`, but {key} deletes it earlier in the deploy"
                 );
@@ -72,20 +73,16 @@ impl RunPlan<'_> {
         errors
     }
 
-    /// Returns the lookups of the parameters `names` by the stacks that depend on `earlier`, each with its stack and
+    /// Returns the lookups of the parameters `names` by the stacks that depend on `writer`, each with its stack and
     /// the parameter's name.
-    fn later_lookups<'n>(
-        &self,
-        earlier: &StackPlan,
-        names: &[&'n str],
-    ) -> Vec<(&RecordKey, &'n str, Lookup)> {
+    fn later_lookups<'n>(&self, writer: &StackPlan, names: &[&'n str]) -> Vec<(&RecordKey, &'n str, Lookup)> {
         let mut matches = Vec::new();
         if names.is_empty() {
             return matches;
         }
 
         let readers = self.deployments().map(|deployment| &deployment.stack);
-        for reader in readers.filter(|reader| reader.key().region == earlier.key().region) {
+        for reader in readers.filter(|reader| reader.key().region == writer.key().region) {
             for name in names {
                 let lookups = [
                     Lookup::Parameter((*name).to_owned()),
@@ -98,8 +95,8 @@ impl RunPlan<'_> {
 
         if !matches.is_empty() {
             let order: Edges = self.config.order().into_iter().collect();
-            let later = order.dependents([earlier.key()]);
-            matches.retain(|(reader, ..)| later.contains(*reader));
+            let dependents_of_writer = order.dependents([writer.key()]);
+            matches.retain(|(reader, ..)| dependents_of_writer.contains(*reader));
         }
         matches
     }
@@ -118,6 +115,7 @@ fn deleted_name(step: &Step) -> Option<&str> {
         Operation::Replace => step.phase == Phase::Apply && !step.retains(),
         _ => false,
     };
+    // `parameter_name` is the property that has the name. Only the type of an SSM parameter has one.
     if deletes { before.properties()[facts(before.type_name()).plan.parameter_name?].as_str() } else { None }
 }
 

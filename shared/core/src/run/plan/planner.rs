@@ -37,9 +37,9 @@ pub struct RunPlanner<'c> {
     /// Tracks which planned values cannot change any more during the run.
     certainty: Certainty,
     /// Whether the run removes an export or a resource that other stacks may use.
-    takes_away: bool,
+    removes_exports_or_resources: bool,
     /// The plan or the error of each stack that was added and not dropped.
-    planned: Vec<Result<Deployment>>,
+    deployments: Vec<Result<Deployment>>,
     /// The dropped followers, each with a warning if it keeps an old value.
     left_alone: BTreeMap<RecordKey, Option<String>>,
 }
@@ -57,12 +57,12 @@ impl<'c> RunPlanner<'c> {
             config,
             moves,
             planned_stacks,
-            takes_away: !dropped.is_empty(),
+            removes_exports_or_resources: !dropped.is_empty(),
             dropped,
             former_producers: FormerProducers::new(),
             retired,
             certainty: Certainty::new(&config.stacks()),
-            planned: Vec::new(),
+            deployments: Vec::new(),
             left_alone: BTreeMap::new(),
         }
     }
@@ -78,7 +78,7 @@ impl<'c> RunPlanner<'c> {
         let key = stack.key().clone();
         // An import that a failed deploy has left on record would block the producer. Deploying the follower
         // clears it.
-        let has_to_drop_imports = self.takes_away && stack.has_left_over_imports();
+        let has_to_drop_imports = self.removes_exports_or_resources && stack.has_left_over_imports();
         let is_follower = stack.reason() == StackReason::Follower;
         let may_stay_out =
             is_follower && !has_to_drop_imports && !self.moves.involve(&key) && stack.recreate.is_empty();
@@ -100,7 +100,7 @@ impl<'c> RunPlanner<'c> {
                 return;
             }
             Ok(planned) => {
-                self.takes_away |= !planned.deleted.is_empty();
+                self.removes_exports_or_resources |= !planned.deleted.is_empty();
                 let is_idle = !planned.plan.has_steps();
                 self.certainty.add(&stack, planned, is_idle);
 
@@ -112,12 +112,12 @@ impl<'c> RunPlanner<'c> {
             Err(_) => self.planned_stacks.fail(&key),
         }
         // An error is kept for `finish`, so that one run reports the errors of all stacks.
-        self.planned.push(planned.map(|planned| Deployment { stack, planned }));
+        self.deployments.push(planned.map(|planned| Deployment { stack, planned }));
     }
 
     /// Returns the stacks outside of the run whose values a stack of the run stops using.
     pub fn keys_of_former_producers(&self) -> BTreeSet<RecordKey> {
-        let deployments = self.planned.iter().flatten();
+        let deployments = self.deployments.iter().flatten();
         let mut keys: BTreeSet<RecordKey> =
             deployments.clone().flat_map(Deployment::former_producers).collect();
         for deployment in deployments {
@@ -132,7 +132,7 @@ impl<'c> RunPlanner<'c> {
         self.left_alone.insert(key, warning);
     }
 
-    /// Returns the plan of the run. `digests` has the digests of the records before any move, if the plan is saved or
+    /// Returns the plan of the run. `record_digests` has the digests of the records before any move, if the plan is saved or
     /// compared with a saved one.
     ///
     /// # Errors
@@ -140,18 +140,26 @@ impl<'c> RunPlanner<'c> {
     pub fn finish(
         self,
         mut paths: BTreeMap<RecordKey, Paths>,
-        digests: &BTreeMap<RecordKey, Digest>,
+        record_digests: &BTreeMap<RecordKey, Digest>,
     ) -> Result<RunPlan<'c>> {
-        let Self { config, moves, dropped, planned, left_alone, former_producers, .. } = self;
-        let deployments =
-            Error::collect(planned).map_err(|error| with_offer(error, moves.offered.first()))?;
+        let Self {
+            config,
+            moves,
+            dropped,
+            deployments: deployments_or_errors,
+            left_alone,
+            former_producers,
+            ..
+        } = self;
+        let deployments = Error::collect(deployments_or_errors)
+            .map_err(|error| with_move_hint(error, moves.offered.first()))?;
         let keys: Vec<RecordKey> =
             deployments.iter().map(|deployment| deployment.stack.key().clone()).collect();
         let mut stacks = Vec::new();
         for deployment in deployments {
             let Deployment { stack, planned } = &deployment;
             let config = &stack.stack.inputs.config;
-            let basis = digests
+            let basis = record_digests
                 .get(stack.key())
                 .map(|digest| Basis::new(digest.clone(), config.planned_part(), &planned.plan, &keys));
             let paths = paths.remove(stack.key()).unwrap_or_default();
@@ -192,7 +200,7 @@ impl<'c> RunPlan<'c> {
 }
 
 /// Adds a hint to an error if `--moves auto` would move a resource, which may be what the user wanted.
-fn with_offer(error: Error, offered: Option<&Move>) -> Error {
+fn with_move_hint(error: Error, offered: Option<&Move>) -> Error {
     let Some(Move { from, to, .. }) = offered else { return error };
     let otherwise = error.hint_text().map(|hint| format!(". Otherwise: {hint}")).unwrap_or_default();
     error.hint(format!(

@@ -251,9 +251,9 @@ impl RunConfig {
     pub fn before(&self, key: &RecordKey) -> Vec<RecordKey> {
         let stacks: BTreeMap<String, &StackOfLevel> =
             self.levels.iter().flatten().map(|stack| (id_in_run(&stack.key()), stack)).collect();
-        let needs = |id: &String| stacks.get(id).map(|stack| stack.needs.clone()).unwrap_or_default();
-        let all = reachable(needs(&id_in_run(key)), needs);
-        all.iter().filter_map(|id| stacks.get(id)).map(|stack| stack.key()).collect()
+        let direct_needs = |id: &String| stacks.get(id).map(|stack| stack.needs.clone()).unwrap_or_default();
+        let needed_ids = reachable(direct_needs(&id_in_run(key)), direct_needs);
+        needed_ids.iter().filter_map(|id| stacks.get(id)).map(|stack| stack.key()).collect()
     }
 
     /// Returns what the run is for.
@@ -456,8 +456,9 @@ impl StackConfig {
 
     /// Returns the alarms that the stack has after the deploy.
     pub fn rollback_triggers(&self, record: &Record) -> Option<RollbackTriggers> {
-        let given = self.new_triggers.clone().or_else(|| self.adopted.as_ref()?.rollback_triggers.clone());
-        given.or_else(|| record.deploy()?.rollback_triggers)?.if_any()
+        let given_or_adopted =
+            self.new_triggers.clone().or_else(|| self.adopted.as_ref()?.rollback_triggers.clone());
+        given_or_adopted.or_else(|| record.deploy()?.rollback_triggers)?.if_any()
     }
 
     /// Returns when the stack expires after the deploy. A stack that starts with adopted, imported or moved resources
@@ -465,13 +466,14 @@ impl StackConfig {
     pub fn expires_at(&self, record: &Record) -> Option<Timestamp> {
         let deploy = record.deploy().unwrap_or_default();
         // An expiry applies only to the app that set it. Another app that takes the stack over may want to keep it.
-        let keeps_owner = deploy.app.as_ref().map(|app| &app.name) == self.app.as_ref().map(|app| &app.name);
-        let recorded_expiry = if keeps_owner { deploy.expiry() } else { None };
+        let stays_in_same_app =
+            deploy.app.as_ref().map(|app| &app.name) == self.app.as_ref().map(|app| &app.name);
+        let recorded_expiry = if stays_in_same_app { deploy.expiry() } else { None };
         let Some(ExpiryRequest { lifetime, requested_at }) = self.expiry else { return recorded_expiry };
-        let takes_over = self.adopted.is_some()
+        let has_existing_resources = self.adopted.is_some()
             || !self.existing.is_empty()
             || record.arrived_resources().next().is_some();
-        lifetime.applied(recorded_expiry, record.is_new() && !takes_over, requested_at)
+        lifetime.applied(recorded_expiry, record.is_new() && !has_existing_resources, requested_at)
     }
 
     /// Returns the expiry from the input, if the stack already has an expiry and the requested one takes its place.
@@ -489,13 +491,13 @@ impl StackConfig {
         run: &Run,
         templates: impl IntoIterator<Item = (StackPath, Vec<u8>)>,
     ) -> Vec<(String, Vec<u8>)> {
-        let root = RecordKey::new(self.stack.clone(), self.region.clone());
+        let root_key = RecordKey::new(self.stack.clone(), self.region.clone());
         let mut objects = Vec::new();
         self.templates.digests.clear();
         for (path, template) in templates {
-            let key = self.templates.key_of(run, &path.record_key(&root));
+            let object_key = self.templates.key_of(run, &path.record_key(&root_key));
             self.templates.digests.insert(path, Digest::compute(&template));
-            objects.push((key, template));
+            objects.push((object_key, template));
         }
         objects
     }

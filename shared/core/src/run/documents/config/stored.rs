@@ -37,7 +37,7 @@ pub(super) struct StoredTask {
     #[serde(flatten, serialize_with = "with_required_options", deserialize_with = "required_options")]
     options: Options,
     #[serde(default, skip_serializing_if = "is_default")]
-    review: ReviewField,
+    review: StoredGuardsAndRequests,
     #[serde(default, skip_serializing_if = "is_default")]
     pending_outputs: PendingOutputs,
     #[serde(default, rename = "occasion", skip_serializing_if = "is_default")]
@@ -51,7 +51,7 @@ pub(super) struct StoredTask {
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[expect(clippy::struct_excessive_bools, reason = "the stored form cannot change")]
-struct ReviewField {
+struct StoredGuardsAndRequests {
     require_approval: Approval,
     refuses_data_loss: bool,
     /// Is only written. This version of cdkd derives it from the options.
@@ -125,9 +125,9 @@ impl From<DeployTask> for StoredTask {
             to_save,
             refusals,
         } = task;
-        let unnamed_stage =
+        let id_and_unnamed_stage =
             |stack: &StackConfig| Some((id_in_run(&stack.key()), stack.unnamed_stage.clone()?));
-        let review = ReviewField {
+        let review = StoredGuardsAndRequests {
             require_approval: guards.approval,
             stops_to_ask: guards.stops_to_ask,
             refuses_data_loss: guards.data.refuses_loss,
@@ -143,7 +143,7 @@ impl From<DeployTask> for StoredTask {
             },
             to_save,
             refusals,
-            unnamed_stages: stacks.iter().filter_map(unnamed_stage).collect(),
+            unnamed_stages: stacks.iter().filter_map(id_and_unnamed_stage).collect(),
             rules: guards.rules,
             triggers: guards.triggers,
             expects_revisions: stacks.iter().any(|stack| stack.expected_revision.is_some()),

@@ -79,8 +79,8 @@ impl Bound {
             step.refuses_replacement |= self.has_unapproved_loss(step) && is_left_to_aws(step);
         }
 
-        let excess = |step: &Step| Some(exceeded(plan, &step.address, self.excess(step)?));
-        Error::all(plan.steps().filter_map(excess).collect())?;
+        let error_for_excess = |step: &Step| Some(exceeded_error(plan, &step.address, self.excess(step)?));
+        Error::all(plan.steps().filter_map(error_for_excess).collect())?;
         // The same operations can write other values than those that were approved.
         let has_other_values =
             self.changes.as_ref().is_some_and(|changes| plan.lookups.have_changed_since(&changes.lookups));
@@ -162,9 +162,9 @@ impl ReviewedPermissions {
         if plan.lookups == self.lookups {
             return Ok(());
         }
-        let new = widened(plan, record).filter(|(_, digest)| !self.widened.contains(digest));
-        let ids: IndexSet<ResourceAddress> = new.map(|(id, _)| id).collect();
-        Error::all(ids.iter().map(|id| exceeded(plan, id, "widens permissions")).collect())
+        let unapproved = widened(plan, record).filter(|(_, digest)| !self.widened.contains(digest));
+        let ids: IndexSet<ResourceAddress> = unapproved.map(|(id, _)| id).collect();
+        Error::all(ids.iter().map(|id| exceeded_error(plan, id, "widens permissions")).collect())
     }
 }
 
@@ -178,7 +178,7 @@ fn widened(plan: &Plan, record: &Record) -> impl Iterator<Item = (ResourceAddres
     })
 }
 
-fn exceeded(plan: &Plan, address: &ResourceAddress, how: &str) -> Error {
+fn exceeded_error(plan: &Plan, address: &ResourceAddress, how: &str) -> Error {
     outdated(&format!(
         "some values became known only during the deploy. With them, `{address}` {how}, which the approved plan did not show"
     ))

@@ -50,7 +50,9 @@ impl RunPlan<'_> {
         let key = deployment.stack.key();
         let mut errors = Vec::new();
         for (path, part) in &deployment.planned.parts {
-            errors.extend(self.check_names(&path.record_key(key), &part.difference.claims, external).err());
+            errors.extend(
+                self.check_export_names(&path.record_key(key), &part.difference.claims, external).err(),
+            );
         }
 
         // A deploy destroys no CloudFormation stack, so every importer there counts.
@@ -72,7 +74,7 @@ impl RunPlan<'_> {
     }
 
     /// Refuses names that another stack of the region exports (requirement E4).
-    fn check_names(
+    fn check_export_names(
         &self,
         exporter: &RecordKey,
         names: &[ExportName],
@@ -106,21 +108,22 @@ impl RunPlan<'_> {
         let mut to_hold = Vec::new();
         if !lost_names.is_empty() {
             let difference = planned.difference();
-            let found = scan::consumers(key, Some(&lost_names), external.records.iter().copied())?;
-            to_hold = held(&difference, &found, is_in_this_run);
-            scan::refuse(key, &found.without(is_in_this_run), Intent::Withdraw(&difference.lost()))?;
+            let importers = scan::consumers(key, Some(&lost_names), external.records.iter().copied())?;
+            to_hold = held(&difference, &importers, is_in_this_run);
+            scan::refuse(key, &importers.without(is_in_this_run), Intent::Withdraw(&difference.lost()))?;
         }
 
         if !planned.deleted.is_empty() {
-            let mut found = dependents::find(key, &planned.deleted, external.records.iter().copied())?;
+            let mut dependent_stacks =
+                dependents::find(key, &planned.deleted, external.records.iter().copied())?;
 
             // Drop the dependents that do not refuse the plan. Stacks of this run get their new values before the
             // clean-up deletes anything. Only a retired export keeps its old value.
-            found.take(|dependent| {
+            dependent_stacks.take(|dependent| {
                 let keeps_old_value = dependent.how == How::Exports && self.retires(&dependent.consumer);
                 is_in_this_run(&dependent.consumer) && !keeps_old_value
             });
-            found.refuse(key)?;
+            dependent_stacks.refuse(key)?;
         }
         Ok(to_hold)
     }
@@ -133,32 +136,32 @@ impl RunPlan<'_> {
     }
 }
 
-/// Refuses to destroy stacks whose exports or resources other stacks still use (requirement E34). `all` lists all
+/// Refuses to destroy stacks whose exports or resources other stacks still use (requirement E34). `destroyed_stacks` lists all
 /// stacks of the destroy.
 ///
 /// # Errors
 /// Returns `StackHasActiveImportsError`, or `StrongReferenceScanIncomplete` if the consumers cannot be determined.
 pub fn check_destroy(
     producers: &[&StackIntent],
-    all: &[RecordKey],
+    destroyed_stacks: &[RecordKey],
     external: &ExternalState<'_>,
 ) -> Result<()> {
-    let Some(first) = producers.first() else { return Ok(()) };
-    let is_in_this_run = |key: &RecordKey| all.contains(&root_stack_of(key));
+    let Some(first_producer) = producers.first() else { return Ok(()) };
+    let is_in_this_run = |key: &RecordKey| destroyed_stacks.contains(&root_stack_of(key));
     // The locks of the run's own stacks need no check here: if one is locked, the run fails to lock it.
     let locks = external.locks.iter().copied().filter(|(key, _)| !is_in_this_run(key));
-    scan::check_locks(&first.key, locks, external.now)?;
+    scan::check_locks(&first_producer.key, locks, external.now)?;
     let mut scans = BTreeMap::new();
     let mut errors = Vec::new();
     for StackIntent { key, deleted, .. } in producers {
         // Find the importers of all exports (`None`) and the users of the deleted resources. Those in this destroy do
         // not count.
-        let found = scan::consumers(key, None, external.records.iter().copied())?;
-        scans.insert(key.clone(), found.without(|consumer| is_in_this_run(&consumer.key)));
+        let importers = scan::consumers(key, None, external.records.iter().copied())?;
+        scans.insert(key.clone(), importers.without(|consumer| is_in_this_run(&consumer.key)));
         if !deleted.is_empty() {
-            let mut found = dependents::find(key, deleted, external.records.iter().copied())?;
-            found.take(|dependent| is_in_this_run(&dependent.consumer.key));
-            errors.extend(found.refuse(key).err());
+            let mut dependent_stacks = dependents::find(key, deleted, external.records.iter().copied())?;
+            dependent_stacks.take(|dependent| is_in_this_run(&dependent.consumer.key));
+            errors.extend(dependent_stacks.refuse(key).err());
         }
     }
     scan::refuse_destroy(&scans)?;
@@ -184,6 +187,10 @@ pub fn held(
     is_in_run: impl Fn(&Consumer) -> bool,
 ) -> Vec<ExportName> {
     let imported_in_run = consumers.exports_within(is_in_run);
-    let gone = difference.withdrawn.iter().filter(|gone| gone.why == Why::NotExported);
-    gone.filter(|gone| imported_in_run.contains(&gone.name)).map(|gone| gone.name.clone()).collect()
+    let no_longer_exported =
+        difference.withdrawn.iter().filter(|withdrawal| withdrawal.why == Why::NotExported);
+    no_longer_exported
+        .filter(|withdrawal| imported_in_run.contains(&withdrawal.name))
+        .map(|withdrawal| withdrawal.name.clone())
+        .collect()
 }

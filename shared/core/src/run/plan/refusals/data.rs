@@ -61,8 +61,8 @@ impl Loss<'_> {
         let type_name = &step.type_name;
         let is_destroy = self.stack.deployment().is_none();
 
-        if let Some(old) = retyped_store(step) {
-            let old_type = old.type_name();
+        if let Some(old_store) = retyped_store(step) {
+            let old_type = old_store.type_name();
             return format!(
                 "`{name}` changes its type from {old_type} to {type_name}, so it would be replaced by an empty one"
             );
@@ -164,17 +164,21 @@ impl RunPlan<'_> {
 
     /// Returns the losses in `scope` that the input does not allow.
     fn forbidden_losses(&self, scope: Scope) -> Vec<Loss<'_>> {
-        let guarded = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, scope));
-        let all: Vec<Loss<'_>> = guarded().collect();
+        let guarded_losses = || self.stacks.iter().flat_map(|stack| self.guarded_losses(stack, scope));
+        let all_guarded_losses: Vec<Loss<'_>> = guarded_losses().collect();
         let is_allowed = |loss: &Loss<'_>| {
-            let id = &loss.step.address;
+            let address = &loss.step.address;
             // A bare logical id allows nothing if several stacks have it, as the stacks of two stages do.
-            let is_unique =
-                || all.iter().all(|other| other.step.address != *id || other.stack.key() == loss.stack.key());
-            let allows = |name: &String| loss.names().is_called(id, name) && (name != id || is_unique());
+            let is_unique = || {
+                all_guarded_losses
+                    .iter()
+                    .all(|other| other.step.address != *address || other.stack.key() == loss.stack.key())
+            };
+            let allows =
+                |name: &String| loss.names().is_called(address, name) && (name != address || is_unique());
             self.guards.data.allowed.iter().any(allows)
         };
-        guarded().filter(|loss| !is_allowed(loss)).collect()
+        guarded_losses().filter(|loss| !is_allowed(loss)).collect()
     }
 
     /// Returns the guarded losses of a stack, including those that the input allows.
@@ -200,11 +204,15 @@ impl RunPlan<'_> {
         let guarded: Vec<&Step> = stack.plan().steps().filter(is_guarded).collect();
 
         // A companion is not listed separately if the resource that it empties is listed.
-        let is_covered = |step: &Step| {
+        let is_companion_of_listed_loss = |step: &Step| {
             let mut targets = guarded.iter().filter_map(|other| other.before.as_ref());
             step.before.as_ref().is_some_and(|state| targets.any(|target| works_on(state, target)))
         };
-        guarded.iter().filter(|step| !is_covered(step)).map(|step| Loss { stack, step }).collect()
+        guarded
+            .iter()
+            .filter(|step| !is_companion_of_listed_loss(step))
+            .map(|step| Loss { stack, step })
+            .collect()
     }
 
     /// Returns the beginning of a hint, if there is a way to keep the data.
@@ -276,10 +284,10 @@ impl RunPlan<'_> {
     fn refusal(&self, loss: &Loss<'_>, flags: &str) -> Error {
         let key = loss.stack.key();
         let step = loss.step;
-        let keep = self.how_to_keep(loss).unwrap_or_default();
+        let how_to_keep = self.how_to_keep(loss).unwrap_or_default();
 
         Error::new(Code::DataLossRefused, loss.message())
-            .hint(format!("{keep}allow the loss with `{flags}`"))
+            .hint(format!("{how_to_keep}allow the loss with `{flags}`"))
             .detail("stack", key.stack.as_str())
             .detail("region", key.region.as_str())
             .detail("logicalId", &step.address)

@@ -31,13 +31,13 @@ pub struct Users {
 }
 
 /// Whether properties contain the id or an attribute of one of the `deleted` resources.
-fn names_any(properties: &Value, deleted: &DeletedResources) -> bool {
+fn refers_to_any(properties: &Value, deleted: &DeletedResources) -> bool {
     json::strings(properties).any(|text| deleted.found_in(&text.into()).next().is_some())
 }
 
 /// Whether the resource of a step referred to one of the `deleted` resources before the run.
 pub(super) fn has_used(step: &Step, deleted: &DeletedResources) -> bool {
-    step.before.as_ref().is_some_and(|state| names_any(state.properties(), deleted))
+    step.before.as_ref().is_some_and(|state| refers_to_any(state.properties(), deleted))
 }
 
 impl Users {
@@ -47,14 +47,14 @@ impl Users {
     /// # Errors
     /// Returns `StackHasActiveImportsError`.
     pub fn check(&self, record: &Record, producer: &RecordKey, deleted: &DeletedResources) -> Result<()> {
-        let is_outdated = |address: &&ResourceAddress| {
-            record.view(address).is_some_and(|state| names_any(state.properties(), deleted))
+        let still_refers_to_deleted = |address: &&ResourceAddress| {
+            record.view(address).is_some_and(|state| refers_to_any(state.properties(), deleted))
         };
 
         // Leftovers are ignored: they have left the deployed template, and only wait for their own delete.
         let deploy = record.deploy().unwrap_or_default();
         let Some(address) =
-            self.ids.iter().filter(|address| !deploy.has_left_over(address)).find(is_outdated)
+            self.ids.iter().filter(|address| !deploy.has_left_over(address)).find(still_refers_to_deleted)
         else {
             return Ok(());
         };
@@ -74,7 +74,7 @@ impl StackPlan {
     fn retired_user_of(&self, deleted: &DeletedResources) -> Option<(&ExportName, &ResourceAddress)> {
         let is_user = |address: &&ResourceAddress| {
             self.plan().steps().all(|step| step.id != **address)
-                && self.record().view(address).is_some_and(|state| names_any(state.properties(), deleted))
+                && self.record().view(address).is_some_and(|state| refers_to_any(state.properties(), deleted))
         };
         self.plan().retired.iter().find_map(|(export, ids)| Some((export, ids.iter().find(is_user)?)))
     }
@@ -91,7 +91,7 @@ impl StackPlan {
             .chain(regional_export_values)
             .cloned()
             .collect();
-        self.deletes_leftovers() || self.may_delete() && names_any(&published_values, &self.deleted())
+        self.deletes_leftovers() || self.may_delete() && refers_to_any(&published_values, &self.deleted())
     }
 }
 
@@ -105,30 +105,30 @@ impl RunPlan<'_> {
         let dependents = self.edges.dependents([stack.key()]);
         let users_in = |other: &StackPlan| {
             let drops_reference =
-                |step: &&Step| has_used(step, &deleted) && !names_any(&step.desired, &deleted);
+                |step: &&Step| has_used(step, &deleted) && !refers_to_any(&step.desired, &deleted);
             let ids = other.plan().steps().filter(drops_reference).map(|step| step.id.clone()).collect();
             Users { key: other.key().clone(), ids }
         };
-        let others =
+        let dependent_stacks =
             self.stacks.iter().filter(|other| other.key() != stack.key() && dependents.contains(other.key()));
-        others.map(users_in).filter(|users| !users.ids.is_empty()).collect()
+        dependent_stacks.map(users_in).filter(|users| !users.ids.is_empty()).collect()
     }
 
     /// Refuses to delete a resource to which another stack's retired export still refers through a kept resource. No
     /// deploy updates a kept resource.
     pub(super) fn refusals_of_retired(&self) -> Vec<Error> {
         let mut refusals = Vec::new();
-        for user in self.stacks.iter().filter(|stack| !stack.plan().retired.is_empty()) {
-            for owner in self.stacks.iter().filter(|stack| stack.key() != user.key()) {
-                let steps = owner.plan().steps().filter(|step| deletes_for_certain(step));
-                let deleted = DeletedResources::from_steps(steps, owner.record());
-                let Some((export, id)) = user.retired_user_of(&deleted) else { continue };
+        for using_stack in self.stacks.iter().filter(|stack| !stack.plan().retired.is_empty()) {
+            for deleting_stack in self.stacks.iter().filter(|stack| stack.key() != using_stack.key()) {
+                let steps = deleting_stack.plan().steps().filter(|step| deletes_for_certain(step));
+                let deleted = DeletedResources::from_steps(steps, deleting_stack.record());
+                let Some((export, id)) = using_stack.retired_user_of(&deleted) else { continue };
                 let message = format!(
                     "{} cannot delete one of its resources, because `{id}` of {} still uses it. The app \
                      no longer has `{id}`, but it stays deployed as long as other stacks import its \
                      export `{export}`",
-                    owner.key(),
-                    user.key()
+                    deleting_stack.key(),
+                    using_stack.key()
                 );
                 let hint = "first remove the import from the stacks that import that export, and deploy them; then \
                  run this command again";
