@@ -20,13 +20,13 @@ use crate::text::format_time;
 use crate::timestamp::{Timestamp, whole_seconds};
 
 /// The shortest pause between two polls, in seconds.
-const SHORTEST_PAUSE: u64 = 2;
+const SHORTEST_PAUSE_SECONDS: u64 = 2;
 /// The longest pause between two polls, in seconds.
-const LONGEST_PAUSE: u64 = 60;
+const LONGEST_PAUSE_SECONDS: u64 = 60;
 
 /// How long others still wait for a run after its deadline. The run polls once more at its deadline, and then removes
 /// its document, but that removal may fail.
-const GRACE: Duration = Duration::from_mins(5);
+const GRACE_AFTER_DEADLINE: Duration = Duration::from_mins(5);
 
 /// The position of a run in the queue. Positions sort in the order in which the runs were started.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -50,8 +50,8 @@ impl Position {
 
     /// Reads the key of a document. Returns `None` for keys below another prefix that begins with this one.
     pub fn from_key(key: &str, prefix: &str) -> Option<Self> {
-        let (started, document) = key.strip_prefix(&Self::folder(prefix))?.split_once('/')?;
-        let execution = document.strip_suffix(".json").filter(|execution| !execution.contains('/'))?;
+        let (started, file_name) = key.strip_prefix(&Self::folder(prefix))?.split_once('/')?;
+        let execution = file_name.strip_suffix(".json").filter(|execution| !execution.contains('/'))?;
         Some(Self { started: Timestamp::from_millis(started.parse().ok()?), execution: execution.to_owned() })
     }
 }
@@ -186,7 +186,7 @@ impl WaitingRun {
             && (self.common_stack(other).is_some() || may_want_the_same)
             && other.superseded_by.is_none()
             && !self.replaces(other)
-            && now < other.until + GRACE
+            && now < other.until + GRACE_AFTER_DEADLINE
     }
 
     /// Returns the time until the next poll, in seconds. It grows with the time waited so far, so that a day
@@ -194,29 +194,33 @@ impl WaitingRun {
     /// so it polls more often.
     fn pause(&self, is_first: bool, now: Timestamp) -> u32 {
         let waited = now.since(self.since).as_secs();
-        let pause = (waited / if is_first { 60 } else { 30 }).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+        // One second of pause for each minute of waiting if the run is first in line, and otherwise two.
+        let pause =
+            (waited / if is_first { 60 } else { 30 }).clamp(SHORTEST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS);
         // The run polls once more at its deadline.
-        let left = whole_seconds(self.until.since(now));
-        u32::try_from(pause.min(left)).unwrap_or(1)
+        let seconds_to_deadline = whole_seconds(self.until.since(now));
+        u32::try_from(pause.min(seconds_to_deadline)).unwrap_or(1)
     }
 
     /// Creates the error for a run whose deadline has passed. `reason` says who has its stacks, or is ahead in the
     /// queue.
-    fn out_of_time(&self, reason: &Error) -> Error {
+    fn deadline_error(&self, reason: &Error) -> Error {
         let waited = self.until.since(self.since).as_secs();
-        let (message, more) = match waited {
+        let (message, hint_about_waiting) = match waited {
             0 => (reason.message().to_owned(), "to wait in line, add `--wait-in-line SECONDS`"),
             _ => (
                 format!("{}. This run has waited for {waited} seconds", reason.message()),
                 "to wait longer, raise `--wait-in-line`",
             ),
         };
-        let hint = reason.hint_text().map_or_else(|| more.to_owned(), |hint| format!("{hint}; {more}"));
+        let hint = reason
+            .hint_text()
+            .map_or_else(|| hint_about_waiting.to_owned(), |hint| format!("{hint}; {hint_about_waiting}"));
         reason.clone().with_message(message).hint(hint)
     }
 
     /// Creates the error for a run that has to wait for `first`, which is in line before it.
-    fn comes_after(&self, first: &Self) -> Error {
+    fn queued_behind_error(&self, first: &Self) -> Error {
         let Position { execution, .. } = &first.position;
         if first.is_reading() {
             let message = format!(
@@ -246,42 +250,42 @@ impl WaitingRun {
         }
     }
 
-    fn superseded(by: &str) -> Error {
-        Error::new(Code::Superseded, format!("the newer deploy `{by}` has replaced this one, which was still waiting in line"))
+    fn superseded_error(newer_execution: &str) -> Error {
+        Error::new(Code::Superseded, format!("the newer deploy `{newer_execution}` has replaced this one, which was still waiting in line"))
             .hint("nothing was changed, and nothing has to be done: the newer deploy includes all stacks of this one")
-            .detail("supersededBy", by)
+            .detail("supersededBy", newer_execution)
     }
 }
 
 /// Decides what a run does next to get its stacks.
 ///
-/// `others` are the other waiting runs. `asked` says for some of them whether Step Functions still runs them.
-/// `locked` is the error with which the run has just failed to take its locks, if it has tried.
+/// `others` are the other waiting runs. `known_liveness` says for some of them whether Step Functions still runs them.
+/// `lock_error` is the error with which the run has just failed to take its locks, if it has tried.
 pub fn decide(
     this_run: &WaitingRun,
     others: &[WaitingRun],
-    asked: &BTreeMap<Position, Liveness>,
-    locked: Option<&Error>,
+    known_liveness: &BTreeMap<Position, Liveness>,
+    lock_error: Option<&Error>,
     now: Timestamp,
 ) -> Turn {
-    if let Some(by) = &this_run.superseded_by {
-        return Turn::End(WaitingRun::superseded(by));
+    if let Some(newer_execution) = &this_run.superseded_by {
+        return Turn::End(WaitingRun::superseded_error(newer_execution));
     }
 
-    let has_ended = |other: &WaitingRun| asked.get(&other.position) == Some(&Liveness::Ended);
+    let has_ended = |other: &WaitingRun| known_liveness.get(&other.position) == Some(&Liveness::Ended);
     let ahead = others.iter().filter(|other| this_run.is_behind(other, now) && !has_ended(other));
     let first = ahead.min_by_key(|other| &other.position);
-    let reason = match (locked, first) {
-        (Some(locked), _) => locked.clone(),
+    let reason = match (lock_error, first) {
+        (Some(lock_error), _) => lock_error.clone(),
         (None, None) => return Turn::TakeLocks,
-        (None, Some(first)) if !asked.contains_key(&first.position) => {
+        (None, Some(first)) if !known_liveness.contains_key(&first.position) => {
             return Turn::Ask(first.position.clone());
         }
-        (None, Some(first)) => this_run.comes_after(first),
+        (None, Some(first)) => this_run.queued_behind_error(first),
     };
 
     if now >= this_run.until {
-        return Turn::End(this_run.out_of_time(&reason));
+        return Turn::End(this_run.deadline_error(&reason));
     }
     Turn::Wait { seconds: this_run.pause(first.is_none(), now), reason }
 }

@@ -22,7 +22,7 @@ use crate::state::{CfnImport, Dependency, Import, OutputRead, Record};
 pub type Needs<'u> = (&'u RecordKey, Vec<&'u RecordKey>);
 
 /// Edges between stacks, as (index of the user, index of the stack that it uses).
-type Pairs = BTreeSet<(usize, usize)>;
+type IndexEdges = BTreeSet<(usize, usize)>;
 
 /// Which stacks of a run use which others. There is never a cycle.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,9 +71,9 @@ impl Uses {
         let records: Vec<(usize, &Record)> =
             records.into_iter().filter_map(|(key, record)| Some((position(key)?, record))).collect();
         let (mut by_used_value, mut by_exported_value) = if Safeguard::OrderByHolds.is_on() {
-            consumers_and_owners(&stacks, &records)
+            edges_to_resource_owners(&stacks, &records)
         } else {
-            (Pairs::new(), Pairs::new())
+            (IndexEdges::new(), IndexEdges::new())
         };
 
         // A destroy removes all exports before its first delete, so the edges of exported values get the lowest
@@ -118,12 +118,13 @@ impl Uses {
 
         // If the old stack reads from the new one or depends on it, the old stack still goes first, unless a resource
         // of the new stack depends on a moved one.
-        by_reversed_move.retain(|&(new, old)| {
-            let is_needed = by_output_read.contains(&(old, new)) || by_dependency.contains(&(old, new));
-            !is_needed
+        by_reversed_move.retain(|&(new_stack, old_stack)| {
+            let old_uses_new = by_output_read.contains(&(old_stack, new_stack))
+                || by_dependency.contains(&(old_stack, new_stack));
+            !old_uses_new
                 || records
                     .iter()
-                    .any(|(stack_index, record)| *stack_index == new && builds_on_arrivals(record))
+                    .any(|(stack_index, record)| *stack_index == new_stack && builds_on_arrivals(record))
         });
 
         // Add the edges by priority. An edge that would close a cycle is skipped.
@@ -189,9 +190,10 @@ impl Uses {
 
     /// Returns the stacks that a stack uses, without those that it also uses through others.
     fn direct_producers(&self, stack_index: usize) -> BTreeSet<usize> {
-        let all = &self.producers[stack_index];
-        let indirect = |index: usize| all.iter().any(|other| *other != index && self.reaches(*other, index));
-        all.iter().copied().filter(|other| !indirect(*other)).collect()
+        let all_producers = &self.producers[stack_index];
+        let is_also_used_indirectly =
+            |index: usize| all_producers.iter().any(|other| *other != index && self.reaches(*other, index));
+        all_producers.iter().copied().filter(|other| !is_also_used_indirectly(*other)).collect()
     }
 
     /// Whether both are the same stack, or the first one uses the other, directly or through others.
@@ -239,7 +241,7 @@ fn builds_on_arrivals(record: &Record) -> bool {
 /// Returns two sets of edges to the stack that owns a resource: from the stacks that use a value of the resource, and
 /// from the stacks that export such a value. The value may have come through other stacks or from CloudFormation, and
 /// the resource may have moved since.
-fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (Pairs, Pairs) {
+fn edges_to_resource_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (IndexEdges, IndexEdges) {
     let region = |stack_index: usize| stacks.get(stack_index).map(|key| &key.region);
 
     // First find the stack that has each resource (by its fingerprint), and each export name. A stack to which a
@@ -264,40 +266,45 @@ fn consumers_and_owners(stacks: &[RecordKey], records: &[(usize, &Record)]) -> (
 
     // Then link each stack to the owners of the resources behind its imported values (`holds`) and its exported values
     // (`origins`), and to the exporters of the names that it has imported through CloudFormation.
-    let mut held = Pairs::new();
-    let mut exported = Pairs::new();
+    let mut by_used_value = IndexEdges::new();
+    let mut by_exported_value = IndexEdges::new();
     for &(stack_index, record) in records {
-        for (pairs, values) in
-            [(&mut held, holds::on_record(record)), (&mut exported, record.origins().clone())]
-        {
-            let resources = values.into_values().flatten().flat_map(|held| held.resources);
+        for (pairs, values) in [
+            (&mut by_used_value, holds::on_record(record)),
+            (&mut by_exported_value, record.origins().clone()),
+        ] {
+            let resources = values.into_values().flatten().flat_map(|value| value.resources);
             let resource_owners =
                 resources.filter_map(|(resource, _)| owners.get(&(region(stack_index), resource)));
             pairs.extend(resource_owners.map(|owner| (stack_index, *owner)));
         }
 
-        let names = record.reads::<CfnImport>().unwrap_or_default().into_iter();
-        let export_owners =
-            names.filter_map(|import| exporters.get(&(region(stack_index), import.export_name.into())));
-        held.extend(export_owners.map(|owner| (stack_index, *owner)));
+        let cloudformation_imports = record.reads::<CfnImport>().unwrap_or_default().into_iter();
+        let export_owners = cloudformation_imports
+            .filter_map(|import| exporters.get(&(region(stack_index), import.export_name.into())));
+        by_used_value.extend(export_owners.map(|owner| (stack_index, *owner)));
     }
-    (held, exported)
+    (by_used_value, by_exported_value)
 }
 
 /// Returns an edge from each stack that has read an output to the stack to which the resource behind that output has
 /// moved.
-fn readers_of_moved_resources(records: &[(usize, &Record)]) -> Pairs {
-    let mut pairs = Pairs::new();
+fn readers_of_moved_resources(records: &[(usize, &Record)]) -> IndexEdges {
+    let mut pairs = IndexEdges::new();
     for &(owner, record) in records {
-        let values = record.resource_states().map(|(_, state)| state.former_outputs());
-        let values: Vec<_> = values.filter(|values| !values.is_empty()).collect();
-        if values.is_empty() {
+        let outputs_by_resource = record.resource_states().map(|(_, state)| state.former_outputs());
+        let former_outputs: Vec<_> = outputs_by_resource.filter(|outputs| !outputs.is_empty()).collect();
+        if former_outputs.is_empty() {
             continue;
         }
 
-        for &(reader, record) in records {
-            let Ok(reads) = Reads::from_record(record) else { continue };
-            if reads.output_reads.iter().any(|read| values.iter().any(|held| reads.may_have(read, held))) {
+        for &(reader, reader_record) in records {
+            let Ok(reads) = Reads::from_record(reader_record) else { continue };
+            if reads
+                .output_reads
+                .iter()
+                .any(|read| former_outputs.iter().any(|outputs| reads.may_have(read, outputs)))
+            {
                 pairs.insert((reader, owner));
             }
         }

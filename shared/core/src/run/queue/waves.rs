@@ -30,21 +30,21 @@ pub const MOST_ADOPTED: usize = 400;
 pub const STACKS_PER_WAVE: usize = 100;
 /// The most bytes for the `levels` (the ordered stacks) of a run without waves. The state machine's variables hold
 /// them several times.
-const BYTES_OF_LEVELS: usize = 70_000;
+const MOST_BYTES_OF_LEVELS: usize = 70_000;
 /// The most bytes for the stacks of a wave, and for the summaries in the output of an execution.
-const BYTES_OF_STACKS: usize = 100_000;
+const MOST_BYTES_OF_STACKS: usize = 100_000;
 
 /// Refuses a run with more than `most` stacks.
-pub fn check_size(stacks: usize, most: usize) -> Result<()> {
-    if stacks <= most {
+pub fn check_size(stack_count: usize, most: usize) -> Result<()> {
+    if stack_count <= most {
         return Ok(());
     }
     Err(Error::new(
         Code::InvalidInput,
-        format!("{stacks} stacks are selected, but cdkd takes at most {most} at a time"),
+        format!("{stack_count} stacks are selected, but cdkd takes at most {most} at a time"),
     )
     .hint("name fewer stacks, and run the command again for the rest")
-    .detail("stackCount", stacks))
+    .detail("stackCount", stack_count))
 }
 
 /// The pass over the stacks to which a wave belongs. `Recover` finishes the work of interrupted runs. After an alarm,
@@ -96,7 +96,7 @@ struct Entry {
 
 impl Entry {
     /// Whether the stack is certain to use no value that this run has produced.
-    fn is_as_before(&self) -> bool {
+    fn uses_no_new_values(&self) -> bool {
         self.progress != Progress::Held && self.row.as_ref().is_none_or(|row| row.outcome != Outcome::Failed)
     }
 }
@@ -161,59 +161,62 @@ impl WaveQueue {
     /// steps for single stacks, so their number does not matter.
     pub fn from_response(execution: &str, response: &Value, per_wave: usize) -> Result<Option<Self>> {
         let Some(levels) = response.get("levels") else { return Ok(None) };
-        let count = levels.as_array().into_iter().flatten().filter_map(Value::as_array).map(Vec::len).sum();
-        check_size(count, MOST_STACKS)?;
-        if (count <= per_wave || response["publishOnly"] == true) && bytes(levels) <= BYTES_OF_LEVELS {
+        let stack_count =
+            levels.as_array().into_iter().flatten().filter_map(Value::as_array).map(Vec::len).sum();
+        check_size(stack_count, MOST_STACKS)?;
+        if (stack_count <= per_wave || response["publishOnly"] == true)
+            && json_size(levels) <= MOST_BYTES_OF_LEVELS
+        {
             return Ok(None);
         }
 
-        let entry = |StackOfLevel { stack, region, needs }| {
+        let new_entry = |StackOfLevel { stack, region, needs }| {
             let key = RecordKey::new(stack, region);
             let r#ref = StackRef::from(&key);
             let users = Vec::new();
             let progress = Progress::None;
             (id_in_run(&key), Entry { r#ref, needs, rank: 0, users, row: None, progress, had_turn: false })
         };
-        let stacks = parse::<Vec<Vec<StackOfLevel>>>(levels)?.into_iter().flatten().map(entry).collect();
+        let stacks = parse::<Vec<Vec<StackOfLevel>>>(levels)?.into_iter().flatten().map(new_entry).collect();
         Ok(Some(Self { execution: execution.to_owned(), stacks, publish: Vec::new(), pass: None }))
     }
 
     /// Fills the lists `stacks` and `rows` of a payload, if it has them. Its field `which` may select a subset of the stacks.
     /// `statemachine/contracts.md` describes these fields, and those that `take_lists_from` reads.
     pub fn fill_payload(&self, payload: &mut Value) {
-        let refs = |is_selected: fn(&Entry) -> bool| -> Value {
+        let refs_where = |is_selected: fn(&Entry) -> bool| -> Value {
             self.stacks.values().filter(|entry| is_selected(entry)).map(|entry| json!(entry.r#ref)).collect()
         };
         if payload.get("stacks").is_some() {
             payload["stacks"] = match payload["which"].as_str() {
                 Some("publish") => json!(self.publish),
-                Some("unchanged") => refs(|entry| entry.row.is_some()),
-                Some("notStarted") => refs(|entry| entry.row.is_none()),
-                _ => refs(|_| true),
+                Some("unchanged") => refs_where(|entry| entry.row.is_some()),
+                Some("notStarted") => refs_where(|entry| entry.row.is_none()),
+                _ => refs_where(|_| true),
             };
         }
 
         if let Some(rows) = payload.get_mut("rows") {
             let not_started = |entry: &Entry| StackSummary::new(&entry.r#ref.key(), Outcome::NotStarted);
-            let row = |entry: &Entry| json!(entry.row.clone().unwrap_or_else(|| not_started(entry)));
-            *rows = self.stacks.values().map(row).collect();
+            let row_of = |entry: &Entry| json!(entry.row.clone().unwrap_or_else(|| not_started(entry)));
+            *rows = self.stacks.values().map(row_of).collect();
         }
     }
 
     /// Moves the lists of a response into the queue. A list that the state machine tests for emptiness keeps its
     /// first item.
     pub fn take_lists_from(&mut self, response: &mut Value) -> Result<()> {
-        // Returns the items of a list in the response, and leaves only the first `keep` of them there.
-        let mut take = |field: &str, keep: usize| match response.get_mut(field) {
+        // Returns the items of a list in the response, and leaves only the first `count_to_leave` of them there.
+        let mut take_list = |field: &str, count_to_leave: usize| match response.get_mut(field) {
             Some(Value::Array(items)) => {
-                let kept = items.iter().take(keep).cloned().collect();
-                std::mem::replace(items, kept)
+                let left_items = items.iter().take(count_to_leave).cloned().collect();
+                std::mem::replace(items, left_items)
             }
             _ => Vec::new(),
         };
 
-        take("levels", 0);
-        for stack in take("stacks", 0) {
+        take_list("levels", 0);
+        for stack in take_list("stacks", 0) {
             let LockedStack { r#ref, rank, users } = match stack.get("ref") {
                 Some(_) => parse(&stack)?,
                 None => LockedStack { r#ref: parse(&stack)?, rank: 0, users: Vec::new() },
@@ -224,25 +227,26 @@ impl WaveQueue {
             entry.users = users;
         }
 
-        for stack in take("publish", 1) {
+        for stack in take_list("publish", 1) {
             self.publish.push(parse(&stack)?);
         }
 
-        for row in take("unchanged", 1) {
+        for row in take_list("unchanged", 1) {
             let row: StackSummary = parse(&row)?;
             let entry = self.entry(&row.key())?;
             entry.row = Some(row);
             entry.progress = Progress::Done;
         }
 
-        if let Some(needs) = response.as_object_mut().and_then(|fields| fields.shift_remove("needs")) {
-            for (id, needs) in parse::<BTreeMap<String, Vec<String>>>(&needs)? {
+        if let Some(needs_by_stack) = response.as_object_mut().and_then(|fields| fields.shift_remove("needs"))
+        {
+            for (id, needs) in parse::<BTreeMap<String, Vec<String>>>(&needs_by_stack)? {
                 self.stacks.entry(id).and_modify(|entry| entry.needs = needs);
             }
         }
 
         if let Some(output) = response.get_mut("answer") {
-            shorten(output);
+            drop_excess_rows(output);
         }
         Ok(())
     }
@@ -289,11 +293,11 @@ impl WaveQueue {
         }
 
         let mut wave = Vec::<Item>::new();
-        let mut size = 0;
-        let dependents = self.dependents();
+        let mut wave_bytes = 0;
+        let dependents_by_stack = self.dependents();
         for id in self.waiting(pass) {
             let entry = &self.stacks[&id];
-            let dependents = dependents.get(&id).map_or(&[][..], Vec::as_slice);
+            let dependents = dependents_by_stack.get(&id).map_or(&[][..], Vec::as_slice);
             let predecessors = match pass {
                 Pass::Recover => &[][..],
                 Pass::Deploy | Pass::Restore => &entry.needs,
@@ -306,14 +310,18 @@ impl WaveQueue {
             let (after, in_earlier_waves): (Vec<String>, Vec<String>) =
                 predecessors.iter().cloned().partition(|other| wave.iter().any(|item| item.id == *other));
 
-            let progress = |id: &String| self.stacks.get(id).map_or(Progress::None, |entry| entry.progress);
-            let is_applied = |id: &String| !matches!(progress(id), Progress::None | Progress::Undone);
+            let progress_of =
+                |id: &String| self.stacks.get(id).map_or(Progress::None, |entry| entry.progress);
+            let is_applied = |id: &String| !matches!(progress_of(id), Progress::None | Progress::Undone);
             // A stack may delete if all stacks that depend on it are applied, and its users in earlier waves are cleaned up.
             let cleaned = pass == Pass::CleanUp
                 && dependents.iter().all(is_applied)
-                && in_earlier_waves.iter().all(|id| progress(id) == Progress::Done);
+                && in_earlier_waves.iter().all(|id| progress_of(id) == Progress::Done);
             let is_needed = pass == Pass::Undo
-                && !in_earlier_waves.iter().filter_map(|id| self.stacks.get(id)).all(Entry::is_as_before);
+                && !in_earlier_waves
+                    .iter()
+                    .filter_map(|id| self.stacks.get(id))
+                    .all(Entry::uses_no_new_values);
 
             // A stack is not started if a predecessor in an earlier wave has failed.
             let may_start = match pass {
@@ -332,8 +340,8 @@ impl WaveQueue {
                 };
 
                 // The id is also added to the `followers` of each predecessor, with two quotes and a comma.
-                size += bytes(&item) + item.after.len() * (id.len() + 3);
-                if wave.len() >= per_wave || size > BYTES_OF_STACKS && !wave.is_empty() {
+                wave_bytes += json_size(&item) + item.after.len() * (id.len() + 3);
+                if wave.len() >= per_wave || wave_bytes > MOST_BYTES_OF_STACKS && !wave.is_empty() {
                     break;
                 }
 
@@ -361,14 +369,14 @@ impl WaveQueue {
                 || pass == Pass::Restore && entry.r#ref.documents.contains_key(Interrupted::NAME)
         };
 
-        let mut all: Vec<_> =
+        let mut waiting_stacks: Vec<_> =
             self.stacks.iter().filter(|(_, entry)| !entry.had_turn && is_wanted(entry)).collect();
         match pass {
-            Pass::Undo => all.reverse(),
-            Pass::CleanUp => all.sort_by_key(|(_, entry)| entry.rank),
+            Pass::Undo => waiting_stacks.reverse(),
+            Pass::CleanUp => waiting_stacks.sort_by_key(|(_, entry)| entry.rank),
             Pass::Recover | Pass::Deploy | Pass::Restore | Pass::Destroy => {}
         }
-        all.into_iter().map(|(id, _)| id.clone()).collect()
+        waiting_stacks.into_iter().map(|(id, _)| id.clone()).collect()
     }
 
     /// Maps each stack to the stacks that depend on it.
@@ -389,20 +397,20 @@ impl WaveQueue {
 }
 
 /// Leaves the last summaries out of the output of an execution if they do not fit. `result.json` has them all.
-fn shorten(output: &mut Value) {
+fn drop_excess_rows(output: &mut Value) {
     let Some(Value::Array(rows)) = output.get_mut("stacks") else { return };
     let count = rows.len();
     let mut size = 0;
     rows.retain(|row| {
-        size += bytes(row);
-        size <= BYTES_OF_STACKS
+        size += json_size(row);
+        size <= MOST_BYTES_OF_STACKS
     });
     if rows.len() < count {
         output["stackCount"] = json!(count);
     }
 }
 
-fn bytes(value: &impl Serialize) -> usize {
+fn json_size(value: &impl Serialize) -> usize {
     serde_json::to_vec(value).map_or(0, |text| text.len())
 }
 
@@ -441,7 +449,7 @@ mod tests {
             if wave.is_empty() {
                 return waves;
             }
-            assert!(bytes(&wave) < BYTES_OF_STACKS + 1000);
+            assert!(json_size(&wave) < MOST_BYTES_OF_STACKS + 1000);
             let shown = |item: &Item| {
                 let after = item.after.iter().map(|id| format!("<{id}")).collect::<Vec<_>>().concat();
                 format!("{}{after}{}", item.id, if item.cleaned { "!" } else { "" }).replace("/us-east-1", "")

@@ -66,8 +66,8 @@ impl<'l> Attempts<'l> {
     ) -> Result<Self, R::Error> {
         let mut attempts = Self::only(last);
 
-        while let Some(runs) = attempts.next_incomplete(named, log, reader).await? {
-            attempts.earlier.extend(runs);
+        while let Some(incomplete_runs) = attempts.preceding_incomplete_runs(named, log, reader).await? {
+            attempts.earlier.extend(incomplete_runs);
             attempts.earlier.sort_by_key(|(run, _)| std::cmp::Reverse(run.at));
         }
         Ok(attempts)
@@ -107,31 +107,33 @@ impl<'l> Attempts<'l> {
 
     /// Returns the latest run before the known attempts that has changed one of their stacks, together with its own
     /// retries. Returns `None` if one of these runs is complete, or belongs to another app.
-    async fn next_incomplete<R: LogReader>(
+    async fn preceding_incomplete_runs<R: LogReader>(
         &self,
         named: &NamedStacks,
         log: &'l Log,
         reader: &R,
     ) -> Result<Option<Vec<ReadRun<'l>>>, R::Error> {
         // A redeploy is skipped, because it only repeats the state that it finds, complete or not.
-        let runs = || log.runs.iter().filter(|run| run.kind != RunKind::Redeploy && run.at < self.last.0.at);
+        let runs_before_last =
+            || log.runs.iter().filter(|run| run.kind != RunKind::Redeploy && run.at < self.last.0.at);
         let stacks: BTreeSet<RecordKey> =
             self.all().flat_map(|(_, summary)| connected_stacks(named, summary)).collect();
 
-        let previous = runs().find(|run| run.at < self.first().at && !run.changed.is_disjoint(&stacks));
+        let previous =
+            runs_before_last().find(|run| run.at < self.first().at && !run.changed.is_disjoint(&stacks));
         let Some(previous) = previous.filter(|run| !log.is_marked_complete(run)) else { return Ok(None) };
         let summary = reader.read_summary(previous).await?;
-        if !self.is_attempt(previous, &summary, named, log, reader).await? {
+        if !self.is_unconfirmed_attempt(previous, &summary, named, log, reader).await? {
             return Ok(None);
         }
 
         // The runs after `previous` that concern its stacks are its retries. They have to be attempts too.
         let previous_stacks = connected_stacks(named, &summary);
-        let between: Vec<&LoggedRun> = runs()
+        let possible_retries: Vec<&LoggedRun> = runs_before_last()
             .filter(|run| run.at > previous.at && self.all().all(|(attempt, _)| attempt != run))
             .collect();
         let mut attempts = vec![(previous, summary)];
-        for run in between {
+        for run in possible_retries {
             let has_changed_same_stacks = !run.changed.is_disjoint(&previous_stacks);
             if !has_changed_same_stacks && run.owner != previous.owner {
                 continue;
@@ -139,7 +141,7 @@ impl<'l> Attempts<'l> {
 
             let summary = reader.read_summary(run).await?;
             if has_changed_same_stacks || !summary.keys().is_disjoint(&previous.changed) {
-                if !self.is_attempt(run, &summary, named, log, reader).await? {
+                if !self.is_unconfirmed_attempt(run, &summary, named, log, reader).await? {
                     return Ok(None);
                 }
                 attempts.push((run, summary));
@@ -149,7 +151,7 @@ impl<'l> Attempts<'l> {
     }
 
     /// Whether a run is an incomplete run of the same app, which no later deploy has confirmed.
-    async fn is_attempt<R: LogReader>(
+    async fn is_unconfirmed_attempt<R: LogReader>(
         &self,
         run: &LoggedRun,
         summary: &DeploySummary,
@@ -157,7 +159,12 @@ impl<'l> Attempts<'l> {
         log: &Log,
         reader: &R,
     ) -> Result<bool, R::Error> {
-        if summary.app.as_ref().zip(self.last.1.app.as_ref()).is_some_and(|(one, other)| one != other) {
+        if summary
+            .app
+            .as_ref()
+            .zip(self.last.1.app.as_ref())
+            .is_some_and(|(app_of_run, app_of_last)| app_of_run != app_of_last)
+        {
             return Ok(false);
         }
 
@@ -195,22 +202,23 @@ impl<'l> Attempts<'l> {
     /// Returns one run that stands for all attempts. It describes each stack as the earliest attempt found it.
     pub fn merged(&self) -> (LoggedRun, DeploySummary) {
         let mut merged_run = self.last.0.clone();
-        let mut merged = self.last.1.clone();
+        let mut merged_summary = self.last.1.clone();
 
         for (run, summary) in &self.earlier {
             merged_run.changed.extend(run.changed.iter().cloned());
             for stack in &summary.stacks {
-                match merged.stacks.iter_mut().find(|merged_stack| merged_stack.key() == stack.key()) {
+                match merged_summary.stacks.iter_mut().find(|merged_stack| merged_stack.key() == stack.key())
+                {
                     Some(merged_stack) => {
                         merged_stack.is_new = stack.is_new;
                         merged_stack.depended_on.clone_from(&stack.depended_on);
                     }
-                    None if run.changed.contains(&stack.key()) => merged.stacks.push(stack.clone()),
+                    None if run.changed.contains(&stack.key()) => merged_summary.stacks.push(stack.clone()),
                     None => {}
                 }
             }
         }
-        (merged_run, merged)
+        (merged_run, merged_summary)
     }
 
     /// Returns a notice if there is nothing to roll back, because each attempt has already undone its changes in the
@@ -257,9 +265,10 @@ impl<'l> Attempts<'l> {
         }
 
         // Everything was undone, so the last deploy before the attempts is live.
-        let mut earlier =
+        let mut runs_before_attempts =
             log.runs.iter().filter(|run| run.at < self.first().at && run.kind != RunKind::Redeploy);
-        let Some(live) = earlier.find(|run| !run.changed.is_disjoint(&stacks)).filter(|run| run.is_deploy())
+        let Some(live) =
+            runs_before_attempts.find(|run| !run.changed.is_disjoint(&stacks)).filter(|run| run.is_deploy())
         else {
             return Ok(None);
         };
@@ -298,18 +307,22 @@ impl<'l> Attempts<'l> {
 
                 let summary = reader.read_summary(run).await?;
                 let is_new = |key: &&RecordKey| summary.stack(key).is_some_and(|stack| stack.is_new);
-                let new: Vec<&str> = stacks.iter().filter(is_new).map(|key| key.stack.as_str()).collect();
-                let destroys =
-                    if new.is_empty() { String::new() } else { format!(", which destroys {}", listed(&new)) };
+                let new_stack_names: Vec<&str> =
+                    stacks.iter().filter(is_new).map(|key| key.stack.as_str()).collect();
+                let destroy_clause = if new_stack_names.is_empty() {
+                    String::new()
+                } else {
+                    format!(", which destroys {}", listed(&new_stack_names))
+                };
 
                 let mut command = super::before_run(&stacks, &before);
                 if on_data_loss == OnDataLoss::Refuse {
                     command = command.with_switch("--refuse-data-loss");
                 }
-                format!("; to roll that back{destroys}, run {command}")
+                format!("; to roll that back{destroy_clause}, run {command}")
             }
-            Some(way) if way.stacks().iter().all(|key| !changed_since.contains(key)) => {
-                format!("; {}", way.advice())
+            Some(way_back) if way_back.stacks().iter().all(|key| !changed_since.contains(key)) => {
+                format!("; {}", way_back.advice())
             }
             _ => String::new(),
         })
@@ -456,15 +469,15 @@ pub(super) async fn is_complete<R: LogReader>(
     // First check the stacks that the run was to change, but that have no entry of it.
     for stack in summary.stacks.iter().filter(|stack| stack.changes && !run.changed.contains(&stack.key())) {
         // A missing entry proves nothing unless there is an older one, because old history may have been deleted.
-        let first = log.histories.get(&stack.key()).and_then(|history| history.entries.first());
-        let was_not_reached =
-            first.is_some_and(|first| first.time() < run.at || stack.is_new && first.before == Before::New);
+        let oldest_entry = log.histories.get(&stack.key()).and_then(|history| history.entries.first());
+        let was_not_reached = oldest_entry
+            .is_some_and(|oldest| oldest.time() < run.at || stack.is_new && oldest.before == Before::New);
         if was_not_reached || summary.marks_completion {
             return Ok(false);
         }
     }
 
-    for (stack, key, next) in entries_of(run, log) {
+    for (stack, key, next_entry) in entries_of(run, log) {
         // The caller may ask about only some of the stacks. Followers are always checked, because no summary lists
         // them.
         if key.occasion != RunKind::Follow && !run.changed.contains(stack) {
@@ -473,11 +486,11 @@ pub(super) async fn is_complete<R: LogReader>(
 
         // The deploy of a stack has succeeded if the next run, or the present record, shows another revision than this
         // run found.
-        let afterwards = match next {
-            Some(next) => next.before.clone(),
+        let revision_after_run = match next_entry {
+            Some(next_entry) => next_entry.before.clone(),
             None => present_revision(stack, reader.read_record(stack).await?.as_deref()),
         };
-        if afterwards != key.before {
+        if revision_after_run != key.before {
             continue;
         }
 

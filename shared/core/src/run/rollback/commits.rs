@@ -48,10 +48,10 @@ impl CommitSearch<'_> {
             return Ok(rollback_to.to_owned());
         }
 
-        let read = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
-        let candidates = log.runs.iter().filter(|run| self.may_mean(run));
+        let with_summary = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
+        let candidates = log.runs.iter().filter(|run| self.is_candidate(run));
         let mut runs: Vec<ReadRun<'_>> =
-            stream::iter(candidates).map(read).buffered(CONCURRENT_READS).try_collect().await?;
+            stream::iter(candidates).map(with_summary).buffered(CONCURRENT_READS).try_collect().await?;
         runs.retain(|(_, summary)| {
             summary.claims.commit.to_ascii_lowercase().starts_with(&commit)
                 && summary.chosen().any(|stack| self.stacks.have(&stack.key()))
@@ -73,7 +73,7 @@ impl CommitSearch<'_> {
     }
 
     /// Whether a run is a deploy of this app that has changed a stack.
-    fn may_mean(&self, run: &LoggedRun) -> bool {
+    fn is_candidate(&self, run: &LoggedRun) -> bool {
         let is_of_other_app = match (self.app, &run.owner) {
             (Some(name), Some(owner)) => {
                 self.stacks.patterns.is_empty() && *owner != owner_of(Some(name), "")
@@ -91,23 +91,25 @@ impl CommitSearch<'_> {
         chosen: &ReadRun<'_>,
         runs: &[ReadRun<'_>],
     ) -> Result<(), Error> {
-        let (_, summary) = chosen;
-        let is_covered = |key: &RecordKey| !self.stacks.have(key) || summary.stack(key).is_some();
-        let is_alike = |(run, other): &ReadRun<'_>| {
-            other.claims.commit == summary.claims.commit && run.changed.iter().all(is_covered)
+        let (_, chosen_summary) = chosen;
+        let is_covered = |key: &RecordKey| !self.stacks.have(key) || chosen_summary.stack(key).is_some();
+        let is_covered_by_chosen = |(run, other_summary): &ReadRun<'_>| {
+            other_summary.claims.commit == chosen_summary.claims.commit && run.changed.iter().all(is_covered)
         };
-        if runs.iter().all(is_alike) {
+        if runs.iter().all(is_covered_by_chosen) {
             return Ok(());
         }
 
-        let mut listed = Vec::new();
+        let mut run_descriptions = Vec::new();
         for (run, summary) in runs {
             let stacks: Vec<String> =
                 summary.chosen().map(LoggedStack::key).map(|key| key.stack.to_string()).collect();
-            listed.push(format!("`{}` of {}", run.name, abridged(&stacks, MAX_LISTED, ", ")));
+            run_descriptions.push(format!("`{}` of {}", run.name, abridged(&stacks, MAX_LISTED, ", ")));
         }
-        let message =
-            format!("the commit `{commit}` matches several deploys: {}", abridged(&listed, MAX_LISTED, "; "));
+        let message = format!(
+            "the commit `{commit}` matches several deploys: {}",
+            abridged(&run_descriptions, MAX_LISTED, "; ")
+        );
         Err(refusal(message)
             .hint("name the stacks of one of them, such as `'Prod/*'`, or pass the name of one to `--to`"))
     }

@@ -18,7 +18,7 @@ use crate::run::documents::deploy_summary::DeploySummary;
 use crate::timestamp::Timestamp;
 
 /// How many later deploys of an app are read to see whether one of them has superseded an incomplete deploy.
-const LATER_DEPLOYS: usize = 10;
+const MAX_LATER_DEPLOYS_READ: usize = 10;
 
 /// A run whose changes are live in some places, and that no later run has completed or rolled back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,20 +43,20 @@ pub async fn live_commit<R: LogReader>(
     reader: &R,
 ) -> Result<Option<String>, R::Error> {
     let Some(history) = log.histories.get(stack) else { return Ok(None) };
-    let present = present_revision(stack, reader.read_record(stack).await?.as_deref());
+    let live_revision = present_revision(stack, reader.read_record(stack).await?.as_deref());
 
     // The state after each run is the state that the next run found.
-    let mut afterwards = &present;
+    let mut revision_after_run = &live_revision;
     for key in history.entries.iter().rev() {
-        if *afterwards == present && key.occasion == RunKind::Deploy {
+        if *revision_after_run == live_revision && key.occasion == RunKind::Deploy {
             let stored = reader.read_entry(stack, key).await?;
             if !stored.is_rolled_back
-                && stored.entry.revision.map(Before::Revision).as_ref() == Some(&present)
+                && stored.entry.revision.map(Before::Revision).as_ref() == Some(&live_revision)
             {
                 return Ok(Some(stored.entry.claims.commit).filter(|commit| !commit.is_empty()));
             }
         }
-        afterwards = &key.before;
+        revision_after_run = &key.before;
     }
     Ok(None)
 }
@@ -77,7 +77,9 @@ pub async fn partial_deploys<R: LogReader>(log: &Log, reader: &R) -> Result<Vec<
         }
 
         let summary = reader.read_summary(run).await?;
-        if is_complete(run, &summary, log, reader).await? || is_overtaken(run, &summary, log, reader).await? {
+        if is_complete(run, &summary, log, reader).await?
+            || is_covered_by_later_deploys(run, &summary, log, reader).await?
+        {
             continue;
         }
         partial.extend(as_partial_deploy(run, summary, log, reader).await?);
@@ -94,20 +96,21 @@ fn entries_since<'l>(stack: &RecordKey, run: &LoggedRun, log: &'l Log) -> &'l [E
 /// Whether a complete run has changed the stack since `run`. Runs that only repeat its stored templates do not count.
 fn has_complete_run_since(stack: &RecordKey, run: &LoggedRun, log: &Log) -> bool {
     let entries = entries_since(stack, run, log).iter();
-    let mut chosen = entries.filter(|entry| !matches!(entry.occasion, RunKind::Redeploy | RunKind::Follow));
-    chosen.any(|entry| log.run_of(entry).is_some_and(|later| log.is_marked_complete(later)))
+    let mut without_repeats =
+        entries.filter(|entry| !matches!(entry.occasion, RunKind::Redeploy | RunKind::Follow));
+    without_repeats.any(|entry| log.run_of(entry).is_some_and(|later| log.is_marked_complete(later)))
 }
 
 /// Whether later deploys have succeeded in all stacks that `run` was to change.
-async fn is_overtaken<R: LogReader>(
+async fn is_covered_by_later_deploys<R: LogReader>(
     run: &LoggedRun,
     summary: &DeploySummary,
     log: &Log,
     reader: &R,
 ) -> Result<bool, R::Error> {
-    let later =
+    let later_deploys =
         log.runs.iter().filter(|later| later.at > run.at && later.is_deploy() && later.owner == run.owner);
-    for later in later.filter(|later| log.is_marked_complete(later)).take(LATER_DEPLOYS) {
+    for later in later_deploys.filter(|later| log.is_marked_complete(later)).take(MAX_LATER_DEPLOYS_READ) {
         if summary.is_covered_by(&reader.read_summary(later).await?) {
             return Ok(true);
         }
@@ -128,7 +131,7 @@ async fn as_partial_deploy<R: LogReader>(
 ) -> Result<Option<PartialDeploy>, R::Error> {
     let mut finished = BTreeSet::new();
     let mut unfinished = BTreeSet::new();
-    let mut is_live = false;
+    let mut has_live_changes = false;
 
     for planned in &summary.stacks {
         let stack = planned.key();
@@ -136,7 +139,7 @@ async fn as_partial_deploy<R: LogReader>(
             continue;
         }
 
-        // A stack without an entry of this run was not reached.
+        // A stack without an entry of this run was not reached. The argument of `point` is `is_before`, which `is_of` ignores.
         let Some(key) = entries_since(&stack, run, log).first().filter(|key| run.point(true).is_of(key))
         else {
             unfinished.insert(stack);
@@ -144,20 +147,22 @@ async fn as_partial_deploy<R: LogReader>(
         };
 
         let stored = reader.read_entry(&stack, key).await?;
-        let present = present_revision(&stack, reader.read_record(&stack).await?.as_deref());
+        let live_revision = present_revision(&stack, reader.read_record(&stack).await?.as_deref());
 
         // The stack has either the revision of this run, or still the earlier one. A stack with a third revision is
         // ignored.
-        if !stored.is_rolled_back && present == stored.entry.revision.map_or(Before::New, Before::Revision) {
-            is_live = true;
+        if !stored.is_rolled_back
+            && live_revision == stored.entry.revision.map_or(Before::New, Before::Revision)
+        {
+            has_live_changes = true;
             finished.insert(stack);
-        } else if present == key.before {
-            is_live |= !stored.is_rolled_back;
+        } else if live_revision == key.before {
+            has_live_changes |= !stored.is_rolled_back;
             unfinished.insert(stack);
         }
     }
 
-    if !is_live || unfinished.is_empty() {
+    if !has_live_changes || unfinished.is_empty() {
         return Ok(None);
     }
 

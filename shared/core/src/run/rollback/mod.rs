@@ -76,6 +76,7 @@ pub fn notice_of_lost_data<'r>(stacks: impl IntoIterator<Item = &'r StackToResto
 fn has_deleted_data(stored: &StoredEntry) -> bool {
     stored.entry.changes.iter().any(|change| {
         let address = ResourceAddress::borrowed(&change.logical_id);
+        // `found` has the identity of each resource before the run.
         let old_identity = stored.found.as_ref().and_then(|found| found.get(address));
         let removal = old_identity.and_then(|identity| stored.removed.get(identity));
         let is_retained = change.retained.is_some() || matches!(removal, Some(Removal::Retained(_)));
@@ -89,7 +90,7 @@ fn has_deleted_data(stored: &StoredEntry) -> bool {
 /// Returns a notice if a revision looks up SSM parameters, because a rollback uses their current values, not the
 /// earlier ones.
 pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String> {
-    let looks_up = |template: &Value| {
+    let has_ssm_lookup = |template: &Value| {
         let mut parameters = template["Parameters"].as_object().into_iter().flatten();
         let is_lookup = |(name, parameter): (&String, &Value)| {
             name != "BootstrapVersion"
@@ -100,7 +101,7 @@ pub fn notice_of_lookups(key: &RecordKey, revision: &Revision) -> Option<String>
         parameters.any(is_lookup) || json::strings(template).any(|text| text.contains("{{resolve:ssm:"))
     };
 
-    revision.templates.values().any(looks_up).then(|| {
+    revision.templates.values().any(has_ssm_lookup).then(|| {
         format!(
             "{key} looks up SSM parameters, and gets their current values: the rollback does not \
              restore their earlier ones. If you need those, set the parameters back first"
@@ -116,9 +117,9 @@ impl RollbackPoint {
     /// Returns `CannotRollBack` if the history may lack one of them.
     pub fn rolled_back<'h>(&self, key: &RecordKey, history: &'h History) -> Result<&'h [EntryKey]> {
         // The entry of the target run itself stays, unless the point is just before that run.
-        let stays =
+        let is_kept =
             |entry: &EntryKey| if self.is_of(entry) { !self.is_before } else { entry.time() <= self.at };
-        let (kept, rolled_back) = history.entries.split_at(history.entries.partition_point(stays));
+        let (kept, rolled_back) = history.entries.split_at(history.entries.partition_point(is_kept));
 
         // Old entries may have been trimmed. The history is known to be long enough if it has an entry that stays, or
         // the entry of the target run.

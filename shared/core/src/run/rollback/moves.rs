@@ -80,22 +80,25 @@ impl MoveBack<'_> {
 
 /// Returns the moves that a rollback needs. `stacks` has `None` for each stack of the run that does not go back.
 pub(crate) fn moves_back<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<MoveBack<'s>> {
-    let mut misplaced = misplaced(stacks);
+    let mut misplaced = misplaced_resources(stacks);
     let mut moves = Vec::new();
 
     for (to_stack, target) in stacks.iter().enumerate() {
         let Some(target) = target else { continue };
 
         for (address, identity) in target.earlier_resources {
-            let current = target.record.view(address);
-            if current.is_some_and(|state| identity_of(state) == *identity) {
+            let present_occupant = target.record.view(address);
+            if present_occupant.is_some_and(|state| identity_of(state) == *identity) {
                 continue;
             }
 
             let is_earlier_resource = |candidate: &Misplaced<'_>| {
                 candidate.identity == *identity
                     && candidate.key.region == target.key.region
-                    && target.wanted.get(address).is_some_and(|wanted| wanted == candidate.state.type_name())
+                    && target
+                        .wanted
+                        .get(address)
+                        .is_some_and(|wanted_type| wanted_type == candidate.state.type_name())
             };
             let Some(position) = misplaced.iter().position(is_earlier_resource) else { continue };
             let from = misplaced.remove(position);
@@ -104,7 +107,12 @@ pub(crate) fn moves_back<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<MoveBa
             if from.is_pending && from.key == target.key {
                 continue;
             }
-            moves.push(MoveBack { from, to_stack, to_address: address, displaces: current.is_some() });
+            moves.push(MoveBack {
+                from,
+                to_stack,
+                to_address: address,
+                displaces: present_occupant.is_some(),
+            });
         }
     }
     moves
@@ -112,13 +120,13 @@ pub(crate) fn moves_back<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<MoveBa
 
 /// Returns the resources of the restored stacks that are not at their earlier addresses. Live resources come before
 /// pending deletes.
-fn misplaced<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<Misplaced<'s>> {
+fn misplaced_resources<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<Misplaced<'s>> {
     let mut live = Vec::new();
     let mut pending = Vec::new();
 
     for (position, stack) in stacks.iter().enumerate() {
         let Some(stack) = stack else { continue };
-        let describe = |address, state| Misplaced {
+        let as_misplaced = |address, state| Misplaced {
             stack: position,
             address,
             state,
@@ -129,12 +137,12 @@ fn misplaced<'s>(stacks: &[Option<RestoredStack<'s>>]) -> Vec<Misplaced<'s>> {
 
         for (address, state) in stack.record.resource_states() {
             if stack.is_displaced(address, state) {
-                live.push(describe(address, state));
+                live.push(as_misplaced(address, state));
             }
         }
         for (address, state) in stack.record.pending_resources() {
             if state.destination().is_none() {
-                pending.push(Misplaced { is_pending: true, ..describe(address, state) });
+                pending.push(Misplaced { is_pending: true, ..as_misplaced(address, state) });
             }
         }
     }

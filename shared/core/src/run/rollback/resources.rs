@@ -56,7 +56,7 @@ pub fn resources_by_stack(
         let has_moves = replay.has_moves();
 
         for (key, stack) in in_region {
-            let resources = replay.resources(&key.stack, stack);
+            let resources = replay.earlier_resources(&key.stack, stack);
             let mut rollback_resources = RollbackResources {
                 point: point.clone(),
                 retained: replay.retained(&key.stack, &resources, log),
@@ -131,7 +131,7 @@ struct Replay<'p> {
     /// The changes that have retained a resource, each with the original location of that resource.
     retaining_changes: Vec<(ResourceLocation, &'p Change)>,
     /// The identities of all resources that the stacks own.
-    owned: BTreeSet<String>,
+    owned_identities: BTreeSet<String>,
 }
 
 fn hint_of_earlier_move(run: &str) -> String {
@@ -145,11 +145,11 @@ fn location(stack: &StackName, address: &ResourceAddress) -> ResourceLocation {
 impl<'p> Replay<'p> {
     fn from_stacks(region: &'p Region, stacks: BTreeMap<&'p StackName, &'p StackToRestore>) -> Self {
         let mut entries = Vec::new();
-        let mut owned = BTreeSet::new();
+        let mut owned_identities = BTreeSet::new();
         for (name, stack) in &stacks {
             entries.extend(stack.rolled_back.iter().map(|(key, entry)| (key.at, *name, entry)));
             let states = stack.record.resource_states().chain(stack.record.pending_resources());
-            owned.extend(
+            owned_identities.extend(
                 states
                     .filter(|(_, state)| state.destination().is_none())
                     .map(|(_, state)| identity_of(state)),
@@ -165,7 +165,7 @@ impl<'p> Replay<'p> {
             traces: Vec::new(),
             vacant: Vec::new(),
             retaining_changes: Vec::new(),
-            owned,
+            owned_identities,
         };
 
         for (name, stored) in replay.entries.clone() {
@@ -176,15 +176,18 @@ impl<'p> Replay<'p> {
 
     /// Returns the trace of the resource that is now at a location. It is empty if no rolled-back run has touched the
     /// location.
-    fn trace(&self, now: &ResourceLocation) -> Trace {
-        let found = self.traces.iter().find(|(location, _)| location == now);
-        found.map_or_else(|| Trace { original: now.clone(), last_step: None }, |(_, trace)| trace.clone())
+    fn trace(&self, present_location: &ResourceLocation) -> Trace {
+        let found = self.traces.iter().find(|(location, _)| location == present_location);
+        found.map_or_else(
+            || Trace { original: present_location.clone(), last_step: None },
+            |(_, trace)| trace.clone(),
+        )
     }
 
-    fn set_trace(&mut self, now: ResourceLocation, trace: Trace) {
-        self.traces.retain(|(location, _)| *location != now);
-        self.vacant.retain(|location| *location != now);
-        self.traces.push((now, trace));
+    fn set_trace(&mut self, present_location: ResourceLocation, trace: Trace) {
+        self.traces.retain(|(location, _)| *location != present_location);
+        self.vacant.retain(|location| *location != present_location);
+        self.traces.push((present_location, trace));
     }
 
     /// Replays the moves and the changes of one history entry.
@@ -200,8 +203,8 @@ impl<'p> Replay<'p> {
         }
 
         for change in &stored.entry.changes {
-            let now = location(stack, ResourceAddress::borrowed(&change.logical_id));
-            let trace = self.trace(&now);
+            let present_location = location(stack, ResourceAddress::borrowed(&change.logical_id));
+            let trace = self.trace(&present_location);
 
             // If a rolled-back run had already put another resource here, the retained resource is not that of the
             // earlier deploy.
@@ -210,7 +213,7 @@ impl<'p> Replay<'p> {
             }
 
             if matches!(change.operation, Operation::Create | Operation::Replace | Operation::Adopt) {
-                self.set_trace(now, Trace { last_step: Some(change.operation), ..trace });
+                self.set_trace(present_location, Trace { last_step: Some(change.operation), ..trace });
             }
         }
     }
@@ -225,16 +228,18 @@ impl<'p> Replay<'p> {
                 stack.listed_earlier_resources().into_iter().flatten().map(|(_, identity)| (identity, *name)),
             );
         }
-        let is_elsewhere = |(now, state, _): (ResourceLocation, &ResourceState, Trace)| {
-            earlier_stacks.get(&identity_of(state)).is_some_and(|earlier_stack| **earlier_stack != now.stack)
+        let is_elsewhere = |(present_location, state, _): (ResourceLocation, &ResourceState, Trace)| {
+            earlier_stacks
+                .get(&identity_of(state))
+                .is_some_and(|earlier_stack| **earlier_stack != present_location.stack)
         };
-        self.current().any(is_elsewhere)
+        self.recorded_resources().any(is_elsewhere)
             || self.entries.iter().any(|(_, stored)| !stored.entry.moves.is_empty())
             || self.stacks.values().any(|stack| stack.record.has_unfinished_moves())
     }
 
     /// Returns the recorded resources, each with its location and its trace.
-    fn current(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Trace)> {
+    fn recorded_resources(&self) -> impl Iterator<Item = (ResourceLocation, &'p ResourceState, Trace)> {
         let resources_of = |(name, stack): (&&'p StackName, &&'p StackToRestore)| {
             let states = stack.record.resource_states().filter(|(_, state)| state.type_name() != NESTED);
             states
@@ -245,15 +250,16 @@ impl<'p> Replay<'p> {
     }
 
     /// Returns the resources that a stack had in the earlier deploy.
-    fn resources(&self, name: &StackName, stack: &StackToRestore) -> ResourceIdentities {
+    fn earlier_resources(&self, stack_name: &StackName, stack: &StackToRestore) -> ResourceIdentities {
         if let Some(listed) = stack.listed_earlier_resources() {
             return listed;
         }
         // Without a list, only a resource that no rolled-back run has created, replaced or adopted is certain to
         // be the earlier one.
         let mut resources = ResourceIdentities::new();
-        for (_, state, trace) in
-            self.current().filter(|(_, _, trace)| trace.original.stack == *name && trace.last_step.is_none())
+        for (_, state, trace) in self
+            .recorded_resources()
+            .filter(|(_, _, trace)| trace.original.stack == *stack_name && trace.last_step.is_none())
         {
             if stack.earlier_type(trace.original.address()) == Some(state.type_name()) {
                 resources.insert(trace.original.address().clone(), identity_of(state));
@@ -265,26 +271,29 @@ impl<'p> Replay<'p> {
     /// Returns what became of a resource when it last left a stack: it was deleted, retained or moved. Moves between
     /// stacks of the rollback are skipped, because what happened in the new stack matters.
     fn removal(&self, identity: &str) -> Option<&'p Removal> {
-        let all = || self.entries.iter().rev().filter_map(|(_, stored)| stored.removed.get(identity));
-        all().find(
+        let removals_newest_first =
+            || self.entries.iter().rev().filter_map(|(_, stored)| stored.removed.get(identity));
+        removals_newest_first().find(
             |removal| !matches!(removal, Removal::Moved { to, .. } if self.stacks.contains_key(&to.stack)),
         )
     }
 
     /// Whether the log has a history for a stack of this region. A destroy deletes the history.
-    fn has_history(&self, name: &StackName, log: &Log) -> bool {
-        log.histories.contains_key(&RecordKey::new(name.clone(), self.region.clone()))
+    fn has_history(&self, stack_name: &StackName, log: &Log) -> bool {
+        log.histories.contains_key(&RecordKey::new(stack_name.clone(), self.region.clone()))
     }
 
     /// Returns the resources of the earlier deploy that have left the records and stayed in AWS, by their ids.
     fn retained(
         &self,
-        name: &StackName,
+        stack_name: &StackName,
         resources: &ResourceIdentities,
         log: &Log,
     ) -> BTreeMap<ResourceAddress, ResourceState> {
         let mut retained = BTreeMap::new();
-        for (id, identity) in resources.iter().filter(|(_, identity)| !self.owned.contains(*identity)) {
+        for (id, identity) in
+            resources.iter().filter(|(_, identity)| !self.owned_identities.contains(*identity))
+        {
             let state = match self.removal(identity) {
                 Some(Removal::Retained(state)) => state,
                 // The new stack was destroyed together with its history, so the resource may still exist. The plan
@@ -304,12 +313,15 @@ impl<'p> Replay<'p> {
 
         // Old history entries list no resources. Their planned changes still give the physical ids of the
         // retained ones.
-        let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed_earlier_resources().is_none())
+        let Some(stack) =
+            self.stacks.get(stack_name).filter(|stack| stack.listed_earlier_resources().is_none())
         else {
             return retained;
         };
-        for (first, change) in self.retaining_changes.iter().filter(|(first, _)| first.stack == *name) {
-            let id = first.address();
+        for (original, change) in
+            self.retaining_changes.iter().filter(|(original, _)| original.stack == *stack_name)
+        {
+            let id = original.address();
             let is_missing = stack.earlier_type(id) == Some(&change.type_name) && !resources.contains_key(id);
             if let Some(physical_id) = change.retained.as_ref()
                 && is_missing
@@ -324,24 +336,31 @@ impl<'p> Replay<'p> {
 
     /// Returns the identities of the resources of a stack that a rolled-back run has created, and whose recorded
     /// states do not name their origin.
-    fn created(&self, name: &StackName) -> BTreeSet<String> {
+    fn created(&self, stack_name: &StackName) -> BTreeSet<String> {
         let is_created =
             |trace: &Trace| matches!(trace.last_step, Some(Operation::Create | Operation::Replace));
-        let unknown = self.current().filter(|(now, state, _)| now.stack == *name && state.origin().is_none());
-        unknown.filter(|(.., trace)| is_created(trace)).map(|(_, state, _)| identity_of(state)).collect()
+        let without_origin = self.recorded_resources().filter(|(present_location, state, _)| {
+            present_location.stack == *stack_name && state.origin().is_none()
+        });
+        without_origin
+            .filter(|(.., trace)| is_created(trace))
+            .map(|(_, state, _)| identity_of(state))
+            .collect()
     }
 
     /// Returns an error for each resource that has moved to a stack outside of the rollback, and so would be created
     /// a second time.
     fn refusals_of_departures(
         &self,
-        name: &StackName,
+        stack_name: &StackName,
         rollback_resources: &RollbackResources,
         log: &Log,
     ) -> Vec<Error> {
         let mut errors = Vec::new();
-        for (id, identity) in
-            rollback_resources.resources.iter().filter(|(_, identity)| !self.owned.contains(*identity))
+        for (id, identity) in rollback_resources
+            .resources
+            .iter()
+            .filter(|(_, identity)| !self.owned_identities.contains(*identity))
         {
             let Some(Removal::Moved { to, .. }) = self.removal(identity) else { continue };
             let is_attachment = |stack: &&StackToRestore| {
@@ -349,22 +368,23 @@ impl<'p> Replay<'p> {
             };
             if self.has_history(&to.stack, log)
                 && !rollback_resources.retained.contains_key(id)
-                && !self.stacks.get(name).is_some_and(is_attachment)
+                && !self.stacks.get(stack_name).is_some_and(is_attachment)
             {
                 let message = format!(
                     "the rollback would have to move a resource back: `{}` has moved to `{to}`, and its \
                      new stack is not part of the rollback",
-                    location(name, id)
+                    location(stack_name, id)
                 );
-                let hint = if let Some(run) = self.last_run_before(&to.stack, &rollback_resources.point, log)
+                let hint = if let Some(run) =
+                    self.last_run_if_unchanged(&to.stack, &rollback_resources.point, log)
                 {
                     hint_of_earlier_move(run)
                 } else {
-                    let both =
-                        [name, &to.stack].map(|stack| RecordKey::new(stack.clone(), self.region.clone()));
+                    let both_stacks = [stack_name, &to.stack]
+                        .map(|stack| RecordKey::new(stack.clone(), self.region.clone()));
                     format!(
                         "roll back both stacks together: {}",
-                        NextCommand::rollback_to(&both, &rollback_resources.point.name())
+                        NextCommand::rollback_to(&both_stacks, &rollback_resources.point.name())
                     )
                 };
                 errors.push(refusal(message).hint(hint));
@@ -375,15 +395,25 @@ impl<'p> Replay<'p> {
 
     /// Returns the last run of a stack, if no run has changed that stack since the rollback point. Adding such a stack to the
     /// rollback would not help, because the move has to be undone from an earlier point.
-    fn last_run_before<'l>(&self, name: &StackName, point: &RollbackPoint, log: &'l Log) -> Option<&'l str> {
-        let key = RecordKey::new(name.clone(), self.region.clone());
+    fn last_run_if_unchanged<'l>(
+        &self,
+        stack_name: &StackName,
+        point: &RollbackPoint,
+        log: &'l Log,
+    ) -> Option<&'l str> {
+        let key = RecordKey::new(stack_name.clone(), self.region.clone());
         let history = log.histories.get(&key).filter(|history| !point.has_changed(&key, history))?;
         Some(&history.entries.last()?.run)
     }
 
     /// Returns the last run that has changed a stack and is not rolled back.
-    fn last_kept_run<'l>(&self, name: &StackName, point: &RollbackPoint, log: &'l Log) -> Option<&'l str> {
-        let key = RecordKey::new(name.clone(), self.region.clone());
+    fn last_kept_run<'l>(
+        &self,
+        stack_name: &StackName,
+        point: &RollbackPoint,
+        log: &'l Log,
+    ) -> Option<&'l str> {
+        let key = RecordKey::new(stack_name.clone(), self.region.clone());
         let history = log.histories.get(&key)?;
         Some(&history.entries.iter().rev().nth(point.rolled_back(&key, history).ok()?.len())?.run)
     }
@@ -393,11 +423,13 @@ impl<'p> Replay<'p> {
     /// middle of the move.
     fn refusals_of_arrivals(&self, point: &RollbackPoint, log: &Log) -> Vec<Error> {
         let mut errors = Vec::new();
-        for (now, state, trace) in self.current().filter(|(now, _, trace)| trace.original.stack != now.stack)
+        for (present_location, state, trace) in self
+            .recorded_resources()
+            .filter(|(present_location, _, trace)| trace.original.stack != present_location.stack)
         {
             // `source` is the stack from which the resource came, if that stack is in the rollback. Then there is no problem if
             // the resource need not go back: it is a snapshot, or a rolled-back run has put another resource in its place. Nor is
-            // there one if `source` has no list of its earlier resources, because `resources` then follows the trace.
+            // there one if `source` has no list of its earlier resources, because `earlier_resources` then follows the trace.
             let source = self.stacks.get(&trace.original.stack);
             let is_disposable = trace.last_step.is_some() || snapshot(state.type_name()).is_some();
             if source.is_some_and(|source| is_disposable || source.listed_earlier_resources().is_none()) {
@@ -405,8 +437,9 @@ impl<'p> Replay<'p> {
             }
 
             // There is no problem either if some stack of the rollback keeps the resource.
-            let had_address =
-                |stack: &&StackToRestore| stack.earlier_type(now.address()) == Some(state.type_name());
+            let had_address = |stack: &&StackToRestore| {
+                stack.earlier_type(present_location.address()) == Some(state.type_name())
+            };
             let is_listed = |stack: &StackToRestore| {
                 stack
                     .listed_earlier_resources()
@@ -418,15 +451,15 @@ impl<'p> Replay<'p> {
             let keeps_address = |stack: &&StackToRestore| {
                 had_address(stack) && (stack.listed_earlier_resources().is_none() || is_created_here)
             };
-            let stays = self.stacks.values().copied().any(is_listed)
-                || self.stacks.get(&now.stack).is_some_and(keeps_address);
-            if stays {
+            let is_kept_by_a_stack = self.stacks.values().copied().any(is_listed)
+                || self.stacks.get(&present_location.stack).is_some_and(keeps_address);
+            if is_kept_by_a_stack {
                 continue;
             }
 
             if source.is_some() {
                 let message = format!(
-                    "the rollback was refused, because it would remove `{now}` from its stack without \
+                    "the rollback was refused, because it would remove `{present_location}` from its stack without \
                      moving it back to `{}`. It would return to a point in the middle of that move, so \
                      neither stack would have the resource",
                     trace.original
@@ -435,7 +468,7 @@ impl<'p> Replay<'p> {
                 errors.push(refusal(message).hint(hint_of_earlier_move(run)));
             } else {
                 let message = format!(
-                    "the rollback would have to move a resource back: `{now}` was moved from `{}`, and \
+                    "the rollback would have to move a resource back: `{present_location}` was moved from `{}`, and \
                      its former stack is not part of the rollback",
                     trace.original
                 );
@@ -454,22 +487,25 @@ impl<'p> Replay<'p> {
     /// Refuses to replace a resource with data whose predecessor was retained, if the history does not say which one that is.
     fn refusals_of_unknown_predecessors(
         &self,
-        name: &StackName,
+        stack_name: &StackName,
         rollback_resources: &RollbackResources,
     ) -> Vec<Error> {
-        let Some(stack) = self.stacks.get(name).filter(|stack| stack.listed_earlier_resources().is_none())
+        let Some(stack) =
+            self.stacks.get(stack_name).filter(|stack| stack.listed_earlier_resources().is_none())
         else {
             return Vec::new();
         };
         let mut errors = Vec::new();
-        for (_, state, trace) in self.current().filter(|(.., trace)| trace.original.stack == *name) {
+        for (_, state, trace) in
+            self.recorded_resources().filter(|(.., trace)| trace.original.stack == *stack_name)
+        {
             let id = trace.original.address();
             let type_name = state.type_name();
             let was_retained = trace.last_step == Some(Operation::Replace)
                 && holds_data(type_name)
                 && replacement_policy(None, state, type_name).retains();
             let is_known = rollback_resources.retained.contains_key(id)
-                || stack.record.pending_resources().any(|(other, _)| other == id);
+                || stack.record.pending_resources().any(|(pending_id, _)| pending_id == id);
             if was_retained && !is_known && stack.earlier_type(id) == Some(type_name) {
                 let message = format!(
                     "`{}` was replaced and the earlier {type_name} was retained; the rollback needs the physical id of \
@@ -478,7 +514,7 @@ impl<'p> Replay<'p> {
                 );
                 let hint = format!(
                     "to return to the retained resource, look up its physical id in AWS, and add \
-                     `--adopt {name}:{id}=ID`; to keep the current resource instead, give its physical \
+                     `--adopt {stack_name}:{id}=ID`; to keep the current resource instead, give its physical \
                      id as ID"
                 );
                 errors.push(refusal(message).hint(hint));

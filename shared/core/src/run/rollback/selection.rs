@@ -77,7 +77,7 @@ impl<'a> RollbackScope<'a> {
         self.run.changed.contains(key) || !self.is_last && self.summary.stack(key).is_some()
     }
 
-    fn is_attempt(&self, entry: &EntryKey) -> bool {
+    fn is_entry_of_attempt(&self, entry: &EntryKey) -> bool {
         self.attempts.iter().any(|attempt| attempt.is_of(entry))
     }
 
@@ -90,36 +90,36 @@ impl<'a> RollbackScope<'a> {
     }
 
     /// Whether a stack of the target deploy existed at the rollback point.
-    const fn existed(&self, stack: &LoggedStack) -> bool {
+    const fn existed_at_point(&self, stack: &LoggedStack) -> bool {
         if self.point.is_before { !stack.is_new } else { !stack.leaves }
     }
 
-    fn names_stacks(&self) -> bool {
+    fn has_named_stacks(&self) -> bool {
         !self.named.patterns.is_empty()
     }
 
     /// Returns the stacks that were created after the rollback point, each with the run that created it. They may
     /// have [joined](Self::has_joined) the target deploy.
     pub fn creators(&self) -> Vec<(&'a RecordKey, &'a LoggedRun)> {
-        if self.is_last || self.names_stacks() {
+        if self.is_last || self.has_named_stacks() {
             return Vec::new();
         }
 
-        let creator = |(key, history): (&'a RecordKey, &'a History)| {
-            let first = self
+        let with_creating_run = |(key, history): (&'a RecordKey, &'a History)| {
+            let creation = self
                 .point
                 .rolled_back(key, history)
                 .ok()?
                 .first()
                 .filter(|entry| entry.before == Before::New)?;
-            Some((key, self.log.run_of(first)?))
+            Some((key, self.log.run_of(creation)?))
         };
 
         self.log
             .histories
             .iter()
             .filter(|(key, _)| !self.is_in_target_deploy(key))
-            .filter_map(creator)
+            .filter_map(with_creating_run)
             .collect()
     }
 
@@ -132,7 +132,9 @@ impl<'a> RollbackScope<'a> {
             self.summary.stack(&stack.key()).is_some_and(|member| !member.is_dependency)
         };
         let is_same_app = match (&self.summary.app, &later.app) {
-            (Some(app), Some(other)) => app == other && later.stacks.iter().any(is_chosen_in_target),
+            (Some(target_app), Some(later_app)) => {
+                target_app == later_app && later.stacks.iter().any(is_chosen_in_target)
+            }
             _ => later.chosen().any(is_chosen_in_target),
         };
         is_same_app && self.summary.stacks.iter().any(|stack| stack.stage == created.stage)
@@ -151,9 +153,11 @@ impl<'a> RollbackScope<'a> {
 
         let creator = self.log.run_of(creation);
         let is_related = |run: &&LoggedRun| {
-            let is_alike =
+            let shares_owner_or_stack =
                 |other: &LoggedRun| run.owner == other.owner || !run.changed.is_disjoint(&other.changed);
-            run.at == self.point.at || is_alike(self.run) || creator.is_some_and(is_alike)
+            run.at == self.point.at
+                || shares_owner_or_stack(self.run)
+                || creator.is_some_and(shares_owner_or_stack)
         };
         let earlier = self.log.runs.iter().filter(|run| run.at <= self.point.at && run.owner.is_some());
         earlier.filter(is_related).take(SEARCHED).collect()
@@ -169,7 +173,7 @@ impl<'a> RollbackScope<'a> {
     ) -> Option<bool> {
         let stack = summary.stack(key)?;
         if run.at == self.point.at {
-            return Some(self.existed(stack));
+            return Some(self.existed_at_point(stack));
         }
 
         // A first deploy that has failed may have left nothing.
@@ -178,8 +182,9 @@ impl<'a> RollbackScope<'a> {
 
     /// Returns the stacks that may go back, each with its history. `joined` are those of `creators` for which `has_joined` is true.
     pub fn candidates(&self, joined: &BTreeSet<RecordKey>) -> Vec<(&'a RecordKey, &'a History)> {
-        let is_in_scope =
-            |key: &RecordKey| self.names_stacks() || self.is_in_target_deploy(key) || joined.contains(key);
+        let is_in_scope = |key: &RecordKey| {
+            self.has_named_stacks() || self.is_in_target_deploy(key) || joined.contains(key)
+        };
         let in_scope = self.log.histories.iter().filter(|(key, _)| self.named.have(key) && is_in_scope(key));
         in_scope.filter(|(key, history)| !self.was_deployed_between_attempts(key, history)).collect()
     }
@@ -193,8 +198,9 @@ impl<'a> RollbackScope<'a> {
         let rolled_back = self.point.rolled_back(key, history)?;
 
         if self.is_last
-            && let Some(later) =
-                rolled_back.iter().find(|entry| !self.is_attempt(entry) && entry.occasion.is_deploy())
+            && let Some(later) = rolled_back
+                .iter()
+                .find(|entry| !self.is_entry_of_attempt(entry) && entry.occasion.is_deploy())
         {
             let message = format!(
                 "nothing was rolled back, because the newer deploy `{}` changed {key} after the deploy to be undone, `{}`",
@@ -234,27 +240,27 @@ impl<'a> RollbackScope<'a> {
     /// since.
     fn is_namesake(&self, key: &RecordKey, rolled_back: &[(EntryKey, StoredEntry)]) -> bool {
         let Some((first, _)) = rolled_back.first() else { return false };
-        let is_member = self.summary.stack(key).is_some_and(|stack| self.existed(stack));
+        let existed_in_target = self.summary.stack(key).is_some_and(|stack| self.existed_at_point(stack));
         // The stack existed at the rollback point, yet a later run found no stack. So it was destroyed in between,
         // even if that run only retried a failed one.
-        if first.before == Before::New && !self.point.is_of(first) && is_member {
+        if first.before == Before::New && !self.point.is_of(first) && existed_in_target {
             return true;
         }
 
         // Look for a run that has removed the stack (its entry has no revision), followed by one that has created it
         // again. It is still the same stack if its own app or a rollback has brought it back.
         rolled_back.windows(2).any(|pair| {
-            let [(_, removing), (next, created)] = pair else { return false };
-            let is_of_app =
+            let [(_, removing), (creating_key, creating)] = pair else { return false };
+            let is_other_chosen_stack =
                 |other: RecordKey| other != *key && self.summary.chosen().any(|stack| stack.key() == other);
-            let is_same_app = match (&created.entry.app, &removing.entry.app) {
+            let is_same_app = match (&creating.entry.app, &removing.entry.app) {
                 (Some(app), Some(earlier)) => app == earlier,
-                _ => created.entry.keys().any(is_of_app),
+                _ => creating.entry.keys().any(is_other_chosen_stack),
             };
 
             removing.entry.revision.is_none()
-                && !matches!(next.before, Before::Revision(_))
-                && next.occasion != RunKind::Rollback
+                && !matches!(creating_key.before, Before::Revision(_))
+                && creating_key.occasion != RunKind::Rollback
                 && !is_same_app
         })
     }
@@ -276,22 +282,22 @@ impl<'a> RollbackScope<'a> {
         // production.
         let is_of_caller = owner.is_some()
             && owner.as_deref() == self.app
-            && (self.summary.app.is_none() && is_chosen || self.names_stacks());
+            && (self.summary.app.is_none() && is_chosen || self.has_named_stacks());
         let has_same_owner = owner == self.summary.app
             || is_of_caller
             || owner.is_none() && is_chosen
-            || self.names_stacks() && in_target_deploy.is_some_and(|stack| stack.app == owner);
+            || self.has_named_stacks() && in_target_deploy.is_some_and(|stack| stack.app == owner);
 
         // A stack of another app is rolled back if only this app has deployed it since, as a dependency.
-        let is_by_app = |entry: &EntryKey| {
-            self.is_attempt(entry)
+        let is_by_target_app = |entry: &EntryKey| {
+            self.is_entry_of_attempt(entry)
                 || self.run.owner.is_some()
                     && self.log.run_of(entry).is_some_and(|run| run.owner == self.run.owner)
         };
 
         let mut deploys =
             rolled_back.iter().map(|(entry, _)| entry).filter(|entry| entry.occasion.is_deploy());
-        !has_same_owner && !deploys.all(is_by_app)
+        !has_same_owner && !deploys.all(is_by_target_app)
     }
 
     /// Refuses to roll back a deploy of another app than the caller's, unless the caller names stacks.
@@ -302,7 +308,7 @@ impl<'a> RollbackScope<'a> {
         let Some(app) = self.app else {
             return Ok(());
         };
-        if self.names_stacks() || stacks.is_empty() {
+        if self.has_named_stacks() || stacks.is_empty() {
             return Ok(());
         }
 
@@ -346,7 +352,8 @@ impl<'a> RollbackScope<'a> {
     /// Returns the stacks that existed at the rollback point, and have no history. They have been destroyed,
     /// unless they have a record.
     pub fn without_history(&self) -> Vec<RecordKey> {
-        let keys = self.summary.stacks.iter().filter(|stack| self.existed(stack)).map(LoggedStack::key);
+        let keys =
+            self.summary.stacks.iter().filter(|stack| self.existed_at_point(stack)).map(LoggedStack::key);
         keys.filter(|key| !self.log.histories.contains_key(key)).collect()
     }
 
@@ -362,14 +369,14 @@ impl<'a> RollbackScope<'a> {
     /// Returns the stacks that have to join the rollback, because they share an unfinished move with one of its
     /// stacks. They may have no history entry, because a new stack gets one only when its deploy starts.
     pub fn missing_partners(&self, stacks: &BTreeMap<RecordKey, StackToRestore>) -> BTreeSet<RecordKey> {
-        let mut missing = BTreeSet::new();
+        let mut partners = BTreeSet::new();
         for (key, stack) in stacks {
-            missing.extend(
+            partners.extend(
                 stack.record.move_partners().into_iter().map(|name| RecordKey::new(name, key.region.clone())),
             );
         }
-        missing.retain(|key| !stacks.contains_key(key) && self.is_unchanged_since_point(key));
-        missing
+        partners.retain(|key| !stacks.contains_key(key) && self.is_unchanged_since_point(key));
+        partners
     }
 
     /// Returns the stacks from which a rolled-back run has moved resources, but that have no history entry of that
@@ -379,15 +386,15 @@ impl<'a> RollbackScope<'a> {
         &self,
         stacks: &BTreeMap<RecordKey, StackToRestore>,
     ) -> BTreeMap<RecordKey, Vec<ResourceAddress>> {
-        let mut missing = BTreeMap::<RecordKey, Vec<ResourceAddress>>::new();
+        let mut sources = BTreeMap::<RecordKey, Vec<ResourceAddress>>::new();
         for (key, stack) in stacks {
             for moved in stack.rolled_back.iter().flat_map(|(_, stored)| &stored.entry.moves) {
                 let source = RecordKey::new(moved.from.stack.clone(), key.region.clone());
-                missing.entry(source).or_default().push(moved.from.address().to_string().into());
+                sources.entry(source).or_default().push(moved.from.address().to_string().into());
             }
         }
-        missing.retain(|key, _| !stacks.contains_key(key) && self.is_unchanged_since_point(key));
-        missing
+        sources.retain(|key, _| !stacks.contains_key(key) && self.is_unchanged_since_point(key));
+        sources
     }
 
     fn is_unchanged_since_point(&self, key: &RecordKey) -> bool {
@@ -399,12 +406,12 @@ impl<'a> RollbackScope<'a> {
     /// # Errors
     /// Returns `CannotRollBack`.
     pub fn check_has_earlier_deploy(&self, stacks: &BTreeMap<RecordKey, StackToRestore>) -> Result<()> {
-        let is_gone = |stack: &LoggedStack| {
+        let would_be_destroyed = |stack: &LoggedStack| {
             stacks.get(&stack.key()).is_some_and(|returning| returning.revision.is_none())
         };
-        let is_first =
-            stacks.values().all(|stack| stack.revision.is_none()) && self.summary.stacks.iter().all(is_gone);
-        if !is_first || stacks.values().all(|stack| stack.record.is_new()) {
+        let is_first_deploy = stacks.values().all(|stack| stack.revision.is_none())
+            && self.summary.stacks.iter().all(would_be_destroyed);
+        if !is_first_deploy || stacks.values().all(|stack| stack.record.is_new()) {
             return Ok(());
         }
 

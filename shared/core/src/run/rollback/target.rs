@@ -48,7 +48,7 @@ impl Log {
         };
 
         let mut matching = self.runs.iter().filter(is_match);
-        let why = match matching.next() {
+        let message = match matching.next() {
             None => format!("the history has no deploy named `{name}` to roll back to"),
             Some(newest) if matching.all(|run| run.name == newest.name) => {
                 return Ok((newest, newest.point(is_before)));
@@ -58,7 +58,7 @@ impl Log {
             ),
         };
 
-        Err(refusal(why).hint(format!(
+        Err(refusal(message).hint(format!(
             "{} lists the deploys; pass the full name of one to `--to`. A deploy that only passed new \
              export values on to importing stacks cannot be chosen",
             NextCommand::history([])
@@ -176,10 +176,11 @@ impl LastDeploy {
     ) -> std::result::Result<ReadRun<'l>, R::Error> {
         let mut candidates = self.candidates(log);
         // The log has the newest run first, so the runs after a certain match are older and need not be read.
-        if let Some(certain) =
-            candidates.iter().position(|run| self.is_by_deployer(run) == Some(true) && self.has_stacks(run))
+        if let Some(certain_match_index) = candidates
+            .iter()
+            .position(|run| self.is_by_deployer(run) == Some(true) && self.has_changed_named_stack(run))
         {
-            candidates.truncate(certain + 1);
+            candidates.truncate(certain_match_index + 1);
         }
 
         for runs in candidates.chunks(CONCURRENT_READS) {
@@ -206,13 +207,14 @@ impl LastDeploy {
         // Likely runs are always candidates. Runs that merely may match are added only up to the limit. `insert` is
         // true for the first, and so the newest, run of each owner.
         let mut candidates = Vec::new();
-        let mut owners = BTreeSet::new();
+        let mut seen_owners = BTreeSet::new();
         for run in log.runs.iter().filter(|run| run.is_deploy() && self.is_by_deployer(run) != Some(false)) {
-            let is_last_of_owner = owners.insert(&run.owner);
-            let has_stacks = self.has_stacks(run);
+            let is_last_of_owner = seen_owners.insert(&run.owner);
+            let has_changed_named_stack = self.has_changed_named_stack(run);
 
-            let is_likely = has_stacks && (self.is_by_deployer(run).is_some() || is_last_of_owner);
-            if is_likely || candidates.len() < SEARCHED && (has_stacks || may_lack_entry(run)) {
+            let is_likely =
+                has_changed_named_stack && (self.is_by_deployer(run).is_some() || is_last_of_owner);
+            if is_likely || candidates.len() < SEARCHED && (has_changed_named_stack || may_lack_entry(run)) {
                 candidates.push(run);
             }
         }
@@ -231,7 +233,7 @@ impl LastDeploy {
     }
 
     /// Whether a run has a history entry in one of the named stacks.
-    fn has_stacks(&self, run: &LoggedRun) -> bool {
+    fn has_changed_named_stack(&self, run: &LoggedRun) -> bool {
         run.changed.iter().any(|key| self.stacks.have(key))
     }
 
@@ -242,12 +244,16 @@ impl LastDeploy {
         log: &Log,
         reader: &R,
     ) -> std::result::Result<Vec<ReadRun<'l>>, R::Error> {
-        let read = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
-        let mut deploys: Vec<ReadRun<'l>> =
-            stream::iter(runs.iter().copied()).map(read).buffered(CONCURRENT_READS).try_collect().await?;
+        let with_summary = |run| async move { Ok::<_, R::Error>((run, reader.read_summary(run).await?)) };
+        let mut deploys: Vec<ReadRun<'l>> = stream::iter(runs.iter().copied())
+            .map(with_summary)
+            .buffered(CONCURRENT_READS)
+            .try_collect()
+            .await?;
 
         deploys.retain(|deploy| {
-            self.has_made(&deploy.1) && log.touched_stacks(deploy).iter().any(|key| self.stacks.have(key))
+            self.is_summary_by_deployer(&deploy.1)
+                && log.touched_stacks(deploy).iter().any(|key| self.stacks.have(key))
         });
         Ok(deploys)
     }
@@ -260,26 +266,26 @@ impl LastDeploy {
         reader: &R,
     ) -> std::result::Result<(), R::Error> {
         let candidates = self.candidates(log);
-        let mut owners = BTreeSet::new();
-        let mut stacks = BTreeSet::new();
+        let mut seen_owners = BTreeSet::new();
+        let mut seen_stacks = BTreeSet::new();
 
         // To save reads, first look only at the newest run of each owner. All unnamed apps of a caller have the same
         // owner, so the newest run of each of their stacks is included too.
-        let mut latest = Vec::new();
+        let mut latest_runs = Vec::new();
         for run in &candidates {
-            let mut is_latest = owners.insert(&run.owner);
+            let mut is_latest = seen_owners.insert(&run.owner);
             if self.is_by_deployer(run) == Some(true) || run.owner.is_none() {
                 for key in &run.changed {
-                    is_latest |= stacks.insert(key);
+                    is_latest |= seen_stacks.insert(key);
                 }
             }
             if is_latest && run.at < last.0.at {
-                latest.push(*run);
+                latest_runs.push(*run);
             }
         }
 
         let mut deploys = vec![last.clone()];
-        deploys.extend(self.read_matching(&latest, log, reader).await?);
+        deploys.extend(self.read_matching(&latest_runs, log, reader).await?);
         if check_one_app(log, &deploys).is_ok() {
             return Ok(());
         }
@@ -289,7 +295,7 @@ impl LastDeploy {
     }
 
     /// Whether the deployer has made the run with this summary.
-    fn has_made(&self, summary: &DeploySummary) -> bool {
+    fn is_summary_by_deployer(&self, summary: &DeploySummary) -> bool {
         match &self.deployer {
             Deployer::Anybody | Deployer::AppOfStacks => true,
             Deployer::App(name) => summary.app.as_ref() == Some(name),
@@ -318,13 +324,13 @@ impl LastDeploy {
         reader: &R,
     ) -> std::result::Result<(), R::Error> {
         let (deploy, _) = attempts.last;
-        let mut unchecked = log.touched_stacks(&attempts.last);
-        unchecked.retain(|key| self.stacks.have(key));
+        let mut unchecked_stacks = log.touched_stacks(&attempts.last);
+        unchecked_stacks.retain(|key| self.stacks.have(key));
 
         // For each stack, only the newest rollback matters.
         for rollback in log.runs.iter().filter(|run| run.at > deploy.at && run.kind == RunKind::Rollback) {
             let stacks: Vec<RecordKey> =
-                unchecked.extract_if(.., |key| rollback.changed.contains(key)).collect();
+                unchecked_stacks.extract_if(.., |key| rollback.changed.contains(key)).collect();
             if stacks.is_empty() {
                 continue;
             }
@@ -358,7 +364,7 @@ impl LastDeploy {
 /// the same app if they have the same app name, or a stack in common.
 fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
     struct App<'d> {
-        last: &'d LoggedRun,
+        last_run: &'d LoggedRun,
         names: BTreeSet<&'d String>,
         stacks: BTreeSet<RecordKey>,
     }
@@ -367,17 +373,17 @@ fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
     let mut apps: Vec<App<'_>> = Vec::new();
     for (run, summary) in deploys.iter().rev() {
         let mut app = App {
-            last: run,
+            last_run: run,
             names: summary.app.iter().collect(),
             stacks: summary.chosen().map(LoggedStack::key).collect(),
         };
 
-        let is_same = |other: &mut App<'_>| {
+        let is_same_app = |other: &mut App<'_>| {
             !other.names.is_disjoint(&app.names) || !other.stacks.is_disjoint(&app.stacks)
         };
 
         // One deploy can connect several groups that have looked like separate apps so far.
-        for other in apps.extract_if(.., is_same).collect::<Vec<_>>() {
+        for other in apps.extract_if(.., is_same_app).collect::<Vec<_>>() {
             app.names.extend(other.names);
             app.stacks.extend(other.stacks);
         }
@@ -391,17 +397,17 @@ fn check_one_app(log: &Log, deploys: &[ReadRun<'_>]) -> Result<()> {
     let others = apps.filter(|app| app.stacks.iter().any(|key| log.histories.contains_key(key)));
     let describe = |app: App<'_>| {
         let stacks: Vec<String> = app.stacks.iter().map(|key| key.stack.to_string()).collect();
-        format!("`{}` of {}", app.last.name, abridged(&stacks, MAX_LISTED, ", "))
+        format!("`{}` of {}", app.last_run.name, abridged(&stacks, MAX_LISTED, ", "))
     };
 
-    let listed: Vec<String> = latest.into_iter().chain(others).map(describe).collect();
-    if listed.len() < 2 {
+    let app_descriptions: Vec<String> = latest.into_iter().chain(others).map(describe).collect();
+    if app_descriptions.len() < 2 {
         return Ok(());
     }
 
     let message = format!(
         "you have deployed several apps, so it is unclear which to roll back. Their last deploys are {}",
-        abridged(&listed, MAX_LISTED, "; ")
+        abridged(&app_descriptions, MAX_LISTED, "; ")
     );
     Err(refusal(message).hint("name the stacks to roll back, or run the command in the folder of the app"))
 }

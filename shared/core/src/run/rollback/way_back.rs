@@ -66,13 +66,14 @@ impl WayBack {
         reader: &R,
     ) -> Result<Option<Self>, R::Error> {
         // All attempts count as one run, which describes each stack as the earliest attempt found it.
-        let (run, summary) = attempts.merged();
+        let (merged_run, merged_summary) = attempts.merged();
 
-        let is_first_deploy = summary.stacks.iter().all(|stack| stack.is_new && named.have(&stack.key()));
+        let is_first_deploy =
+            merged_summary.stacks.iter().all(|stack| stack.is_new && named.have(&stack.key()));
         if is_first_deploy {
             let mut stacks = BTreeSet::new();
             let mut protected = Vec::new();
-            for key in summary.keys() {
+            for key in merged_summary.keys() {
                 // A stack without a record is left out, because a destroy would refuse it. It was never started, or
                 // its rollback has removed it.
                 let Some(body) = reader.read_record(&key).await? else { continue };
@@ -87,7 +88,7 @@ impl WayBack {
         }
 
         let mut stacks = BTreeSet::new();
-        for key in run.changed {
+        for key in merged_run.changed {
             if named.have(&key) && log.histories.contains_key(&key) {
                 stacks.insert(key);
             }

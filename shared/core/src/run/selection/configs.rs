@@ -33,7 +33,7 @@ impl StackSettings<'_> {
     /// Returns the settings of each stack, and the templates to write, each with its key in the runs bucket.
     pub fn configs(&self, run: &Run) -> (Vec<StackConfig>, Vec<(String, Vec<u8>)>) {
         let mut configs = Vec::new();
-        let mut to_write = Vec::new();
+        let mut templates_to_write = Vec::new();
 
         for stack in &self.stacks.selection.stacks {
             let mut config = self.config(stack);
@@ -42,12 +42,12 @@ impl StackSettings<'_> {
                 templates.extend(
                     stack.nested.iter().map(|(path, nested)| (path.clone(), nested.template.clone())),
                 );
-                to_write.extend(config.set_templates(run, templates));
+                templates_to_write.extend(config.set_templates(run, templates));
             }
             configs.push(config);
         }
 
-        (configs, to_write)
+        (configs, templates_to_write)
     }
 
     fn config(&self, stack: &SelectedStack) -> StackConfig {
@@ -57,7 +57,7 @@ impl StackSettings<'_> {
         match member {
             Some(member) => apply_member(member, &mut config),
             None if config.adopted.is_some() => config.reason = StackReason::Adopted,
-            None => config.app = self.owner(stack),
+            None => config.app = self.owning_app(stack),
         }
 
         // The input does not apply to the stacks that cdkd has added to the run by itself.
@@ -67,8 +67,10 @@ impl StackSettings<'_> {
 
         // A stack that a rollback brings back gets its expiry and its alarms again, unless the input names others.
         if let Some(member) = member {
-            let expiry = member.expires_at.map(|end| self.expiry_request(Expiry::After(end.since(self.now))));
-            config.expiry = config.expiry.or(expiry);
+            let restored_expiry = member
+                .expires_at
+                .map(|expires_at| self.expiry_request(Expiry::After(expires_at.since(self.now))));
+            config.expiry = config.expiry.or(restored_expiry);
             config.new_triggers = config.new_triggers.or_else(|| member.rollback_triggers.clone());
         }
 
@@ -79,7 +81,7 @@ impl StackSettings<'_> {
     fn config_of_assembly(&self, stack: &SelectedStack) -> StackConfig {
         let key = stack.key();
         // `unnamed_stage` is the stage of a stack if the input names no stack of that stage. It is needed only if the plan is shown.
-        let is_shown = self.input.options.dry_run || self.input.stop_to_ask;
+        let is_plan_shown = self.input.options.dry_run || self.input.stop_to_ask;
 
         StackConfig {
             reason: if stack.included_as_dependency { StackReason::Dependency } else { StackReason::Chosen },
@@ -90,14 +92,14 @@ impl StackSettings<'_> {
             depends_on: stack.depends_on.clone(),
             adopted: self.adopted.get(&key).cloned(),
             stage: stack.stage.clone(),
-            unnamed_stage: if is_shown { stack.unnamed_stage.clone() } else { None },
+            unnamed_stage: if is_plan_shown { stack.unnamed_stage.clone() } else { None },
             do_not_refactor: stack.do_not_refactor.clone(),
             ..StackConfig::new(&key)
         }
     }
 
     /// Returns the app to which a stack of an upload belongs after the run.
-    fn owner(&self, stack: &SelectedStack) -> Option<AppMembership> {
+    fn owning_app(&self, stack: &SelectedStack) -> Option<AppMembership> {
         if let Some(record) = self.deployed_dependency(stack) {
             return record.deploy()?.app;
         }

@@ -37,10 +37,11 @@ impl FollowerSearch {
     pub fn next_consumers(&mut self) -> Option<Vec<RecordKey>> {
         let frontier = std::mem::take(&mut self.frontier);
         let consumers = self.producers.consumers_of(&frontier);
-        let new: Vec<RecordKey> = consumers.filter(|key| !self.seen.contains(key)).cloned().collect();
+        let unseen_consumers: Vec<RecordKey> =
+            consumers.filter(|key| !self.seen.contains(key)).cloned().collect();
 
-        self.seen.extend(new.iter().cloned());
-        if new.is_empty() { None } else { Some(new) }
+        self.seen.extend(unseen_consumers.iter().cloned());
+        if unseen_consumers.is_empty() { None } else { Some(unseen_consumers) }
     }
 
     /// Includes the consumers of `key` in the next round. Call it only for a stack that joins the run, because no
@@ -59,11 +60,14 @@ impl DeployedRevision {
         }
 
         // The old template would claim the moved resource and its exports a second time.
-        for to in &self.departed {
-            let target = RecordKey::new(to.stack.clone(), key.region.clone());
-            if selection.stacks.iter().any(|stack| stack.key() == target && stack.has_resource(to.address()))
+        for destination in &self.departed {
+            let destination_key = RecordKey::new(destination.stack.clone(), key.region.clone());
+            if selection
+                .stacks
+                .iter()
+                .any(|stack| stack.key() == destination_key && stack.has_resource(destination.address()))
             {
-                return Some(format!("that template still has a resource that has moved to `{to}`"));
+                return Some(format!("that template still has a resource that has moved to `{destination}`"));
             }
         }
         None

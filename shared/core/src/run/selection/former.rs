@@ -97,14 +97,15 @@ impl<'m> MovesOfRegion<'m> {
 
     /// Returns the stacks outside of the app from which resources may move, each with the selected stacks that would get them.
     pub fn sources(&self, selection: &Selection) -> BTreeMap<RecordKey, BTreeSet<RecordKey>> {
-        let mut pairs = self.mapping.sources(&self.selected_names());
+        let mut source_target_pairs = self.mapping.sources(&self.selected_names());
         for (key, record) in &self.stacks {
-            let unfinished = record.map(Record::move_partners).unwrap_or_default();
-            pairs.extend(unfinished.into_iter().map(|partner| (partner, key.stack.clone())));
+            let unfinished_move_partners = record.map(Record::move_partners).unwrap_or_default();
+            source_target_pairs
+                .extend(unfinished_move_partners.into_iter().map(|partner| (partner, key.stack.clone())));
         }
 
         let mut sources: BTreeMap<RecordKey, BTreeSet<RecordKey>> = BTreeMap::new();
-        for (from, to) in pairs {
+        for (from, to) in source_target_pairs {
             let source = RecordKey::new(from, self.region.clone());
             if !selection.app.contains(&source) {
                 sources.entry(source).or_default().insert(RecordKey::new(to, self.region.clone()));
@@ -115,8 +116,8 @@ impl<'m> MovesOfRegion<'m> {
 
     /// Whether the run needs a former stack: the mapping moves resources out of it, or it has an unfinished move with
     /// a selected stack.
-    fn needs_stack(&self, former: &StackName, record: &Record, selection: &Selection) -> bool {
-        if self.mapping.concerns(former, record) {
+    fn needs_stack(&self, former_name: &StackName, former_record: &Record, selection: &Selection) -> bool {
+        if self.mapping.concerns(former_name, former_record) {
             return true;
         }
 
@@ -124,35 +125,36 @@ impl<'m> MovesOfRegion<'m> {
         // The records are in the order of the selection.
         let selected = selection.stacks.iter().filter(|stack| stack.region == *self.region);
         selected.zip(&self.stacks).any(|(stack, (_, selected_record))| {
-            selected_record.is_some_and(|selected_record| is_needed(former, record, stack, selected_record))
+            selected_record
+                .is_some_and(|selected_record| is_needed(former_name, former_record, stack, selected_record))
         })
     }
 
     /// Whether `--prune` deletes the resources that no move takes out of a former stack.
-    fn may_prune(&self, former: &StackName, record: &Record, input: &DeployInput) -> bool {
-        let deploy = record.deploy().unwrap_or_default();
+    fn may_prune(&self, former_name: &StackName, former_record: &Record, input: &DeployInput) -> bool {
+        let deploy = former_record.deploy().unwrap_or_default();
         if !input.prune || deploy.app.map(|app| app.name) != input.app_name {
             return false;
         }
-        if !self.mapping.concerns(former, record) {
+        if !self.mapping.concerns(former_name, former_record) {
             return true;
         }
 
         // For a stack that is renamed as a whole, `refusals_of_former_stacks` decides about the rest. A stack with termination
         // protection may only be emptied by moves.
-        self.mapping.only_takes_parts(former, &self.selected_names()) && !deploy.termination_protection
+        self.mapping.only_takes_parts(former_name, &self.selected_names()) && !deploy.termination_protection
     }
 
     /// Gives the parameter values of a former stack to those of its `targets` that were never deployed.
     fn pass_parameters_on(
         &self,
-        former: &Record,
+        former_record: &Record,
         targets: &BTreeSet<RecordKey>,
         inherited: &mut InheritedParameters,
     ) {
         for (key, record) in &self.stacks {
             if targets.contains(key) && !record.is_some_and(Record::was_deployed) {
-                let parameters = former.deploy().unwrap_or_default().parameters;
+                let parameters = former_record.deploy().unwrap_or_default().parameters;
                 inherited.entry((*key).clone()).or_default().extend(parameters);
             }
         }

@@ -42,7 +42,7 @@ impl RunStacks {
         let mut added = Vec::new();
         let mut order = BTreeMap::new();
         for LeavingStack { key, record, after } in stacks {
-            added.extend(without_resources(&record).into_selected(&key, account)?);
+            added.extend(description_without_resources(&record).into_selected(&key, account)?);
 
             let mut member = Member::new(reason, &key, &record);
             // The expected revision makes the run fail if another run deploys the stack before it is destroyed. The
@@ -69,11 +69,11 @@ impl RunStacks {
 
         // A newer stack is destroyed only when all others have gone back, and so have stopped using it.
         let going_back: BTreeSet<RecordKey> = self.selection.stacks.iter().map(SelectedStack::key).collect();
-        let mut newer = Vec::new();
+        let mut newer_stacks = Vec::new();
         for (key, record) in rollback.newer {
-            newer.push(LeavingStack { key, record, after: going_back.clone() });
+            newer_stacks.push(LeavingStack { key, record, after: going_back.clone() });
         }
-        self.add_leaving(account, StackReason::Leaving, newer)?;
+        self.add_leaving(account, StackReason::Leaving, newer_stacks)?;
 
         for (key, rollback_resources) in rollback.resources_by_stack {
             if let Some(member) = self.members.get_mut(&key) {
@@ -101,9 +101,9 @@ impl RunStacks {
 
             // The app still has the empty stack, so it may be pruned even if its record names no app.
             let is_pruned = input.prune && record.deploy().is_none_or(|deploy| deploy.app.is_none());
-            let after = self.stacks_of_app_in(&stack.stage);
+            let after = self.app_stacks_in_stage(&stack.stage);
             if after.is_empty() || !(is_pruned || input.moves.auto) {
-                return Err(has_no_resources(stack));
+                return Err(empty_template_error(stack));
             }
 
             let (reason, outcome) = if is_pruned {
@@ -127,13 +127,13 @@ impl RunStacks {
     }
 
     /// Returns the stacks of a stage that the run deploys from the uploaded app.
-    fn stacks_of_app_in(&self, stage: &str) -> BTreeSet<RecordKey> {
+    fn app_stacks_in_stage(&self, stage: &str) -> BTreeSet<RecordKey> {
         let in_stage = self.selection.stacks.iter().filter(|stack| stack.stage == stage);
         in_stage.map(SelectedStack::key).filter(|key| !self.members.contains_key(key)).collect()
     }
 }
 
-fn has_no_resources(stack: &SelectedStack) -> Error {
+fn empty_template_error(stack: &SelectedStack) -> Error {
     let name = &stack.name;
     let message = format!("the template of stack `{name}` has no resources, but the stack is deployed");
     Error::new(Code::InvalidTemplate, message).hint(format!(
@@ -143,7 +143,7 @@ fn has_no_resources(stack: &SelectedStack) -> Error {
 }
 
 /// Returns a stack with its settings, and without its resources.
-fn without_resources(record: &Record) -> StackDescription {
+fn description_without_resources(record: &Record) -> StackDescription {
     let deploy = record.deploy().unwrap_or_default();
     StackDescription {
         template: json!({ "Resources": {} }),

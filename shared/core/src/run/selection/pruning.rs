@@ -22,13 +22,13 @@ use crate::state::Record;
 /// The stacks that an app with a name has now, and those of them that a run deploys.
 pub(crate) struct Pruning<'p> {
     /// The name of the app.
-    name: &'p str,
+    app_name: &'p str,
     /// Whether the input has `--prune`. Otherwise the stacks only get a notice.
-    is_asked_for: bool,
+    has_prune_flag: bool,
     /// All stacks that the app has now.
-    app: &'p BTreeSet<RecordKey>,
+    app_stacks: &'p BTreeSet<RecordKey>,
     /// The stacks that the run deploys from the app, each with its stage.
-    deployed: Vec<(RecordKey, &'p str)>,
+    stacks_to_deploy: Vec<(RecordKey, &'p str)>,
     /// The stacks that are in the run already, because their resources move.
     move_sources: &'p BTreeSet<RecordKey>,
     /// The stacks outside of the run that may be the new names of others, each with its stage.
@@ -36,7 +36,7 @@ pub(crate) struct Pruning<'p> {
     /// Whether the input has `--moves auto`.
     has_auto_moves: bool,
     /// The stacks of the run that have no record yet.
-    new: Vec<&'p SelectedStack>,
+    new_stacks: Vec<&'p SelectedStack>,
 }
 
 /// What becomes of a stack that has left the app.
@@ -49,38 +49,41 @@ pub struct Decision {
 
 impl<'p> Pruning<'p> {
     pub fn new(
-        name: &'p str,
-        is_asked_for: bool,
+        app_name: &'p str,
+        has_prune_flag: bool,
         selection: &'p Selection,
         move_sources: &'p BTreeSet<RecordKey>,
     ) -> Self {
         let stacks = selection.stacks.iter().map(|stack| (stack.key(), stack.stage.as_str()));
-        let deployed = stacks.filter(|(key, _)| !move_sources.contains(key)).collect();
+        let stacks_to_deploy = stacks.filter(|(key, _)| !move_sources.contains(key)).collect();
         Self {
-            name,
-            is_asked_for,
-            app: &selection.app,
-            deployed,
+            app_name,
+            has_prune_flag,
+            app_stacks: &selection.app,
+            stacks_to_deploy,
             move_sources,
             unselected_new_stacks: Vec::new(),
             has_auto_moves: false,
-            new: Vec::new(),
+            new_stacks: Vec::new(),
         }
     }
 
     /// Notes which stacks of the run are new, and so may be the new names of others.
     pub(crate) fn note_new_stacks(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
-        let known: BTreeSet<&RecordKey> = records.iter().map(|(key, _)| *key).collect();
-        self.new = selection.stacks.iter().filter(|stack| !known.contains(&stack.key())).collect();
+        let recorded_keys: BTreeSet<&RecordKey> = records.iter().map(|(key, _)| *key).collect();
+        self.new_stacks =
+            selection.stacks.iter().filter(|stack| !recorded_keys.contains(&stack.key())).collect();
     }
 
     /// Prevents the pruning of stacks whose resources `--moves auto` might move to a new stack that is not
     /// selected.
     pub(crate) fn keep_for_moves(&mut self, selection: &'p Selection, records: &[Extract<'_>]) {
-        let known = records.iter().map(|(key, _)| *key).chain(self.deployed.iter().map(|(key, _)| key));
-        let known: BTreeSet<&RecordKey> = known.collect();
-        let new = selection.unselected.iter().filter(|(key, _)| !known.contains(key));
-        self.unselected_new_stacks = new.map(|(key, stage)| (key, stage.as_str())).collect();
+        let recorded_or_selected =
+            records.iter().map(|(key, _)| *key).chain(self.stacks_to_deploy.iter().map(|(key, _)| key));
+        let recorded_or_selected: BTreeSet<&RecordKey> = recorded_or_selected.collect();
+        let unselected_new =
+            selection.unselected.iter().filter(|(key, _)| !recorded_or_selected.contains(key));
+        self.unselected_new_stacks = unselected_new.map(|(key, stage)| (key, stage.as_str())).collect();
         self.has_auto_moves = true;
     }
 
@@ -88,21 +91,21 @@ impl<'p> Pruning<'p> {
     pub fn candidates<'r>(&self, records: &[Extract<'r>]) -> Vec<&'r RecordKey> {
         // A stack without an environment goes to the region of the run. So a stack is kept in every region if the app
         // has its name.
-        let present: BTreeSet<_> = self.app.iter().map(|key| &key.stack).collect();
+        let names_in_app: BTreeSet<_> = self.app_stacks.iter().map(|key| &key.stack).collect();
         let of_app = records
             .iter()
-            .filter(|(_, record)| record.is_ok_and(|extract| extract.app.as_deref() == Some(self.name)));
+            .filter(|(_, record)| record.is_ok_and(|extract| extract.app.as_deref() == Some(self.app_name)));
         let keys = of_app.map(|(key, _)| *key);
-        keys.filter(|key| !present.contains(&key.stack) && !self.move_sources.contains(*key)).collect()
+        keys.filter(|key| !names_in_app.contains(&key.stack) && !self.move_sources.contains(*key)).collect()
     }
 
     /// Returns a notice for each stack that belongs to no app, but whose name starts with a stage of the run. It may
     /// have left the app before the app got a name, and the user would wonder why it is not pruned.
     pub fn notices_of_unowned(&self, records: &[Extract<'_>]) -> Vec<String> {
-        if !self.is_asked_for {
+        if !self.has_prune_flag {
             return Vec::new();
         }
-        let stages = self.deployed.iter().filter(|(_, stage)| !stage.is_empty());
+        let stages = self.stacks_to_deploy.iter().filter(|(_, stage)| !stage.is_empty());
         let prefixes: BTreeSet<String> =
             stages.map(|(_, stage)| format!("{}-", stage.replace('/', "-"))).collect();
 
@@ -110,7 +113,7 @@ impl<'p> Pruning<'p> {
         for (key, record) in records {
             let is_unowned =
                 record.is_ok_and(|extract| extract.app.is_none()) && key.stack.root() == key.stack;
-            let is_in_app = self.app.iter().any(|app_stack| app_stack.stack == key.stack)
+            let is_in_app = self.app_stacks.iter().any(|app_stack| app_stack.stack == key.stack)
                 || self.move_sources.contains(*key);
             if is_unowned
                 && !is_in_app
@@ -129,31 +132,37 @@ impl<'p> Pruning<'p> {
 
     /// Decides what becomes of a candidate. Returns `None` if it belongs to another app by now.
     pub fn decide(&self, key: &RecordKey, record: &Record) -> Option<Decision> {
-        let app = record.deploy()?.app.filter(|app| app.name == self.name)?;
-        let stacks_of_stage = self.deployed.iter().filter(|(_, stage)| *stage == app.stage);
+        let app = record.deploy()?.app.filter(|app| app.name == self.app_name)?;
+        let stacks_of_stage = self.stacks_to_deploy.iter().filter(|(_, stage)| *stage == app.stage);
         let stacks_of_stage: BTreeSet<RecordKey> = stacks_of_stage.map(|(key, _)| key.clone()).collect();
         let may_be_new_name =
-            |(new, stage): &&(&RecordKey, &str)| *stage == app.stage && new.region == key.region;
+            |(new_key, stage): &&(&RecordKey, &str)| *stage == app.stage && new_key.region == key.region;
         let unselected_successor = self.unselected_new_stacks.iter().find(may_be_new_name);
 
         // A deploy prunes only its own stages: `deploy 'Dev/*' --prune` must not destroy a stack of `Prod`.
-        let is_destroyed = self.is_asked_for && !stacks_of_stage.is_empty() && unselected_successor.is_none();
-        let mut new = self.new.iter().filter(|new| new.stage == app.stage && new.region == key.region);
-        let new_name = new.find(|new| is_renamed(record, &new.template)).map(|new| &new.name);
+        let is_destroyed =
+            self.has_prune_flag && !stacks_of_stage.is_empty() && unselected_successor.is_none();
+        let mut new_in_stage = self
+            .new_stacks
+            .iter()
+            .filter(|new_stack| new_stack.stage == app.stage && new_stack.region == key.region);
+        let new_name = new_in_stage
+            .find(|new_stack| is_renamed(record, &new_stack.template))
+            .map(|new_stack| &new_stack.name);
         let mut reason = is_destroyed.then_some(StackReason::Leaving);
         let outcome = if is_destroyed {
             "this deploy destroys the stack".to_owned()
-        } else if let Some(new) = new_name
+        } else if let Some(new_name) = new_name
             && self.has_auto_moves
             && unselected_successor.is_none()
         {
             reason = Some(StackReason::MoveSource);
-            format!("the stack is removed once its resources have moved to `{new}`")
+            format!("the stack is removed once its resources have moved to `{new_name}`")
         } else if unselected_successor.is_some() && stacks_of_stage.is_empty() {
             "the stack is kept until you deploy its stage".to_owned()
-        } else if let Some((new, _)) = unselected_successor {
+        } else if let Some((new_key, _)) = unselected_successor {
             format!(
-                "the stack is kept, because its resources may belong to the new stack {new}, which is \
+                "the stack is kept, because its resources may belong to the new stack {new_key}, which is \
                  not selected; add that stack to the deploy"
             )
         } else if stacks_of_stage.is_empty() {
@@ -161,9 +170,9 @@ impl<'p> Pruning<'p> {
                 "the stack is kept, because no stack of its stage is selected; if it is no longer needed, run {}",
                 NextCommand::destroy([key])
             )
-        } else if let Some(new) = new_name {
+        } else if let Some(new_name) = new_name {
             format!(
-                "the stack stays deployed. If it was renamed to `{new}`, add `--moves auto` to this deploy, \
+                "the stack stays deployed. If it was renamed to `{new_name}`, add `--moves auto` to this deploy, \
              so that the new stack takes over its resources instead of creating new ones"
             )
         } else {
@@ -171,7 +180,7 @@ impl<'p> Pruning<'p> {
         };
 
         Some(Decision {
-            notice: format!("the app `{}` no longer has {key}: {outcome}", self.name),
+            notice: format!("the app `{}` no longer has {key}: {outcome}", self.app_name),
             joins: reason.map(|reason| (reason, stacks_of_stage)),
         })
     }
@@ -182,11 +191,12 @@ impl<'p> Pruning<'p> {
 fn is_renamed(record: &Record, template: &[u8]) -> bool {
     let template: Value = serde_json::from_slice(template).unwrap_or_default();
     let recorded: Vec<_> = record.resource_states().filter(|(id, _)| id.stack().is_empty()).collect();
-    let kept: Vec<_> = recorded
+    let still_in_template: Vec<_> = recorded
         .iter()
         .filter(|(id, state)| template["Resources"][id.as_str()]["Type"] == state.type_name())
         .collect();
-    kept.iter().any(|(_, state)| holds_data(state.type_name())) || 2 * kept.len() > recorded.len()
+    still_in_template.iter().any(|(_, state)| holds_data(state.type_name()))
+        || 2 * still_in_template.len() > recorded.len()
 }
 
 #[cfg(test)]
@@ -203,18 +213,18 @@ mod tests {
         record
     }
 
-    fn with_pruning(is_asked_for: bool, test: impl FnOnce(Pruning<'_>)) {
+    fn with_pruning(has_prune_flag: bool, test: impl FnOnce(Pruning<'_>)) {
         let app = ["Dev-Api", "Prod-Api"].map(key).into();
         let deployed = vec![(key("Dev-Api"), "Dev")];
         test(Pruning {
-            name: "shop",
-            is_asked_for,
-            app: &app,
-            deployed,
+            app_name: "shop",
+            has_prune_flag,
+            app_stacks: &app,
+            stacks_to_deploy: deployed,
             move_sources: &[key("Renamed")].into(),
             unselected_new_stacks: Vec::new(),
             has_auto_moves: false,
-            new: Vec::new(),
+            new_stacks: Vec::new(),
         });
     }
 
@@ -256,7 +266,7 @@ mod tests {
                 Selection { unselected: [(key("New"), stage.to_owned())].into(), ..Selection::default() };
             let none = BTreeSet::new();
             let mut pruning = Pruning::new("shop", true, &selection, &none);
-            pruning.deployed.push((key("Dev-Api"), "Dev"));
+            pruning.stacks_to_deploy.push((key("Dev-Api"), "Dev"));
             pruning.keep_for_moves(&selection, &[]);
             let decision = pruning.decide(&key("Old"), &record("shop", "Dev")).unwrap();
             assert_eq!(decision.joins.is_none(), stays);

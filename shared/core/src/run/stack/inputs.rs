@@ -51,7 +51,7 @@ impl StackInputs {
 
     /// Returns the templates by their paths, byte for byte. Parents come before their children.
     pub fn documents(&self) -> impl Iterator<Item = (&StackPath, &[u8])> {
-        self.documents.iter().map(|(path, template)| (path, template.as_slice()))
+        self.documents.iter().map(|(path, body)| (path, body.as_slice()))
     }
 
     /// Whether a parameter may get its value from the record.
@@ -71,7 +71,7 @@ impl StackInputs {
     /// # Errors
     /// Returns the errors of [`template::bind`].
     pub fn bind(&self, record: &Record) -> Result<BoundParameters> {
-        let given = |values: &IndexMap<String, String>| {
+        let as_json_values = |values: &IndexMap<String, String>| {
             values.iter().map(|(name, value)| (name.clone(), Value::String(value.clone()))).collect()
         };
         let mut previous = Map::new();
@@ -85,15 +85,15 @@ impl StackInputs {
         template::bind(
             &self.template,
             &ParameterSources {
-                run: given(&self.config.parameters.run),
-                manifest: given(&self.config.parameters.manifest),
+                run: as_json_values(&self.config.parameters.run),
+                manifest: as_json_values(&self.config.parameters.manifest),
                 previous: previous.into_iter().collect(),
                 ..ParameterSources::default()
             },
         )
     }
 
-    fn pseudo(&self, account: &Account, stack_id: &str) -> PseudoParameters {
+    fn pseudo_parameters(&self, account: &Account, stack_id: &str) -> PseudoParameters {
         let partition = self.key.region.partition();
         PseudoParameters {
             account: account.to_string(),
@@ -128,7 +128,7 @@ impl BoundStack {
         account: &Account,
         stack_id: &str,
     ) -> Result<Self> {
-        let pseudo = inputs.pseudo(account, stack_id);
+        let pseudo = inputs.pseudo_parameters(account, stack_id);
         if let Cow::Owned(expanded) = inputs.template.expand(&parameters, &pseudo)? {
             inputs.template = expanded;
         }
@@ -162,11 +162,11 @@ impl BoundStack {
     /// # Errors
     /// Returns `InvalidTemplate` for a template that is not a JSON object.
     pub fn revision(&self, proxy: ProxySettings) -> Result<Revision> {
-        let template =
+        let parse_template =
             |(path, body): (&StackPath, &[u8])| Ok((path.to_owned(), parse_document(body)?.into()));
         let config = &self.inputs.config;
         Ok(Revision {
-            templates: self.inputs.documents().map(template).collect::<Result<_>>()?,
+            templates: self.inputs.documents().map(parse_template).collect::<Result<_>>()?,
             parameters: self.parameters.stored(),
             assets: config.templates.assets.clone(),
             tags: config.tags.clone(),

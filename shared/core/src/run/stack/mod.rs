@@ -73,8 +73,9 @@ impl DeployedTemplates {
     /// has kept.
     pub fn new(inputs: &StackInputs, revision: &Revision, is_stored: bool) -> Self {
         let key = &inputs.key;
-        let same = inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
-        let same = same.map(|(path, _)| path.to_owned()).collect();
+        let unchanged_documents =
+            inputs.documents().filter(|(path, body)| is_stored && revision.has_template(path, body));
+        let same = unchanged_documents.map(|(path, _)| path.to_owned()).collect();
         // A template that cannot be parsed any more is ignored. The record still has ids and attributes.
         let parse = |(path, template): (&StackPath, &Value)| {
             let parsed =
@@ -219,10 +220,10 @@ impl UnplannedStack {
                 return state.id().to_string();
             }
 
-            if let Some(nested) =
+            if let Some(adopted_stack_id) =
                 self.adopted.as_ref().and_then(|adopted| adopted.resources.get(path.as_str()))
             {
-                return nested.to_string();
+                return adopted_stack_id.to_string();
             }
 
             stack_plan::new_stack_id(
@@ -241,23 +242,23 @@ impl UnplannedStack {
     pub fn check(&self) -> Result<IndexMap<StackPath, Reads>> {
         let tree = self.tree()?;
         tree.check(ValueSources::nothing())?;
-        let read = |(path, _): (&StackPath, &template::OpenedStack<'_>)| {
+        let reads_at_path = |(path, _): (&StackPath, &template::OpenedStack<'_>)| {
             Ok((path.to_owned(), tree.reads(path, ValueSources::nothing())?))
         };
-        tree.stacks().map(read).collect()
+        tree.stacks().map(reads_at_path).collect()
     }
 
     /// Returns what the stack and its nested stacks read from others.
     pub fn reads(&self) -> Reads {
-        let mut all = Reads::default();
+        let mut reads_of_tree = Reads::default();
         for reads in self.own_reads.values() {
-            all.extend(reads.clone());
+            reads_of_tree.extend(reads.clone());
         }
-        all
+        reads_of_tree
     }
 
     /// Returns the paths of the nested stacks that the run will create. A nested stack is omitted if an interrupted
-    /// run has emptied it and left its record behind.
+    /// run has emptied it and left its record behind: `nested` has its path, but `record` has no resource inside it.
     pub fn new_nested(&self) -> impl Iterator<Item = &StackPath> {
         self.own_reads.keys().filter(|path| !path.is_root() && self.record.resource(path).is_none()).filter(
             |path| {
@@ -308,21 +309,21 @@ impl UnplannedStack {
     /// Returns the errors of [`StackTree::outputs`].
     pub fn names(&self) -> Result<Vec<ExportNames>> {
         let tree = self.tree()?;
-        let mut all = Vec::new();
+        let mut names_by_stack = Vec::new();
         for (path, _) in tree.stacks() {
             let before = self.before(path);
             let names = unknown_values::export_names(&tree, path, &self.record, before.as_ref())?;
-            all.push(ExportNames { key: path.record_key(self.key()), before, names });
+            names_by_stack.push(ExportNames { key: path.record_key(self.key()), before, names });
         }
 
         for path in self.nested.keys().filter(|path| tree.stack(path).is_err()) {
-            all.push(ExportNames {
+            names_by_stack.push(ExportNames {
                 key: path.record_key(self.key()),
                 before: self.before(path),
                 names: Vec::new(),
             });
         }
-        Ok(all)
+        Ok(names_by_stack)
     }
 
     /// Whether the stack can skip the *handshake*, in which it records its imports and exports and checks them
@@ -353,9 +354,9 @@ impl UnplannedStack {
 /// Returns the record with the exports restored that an interrupted run had begun to remove. The new plan decides
 /// about them again.
 pub fn before(record: &Record) -> Record {
-    let mut before = record.clone();
-    export_state::republish(&mut before);
-    before
+    let mut restored = record.clone();
+    export_state::republish(&mut restored);
+    restored
 }
 
 /// The names that one stack of a tree will export.

@@ -65,8 +65,8 @@ impl StackChanges {
         let at_risk = plan.applies.iter().flat_map(|step| &step.exports);
         // An added export may have moved here from another stack: its value is the same, but it may refer to other
         // resources.
-        let others = self.difference.changed.iter().chain(&self.difference.added);
-        for name in lost.iter().map(|lost| &lost.name).chain(others).chain(at_risk) {
+        let changed_or_added = self.difference.changed.iter().chain(&self.difference.added);
+        for name in lost.iter().map(|export| &export.name).chain(changed_or_added).chain(at_risk) {
             self.certain.remove(name);
         }
     }
@@ -94,11 +94,11 @@ impl Planned {
 
     /// Returns the changes to the exports of the whole tree.
     pub fn difference(&self) -> Difference {
-        let mut all = Difference::default();
+        let mut difference_of_tree = Difference::default();
         for part in self.parts.values() {
-            all.extend(&part.difference);
+            difference_of_tree.extend(&part.difference);
         }
-        all
+        difference_of_tree
     }
 
     /// Returns the exports that stacks of the tree give up, so that other stacks of the tree may use the names

@@ -44,8 +44,9 @@ impl UnplannedStack {
             let Some(before) = self.before(path) else { continue };
             let listing = OutputEntries::default();
             let references = References::default();
-            let gone = StackChanges::new(&before, listing, &references, &deleted, imports::Reads::default());
-            parts.insert(path.clone(), gone);
+            let removed_stack_changes =
+                StackChanges::new(&before, listing, &references, &deleted, imports::Reads::default());
+            parts.insert(path.clone(), removed_stack_changes);
         }
 
         note_moving_exports(&mut parts);
@@ -96,9 +97,10 @@ impl UnplannedStack {
             .mark(plan.applies.iter_mut().chain(&mut plan.deletes));
         // The record keeps an earlier (*superseded*) value of an export while it is *untraced*: a consumer uses it without knowing all
         // resources behind it. All of these values count as untraced until a scan of the consumers shows that no stack uses them.
-        let remembered = self.records().flat_map(|(_, record)| record.superseded());
-        plan.untraced =
-            remembered.map(|(export, _)| UntracedValue { export: export.into(), value: None }).collect();
+        let superseded_values = self.records().flat_map(|(_, record)| record.superseded());
+        plan.untraced = superseded_values
+            .map(|(export, _)| UntracedValue { export: export.into(), value: None })
+            .collect();
         Ok(plan)
     }
 
@@ -153,10 +155,10 @@ impl UnplannedStack {
 
             let before = self.before(path).unwrap_or_else(|| self.empty_record(path));
             for step in &mut plan.applies {
-                let mut exports = DeletedResources::exports_at_risk(step, &before, &references);
+                let mut exports_at_risk = DeletedResources::exports_at_risk(step, &before, &references);
                 // The exports that the template no longer has are removed in any case, so they are not at risk.
-                exports.retain(|name| listing.export_names().any(|kept| kept == name));
-                step.exports.extend(exports);
+                exports_at_risk.retain(|name| listing.export_names().any(|export_name| export_name == name));
+                step.exports.extend(exports_at_risk);
             }
 
             let reads = self.reads_to_record(path, imported);
@@ -229,9 +231,9 @@ fn note_moving_exports(parts: &mut IndexMap<StackPath, StackChanges>) {
     let exported: BTreeSet<ExportName> =
         parts.values().flat_map(|part| part.listing.export_names()).cloned().collect();
 
-    for gone in parts.values_mut().flat_map(|part| &mut part.difference.withdrawn) {
-        if gone.why == Why::NotExported && exported.contains(&gone.name) {
-            gone.why = Why::Moves;
+    for withdrawal in parts.values_mut().flat_map(|part| &mut part.difference.withdrawn) {
+        if withdrawal.why == Why::NotExported && exported.contains(&withdrawal.name) {
+            withdrawal.why = Why::Moves;
         }
     }
 }
@@ -245,8 +247,8 @@ fn find_changing_outputs(
     listing: &mut OutputEntries,
     evaluate: impl Fn(ChangeLikelihood) -> Result<IndexMap<String, template::OutputValue>>,
 ) -> BTreeSet<String> {
-    let known = listing.entries.iter().filter(|(_, entry)| entry.value.stored().is_ok());
-    let mut certain: BTreeSet<String> = known.map(|(key, _)| key.clone()).collect();
+    let with_known_values = listing.entries.iter().filter(|(_, entry)| entry.value.stored().is_ok());
+    let mut certain: BTreeSet<String> = with_known_values.map(|(key, _)| key.clone()).collect();
 
     // The first round treats the most values as unknown, and each later round fewer. So an output ends up with the most
     // likely change that affects it. If it depends only on values that are expected to stay, it is uncertain, but is
@@ -254,15 +256,16 @@ fn find_changing_outputs(
     for likelihood in
         [ChangeLikelihood::Unexpected, ChangeLikelihood::OnReplacement, ChangeLikelihood::OnUpdate]
     {
-        let with_unknown = evaluate(likelihood).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
-        let unknown: Vec<String> = listing.unknown_in(&with_unknown).cloned().collect();
-        if unknown.is_empty() {
+        let listing_with_unknowns =
+            evaluate(likelihood).map(|outputs| exports::listing(&outputs)).unwrap_or_default();
+        let affected_keys: Vec<String> = listing.unknown_in(&listing_with_unknowns).cloned().collect();
+        if affected_keys.is_empty() {
             break;
         }
 
-        certain.retain(|key| !unknown.contains(key));
+        certain.retain(|key| !affected_keys.contains(key));
         if likelihood != ChangeLikelihood::Unexpected {
-            listing.may_change.extend(unknown.into_iter().map(|key| (key, likelihood)));
+            listing.may_change.extend(affected_keys.into_iter().map(|key| (key, likelihood)));
         }
     }
     certain

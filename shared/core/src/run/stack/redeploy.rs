@@ -74,8 +74,8 @@ impl UnplannedStack {
             return Ok(());
         }
 
-        let found = plan.applies.iter().find_map(|step| Some((step, change_beyond_drift(step)?)));
-        let Some((step, change)) = found else { return Ok(()) };
+        let unrelated_change = plan.applies.iter().find_map(|step| Some((step, change_beyond_drift(step)?)));
+        let Some((step, change)) = unrelated_change else { return Ok(()) };
 
         let message = format!(
             "the drift of {} was not reverted: the revert would also change {change} of `{}`, which has not drifted",
@@ -96,8 +96,8 @@ impl UnplannedStack {
             return Ok(());
         }
 
-        let found = plan.applies.iter().find_map(|step| Some((step, change_beyond_drift(step)?)));
-        let Some((step, change)) = found else { return Ok(()) };
+        let unrelated_change = plan.applies.iter().find_map(|step| Some((step, change_beyond_drift(step)?)));
+        let Some((step, change)) = unrelated_change else { return Ok(()) };
 
         let message = format!(
             "the resource was not released from {}. An earlier deploy failed to delete it, and cdkd can \
@@ -155,10 +155,11 @@ impl UnplannedStack {
 
         // A removal is expected if the run releases the resource (the template lists it as *forgotten*), or sets
         // parameters.
-        let is_asked_for = |step: &Step| {
+        let is_requested_removal = |step: &Step| {
             let (path, logical_id) = step.address.parts();
-            let lists_as_forgotten =
-                |template: &Template| forgotten(template).any(|forgotten| forgotten.as_str() == logical_id);
+            let lists_as_forgotten = |template: &Template| {
+                forgotten(template).any(|forgotten_id| forgotten_id.as_str() == logical_id)
+            };
 
             // If the deployed revision already lists the id as forgotten, an earlier run has released that resource,
             // and this is another one.
@@ -170,7 +171,7 @@ impl UnplannedStack {
 
         // The stuck deletes are computed anew, because the plan omits the leftovers that stay, but may delete
         // resources that waited for them.
-        let stuck = stuck(&deletes_in(&tree, &self.record)?);
+        let stuck_deletes = stuck(&deletes_in(&tree, &self.record)?);
         let is_unexpected_removal = |step: &&Step| {
             // The resources of a nested stack that is deleted have steps of their own.
             (step.operation == Operation::Retain
@@ -178,8 +179,8 @@ impl UnplannedStack {
                 // A pending delete is expected, and so is a resource that the deploy of the revision has yet to delete.
                 && !step.is_pending_delete()
                 && !deploy.has_left_over(&step.id)
-                && !stuck.contains(&step.id)
-                && !is_asked_for(step)
+                && !stuck_deletes.contains(&step.id)
+                && !is_requested_removal(step)
         };
 
         let Some(step) = planned.plan.deletes.iter().find(is_unexpected_removal) else { return Ok(()) };

@@ -78,6 +78,7 @@ impl Keep {
     /// `started` is not a failed deploy.
     pub fn after_error(error: &Error, started: bool) -> Self {
         let state = UnfinishedState::from_error(error);
+        // The resources that such a stack had created early are deleted, so it is as it was before the run.
         if state == UnfinishedState::NotStarted {
             return Self::Attempt(UnfinishedState::RolledBack);
         }
@@ -127,7 +128,8 @@ pub fn abort_all(stacks: &[StackProgress], error: &Error) -> Vec<(StackSummary, 
 /// Returns the changes that remove nested stacks from the record if a run has added them but created nothing in them.
 /// `open` are the AWS calls with an unknown outcome, which may have created something.
 pub fn remove_empty_nested(record: &Record, open: &[Open]) -> Vec<Change> {
-    let has_open_call = |path: &ResourceAddress| open.iter().any(|open| open.intent.address.is_inside(path));
+    let has_open_call =
+        |path: &ResourceAddress| open.iter().any(|open_call| open_call.intent.address.is_inside(path));
     tree::empty_unfinished(record, has_open_call)
         .into_iter()
         .map(|address| Change::Remove { address })
@@ -160,7 +162,7 @@ pub fn close_unfinished(
     let mut exports_again = false;
 
     // A moved or retained resource and a pending delete survive the rollback, and may use one of the new imports.
-    let is_as_before = !records.record.has_unfinished_moves()
+    let has_no_surviving_resources = !records.record.has_unfinished_moves()
         && records.record.pending_resources().next().is_none()
         && begun.is_some_and(|begun| retained(&records.record).is_subset(&begun.retained));
 
@@ -168,7 +170,7 @@ pub fn close_unfinished(
         export_state::unclaim(record);
         if let (Some(UnfinishedState::RolledBack), Some(begun)) = (unfinished_state, begun) {
             exports_again |= !export_state::republish_except(record, begun.withdrawn(path)).is_empty();
-            if is_as_before && let Some(earlier_reads) = begun.reads.get(path) {
+            if has_no_surviving_resources && let Some(earlier_reads) = begun.reads.get(path) {
                 record_imports(record, earlier_reads, Save::RolledBack);
             }
         }
@@ -191,9 +193,9 @@ pub fn close_unfinished(
         _ => {}
     }
 
-    let awaits_call =
+    let has_unanswered_call =
         !open.is_empty() || record.deploy().is_some_and(|deploy| !deploy.unanswered_calls.is_empty());
-    ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() && !awaits_call }
+    ClosedStack { exports_again, gone: !record.was_deployed() && record.is_empty() && !has_unanswered_call }
 }
 
 #[cfg(test)]

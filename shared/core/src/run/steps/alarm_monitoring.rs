@@ -23,7 +23,7 @@ use crate::run::{Run, document, rollback};
 use crate::timestamp::{Timestamp, whole_seconds};
 
 /// The time between two polls. The history of an alarm tells what has happened in between.
-const PAUSE: Duration = Duration::from_secs(20);
+const TIME_BETWEEN_POLLS: Duration = Duration::from_secs(20);
 
 /// Returns the error of a run in which an alarm has gone off. `alarm` comes from
 /// [`AlarmProblem::during_deploy`](crate::run::guards::alarms::AlarmProblem::during_deploy).
@@ -32,12 +32,12 @@ pub fn error_of_run(alarm: &Error, run: &Run, options: &Options) -> Error {
     if options.rollback {
         return error.detail("rollback", RollbackReport::run_of(run).execution);
     }
-    let mut go_back = rollback::before_run([], &run.name);
+    let mut undo_command = rollback::before_run([], &run.name);
     if options.on_export_change == OnExportChange::Follow {
-        go_back = go_back.updating_consumers();
+        undo_command = undo_command.updating_consumers();
     }
     error.hint(format!(
-        "rollback is off, so the changes of this deploy stay live, and nothing was deleted; roll back with {go_back}, or deploy again"
+        "rollback is off, so the changes of this deploy stay live, and nothing was deleted; roll back with {undo_command}, or deploy again"
     ))
 }
 
@@ -48,7 +48,7 @@ pub fn error_after_alarm() -> Error {
 
 /// Returns the seconds until the next poll of the alarms, or 0 when the monitoring time is over.
 pub fn seconds_until_poll(now: Timestamp, until: Timestamp) -> u64 {
-    whole_seconds(until.since(now).min(PAUSE))
+    whole_seconds(until.since(now).min(TIME_BETWEEN_POLLS))
 }
 
 /// The document `report.json` of the reporting run `alarm-…`. Scripts wait for that run to learn how the rollback
@@ -75,8 +75,9 @@ impl RollbackReport {
     pub fn run_of(deploy: &Run) -> Run {
         let digest = Digest::compute(deploy.execution.as_bytes());
         let name: String = format!("{}{digest}", Self::PREFIX).chars().take(30).collect();
-        let machine = deploy.execution.rsplit_once(':').map_or("", |(machine, _)| machine);
-        Run::new(format!("{machine}:{name}"), name, deploy.operation)
+        let arn_before_name =
+            deploy.execution.rsplit_once(':').map_or("", |(arn_before_name, _)| arn_before_name);
+        Run::new(format!("{arn_before_name}:{name}"), name, deploy.operation)
     }
 
     /// Whether a deploy that ends with this error has rolled back after an alarm.
@@ -93,7 +94,7 @@ impl RollbackReport {
         };
         let not_restored: Vec<RecordKey> =
             stacks.iter().filter(|stack| !is_as_before(stack)).map(StackSummary::key).collect();
-        let list = |keys: &[RecordKey]| {
+        let list_stacks = |keys: &[RecordKey]| {
             abridged(&keys.iter().map(ToString::to_string).collect::<Vec<_>>(), 10, ", ")
         };
 
@@ -103,12 +104,12 @@ impl RollbackReport {
                 NextCommand::logs(&deploy.name),
                 rollback::before_run(&not_restored, &deploy.name)
             );
-            Some((format!("the rollback is not complete in {}", list(&not_restored)), hint))
+            Some((format!("the rollback is not complete in {}", list_stacks(&not_restored)), hint))
         } else if !staged.is_empty() {
             let message = format!(
                 "this deploy was rolled back. An earlier deploy of {} was interrupted while it monitored its alarms, and its \
                  changes are still live",
-                list(staged)
+                list_stacks(staged)
             );
             Some((message, format!("to undo the earlier deploy too, run {}", NextCommand::rollback(staged))))
         } else {

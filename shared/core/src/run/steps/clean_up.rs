@@ -55,7 +55,7 @@ pub fn all_deletes(plan: &Plan, record: &Record) -> DeletedResources {
 /// Returns the resources of the included steps that the clean-up deletes: those that have left the template, and the
 /// old resources of replacements, which are pending deletes by now.
 fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> DeletedResources {
-    let is_pending_delete = |step: &&Step| {
+    let has_old_resource_pending = |step: &&Step| {
         step.before.as_ref().is_some_and(|old| {
             record.pending_resources().any(|(id, state)| id == step.address && state.is_same_resource(old))
         })
@@ -63,10 +63,14 @@ fn deletes_of(plan: &Plan, record: &Record, is_included: fn(&Step) -> bool) -> D
 
     // The step of a pending delete is left out if another step has reused that
     // resource.
-    let deletes = plan.deletes.iter().filter(|step| !step.is_pending_delete() || is_pending_delete(step));
+    let deletes =
+        plan.deletes.iter().filter(|step| !step.is_pending_delete() || has_old_resource_pending(step));
     // The old resource of a replacement stays if a leftover of another stack uses its value (`is_held`).
-    let replaced =
-        plan.applies.iter().filter(is_pending_delete).filter(|step| !plan.spared_leftovers.is_held(step));
+    let replaced = plan
+        .applies
+        .iter()
+        .filter(has_old_resource_pending)
+        .filter(|step| !plan.spared_leftovers.is_held(step));
     let steps = replaced.chain(deletes);
     DeletedResources::from_steps(steps.filter(|step| is_included(step)), record)
 }
@@ -93,9 +97,9 @@ pub fn withdraw_held(records: &mut StackRecords, held: &[ExportName]) {
 /// Restores the withdrawn exports, because the scan has found a consumer or failed.
 pub fn republish_held(records: &mut StackRecords, held: &[ExportName]) {
     for (_, record) in records.all_records_mut() {
-        let others: Vec<ExportName> =
+        let other_withdrawn: Vec<ExportName> =
             by_export(record.withdrawing()).into_keys().filter(|name| !held.contains(name)).collect();
-        export_state::republish_except(record, &others);
+        export_state::republish_except(record, &other_withdrawn);
     }
 }
 
@@ -105,11 +109,11 @@ pub fn republish_held(records: &mut StackRecords, held: &[ExportName]) {
 /// # Errors
 /// Returns the error if the lock was lost, or if another try may succeed. Then the invocation fails with it.
 pub fn after_failure(error: &Error) -> Result<UnfinishedState> {
-    let left = UnfinishedState::DeletesPending;
+    let unfinished_state = UnfinishedState::DeletesPending;
     match error.kind() {
         _ if error.code() == Code::LockLostError => Err(error.clone()),
-        Kind::Retryable => Err(error.clone().detail("outcome", left.name())),
-        _ => Ok(left),
+        Kind::Retryable => Err(error.clone().detail("outcome", unfinished_state.name())),
+        _ => Ok(unfinished_state),
     }
 }
 

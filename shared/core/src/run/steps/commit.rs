@@ -25,18 +25,19 @@ use crate::text::format_time;
 /// `cleaned` says that the clean-up (the deletes) has run, or that there was nothing to delete. If not, the exports
 /// that were kept until the clean-up stay for the next run.
 pub fn commit(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, cleaned: bool) -> bool {
-    let held: &[ExportName] = if cleaned { &[] } else { &plan.coordination.exports_kept_until_clean_up };
-    let exports_left = record_outputs(records, plan, evaluation, held);
+    let held_exports: &[ExportName] =
+        if cleaned { &[] } else { &plan.coordination.exports_kept_until_clean_up };
+    let has_exports_left = record_outputs(records, plan, evaluation, held_exports);
     // A stack is complete if no resource is left that may use an earlier import. That can be so without a clean-up: if a run that
     // watches alarms fails, no stack is cleaned up. A stack that has nothing to clean up is complete anyway.
-    let awaits_clean_up = !cleaned && (exports_left || plan.awaits_exports());
+    let awaits_clean_up = !cleaned && (has_exports_left || plan.awaits_exports());
     let is_complete = !awaits_clean_up && !evaluation.left_over;
     record_reads(records, plan, evaluation, is_complete);
     let has_succeeded = true;
     record_deploy(records, plan, evaluation, has_succeeded);
     // The moves into this stack are finished, because its deployed templates now have the new logical ids.
     records.record.finish_arrivals();
-    evaluation.left_over || exports_left
+    evaluation.left_over || has_exports_left
 }
 
 /// Returns the warnings about a stack that is deployed. `record` is its record before the commit.
@@ -69,8 +70,10 @@ pub fn without_revived_leftovers(mut warnings: Vec<String>, steps: &[DoneStep]) 
 
     for (address, step) in last_steps {
         if let (Some(type_name), Some(physical_id)) = (&step.type_name, &step.physical_id) {
-            let live = leftovers::describe(type_name, physical_id, address);
-            warnings.retain(|warning| !(warning.starts_with(&live) && warning.contains("stays pending")));
+            let live_resource_description = leftovers::describe(type_name, physical_id, address);
+            warnings.retain(|warning| {
+                !(warning.starts_with(&live_resource_description) && warning.contains("stays pending"))
+            });
         }
     }
     warnings
@@ -80,14 +83,15 @@ fn warning_of_expiry(key: &RecordKey, evaluation: &Evaluation) -> Option<String>
     let deploy = &evaluation.stacks.get(StackPath::root())?.deploy;
     // A dissolving stack needs no warning, because its record is deleted once it is empty.
     let date = format_time(deploy.expiry().filter(|_| !deploy.is_dissolving)?);
-    Some(format!("{key} expires at {date}, {AFTER_EXPIRY}"))
+    Some(format!("{key} expires at {date}, {END_OF_EXPIRY_WARNING}"))
 }
 
-const AFTER_EXPIRY: &str = "and is then destroyed; to keep the stack, deploy it with `--expire-in never`";
+const END_OF_EXPIRY_WARNING: &str =
+    "and is then destroyed; to keep the stack, deploy it with `--expire-in never`";
 
 /// Whether a warning only says when a stack expires.
 pub fn is_warning_of_expiry(warning: &str) -> bool {
-    warning.ends_with(AFTER_EXPIRY)
+    warning.ends_with(END_OF_EXPIRY_WARNING)
 }
 
 /// The facts from which the summary of a deployed stack is made.

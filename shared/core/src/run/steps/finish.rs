@@ -88,8 +88,8 @@ impl Ending<'_> {
     /// Returns the warnings of the run and of all stacks, each of them once.
     fn warnings(&self) -> Vec<String> {
         let run_warnings = self.config.into_iter().flat_map(|config| &config.warnings);
-        let stack_warnings = self.stacks.iter().filter_map(|(_, report)| report.as_ref());
-        let stack_warnings = stack_warnings.flat_map(|report| &report.warnings);
+        let reports = self.stacks.iter().filter_map(|(_, report)| report.as_ref());
+        let stack_warnings = reports.flat_map(|report| &report.warnings);
         let mut seen = BTreeSet::new();
         run_warnings.chain(stack_warnings).filter(|warning| seen.insert(*warning)).cloned().collect()
     }
@@ -100,8 +100,8 @@ impl Ending<'_> {
 pub fn outcome(operation: RunOperation, summaries: &[StackSummary], failed: bool) -> Outcome {
     let any_stack_is = |outcome: Outcome| summaries.iter().any(|summary| summary.outcome == outcome);
     if failed {
-        let mut worst = [Outcome::Failed, Outcome::DeletesPending, Outcome::RolledBack].into_iter();
-        return worst.find(|outcome| any_stack_is(*outcome)).unwrap_or(Outcome::Failed);
+        let mut worst_first = [Outcome::Failed, Outcome::DeletesPending, Outcome::RolledBack].into_iter();
+        return worst_first.find(|outcome| any_stack_is(*outcome)).unwrap_or(Outcome::Failed);
     }
 
     match operation {
@@ -127,7 +127,7 @@ pub fn is_complete(summaries: &[StackSummary]) -> bool {
 }
 
 /// Halves the list `errors` in the details of an error until they fit.
-fn fewer_errors(
+fn halve_errors_until_fit(
     details: &Map<String, Value>,
     fits: impl Fn(&Map<String, Value>) -> bool,
 ) -> Map<String, Value> {
@@ -148,7 +148,7 @@ fn fewer_errors(
 /// summaries are reduced to names and outcomes. Finally summaries are left out too, and `details.stackCount` says how
 /// many there are. `result.json` has all of it.
 pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String {
-    let full = Cause::from(error);
+    let full_cause = Cause::from(error);
     let build_cause =
         |message: &str, hint: Option<&str>, details: &Map<String, Value>, summaries: &[StackSummary]| {
             let mut details = details.clone();
@@ -156,69 +156,75 @@ pub fn cause(error: &Error, summaries: &[StackSummary], limit: usize) -> String 
                 details.insert("stacks".into(), json!(summaries));
             }
             let hint = hint.map(str::to_owned);
-            json!(Cause { code: full.code.clone(), message: message.to_owned(), hint, details })
+            json!(Cause { code: full_cause.code.clone(), message: message.to_owned(), hint, details })
         };
-    let fits = |cause: &Value| length(&cause.to_string()) <= limit;
+    let fits = |cause: &Value| utf16_length(&cause.to_string()) <= limit;
 
-    let message = full.message.as_str();
-    let all_details = &full.details;
+    let message = full_cause.message.as_str();
+    let all_details = &full_cause.details;
     let no_details = Map::new();
     let short_summaries: Vec<StackSummary> =
         summaries.iter().map(|summary| StackSummary::new(&summary.key(), summary.outcome)).collect();
-    let hint = full.hint.as_deref().map(|hint| cut(hint, limit / 8));
-    let with_details = |details: &Map<String, Value>| {
-        build_cause(&cut(message, limit / 4), hint.as_deref(), details, summaries)
+    // In the shorter forms, the hint may take an eighth of the limit, and the message a quarter.
+    let short_hint = full_cause.hint.as_deref().map(|hint| cut(hint, limit / 8));
+    let shortened_with_details = |details: &Map<String, Value>| {
+        build_cause(&cut(message, limit / 4), short_hint.as_deref(), details, summaries)
     };
 
     // The forms of the cause, from the longest to the shortest. The first that fits is used.
-    let candidates = [
-        build_cause(message, full.hint.as_deref(), all_details, summaries),
-        build_cause(&cut(message, limit / 2), full.hint.as_deref(), all_details, summaries),
-        with_details(&fewer_errors(all_details, |details| fits(&with_details(details)))),
-        build_cause(&cut(message, limit / 4), hint.as_deref(), &no_details, summaries),
-        build_cause(&cut(message, limit / 4), hint.as_deref(), &no_details, &short_summaries),
+    let forms = [
+        build_cause(message, full_cause.hint.as_deref(), all_details, summaries),
+        build_cause(&cut(message, limit / 2), full_cause.hint.as_deref(), all_details, summaries),
+        // Of the list `errors` in the details, this keeps only as many as fit.
+        shortened_with_details(&halve_errors_until_fit(all_details, |details| {
+            fits(&shortened_with_details(details))
+        })),
+        build_cause(&cut(message, limit / 4), short_hint.as_deref(), &no_details, summaries),
+        build_cause(&cut(message, limit / 4), short_hint.as_deref(), &no_details, &short_summaries),
     ];
-    if let Some(cause) = candidates.into_iter().find(fits) {
+    if let Some(cause) = forms.into_iter().find(fits) {
         return cause.to_string();
     }
 
     // JSON escapes make the text longer than `cut` has counted, so less of it is kept until it fits.
-    let mut room = limit / 4;
+    let mut message_limit = limit / 4;
     loop {
-        let message = cut(message, room);
-        let hint = hint.as_deref().map(|hint| cut(hint, room / 2));
-        let with_summaries = |count: usize| {
-            let short_summaries = short_summaries.get(..count).unwrap_or(&short_summaries);
+        let shortest_message = cut(message, message_limit);
+        let shortest_hint = short_hint.as_deref().map(|hint| cut(hint, message_limit / 2));
+        let with_first_summaries = |count: usize| {
+            let first_summaries = short_summaries.get(..count).unwrap_or(&short_summaries);
 
-            let mut cause = build_cause(&message, hint.as_deref(), &no_details, short_summaries);
+            let mut cause =
+                build_cause(&shortest_message, shortest_hint.as_deref(), &no_details, first_summaries);
             cause["details"]["stackCount"] = json!(summaries.len());
             cause
         };
-        if fits(&with_summaries(0)) || room == 0 {
-            // Search for the highest number of summaries that still fits.
+        if fits(&with_first_summaries(0)) || message_limit == 0 {
+            // `counts` begins at 1, so the number of counts that fit is also the highest number of summaries that fits.
             let counts: Vec<usize> = (1..=short_summaries.len()).collect();
-            return with_summaries(counts.partition_point(|count| fits(&with_summaries(*count)))).to_string();
+            return with_first_summaries(counts.partition_point(|count| fits(&with_first_summaries(*count))))
+                .to_string();
         }
-        room /= 2;
+        message_limit /= 2;
     }
 }
 
 /// Returns the number of characters as Step Functions counts them, in UTF-16.
-fn length(text: &str) -> usize {
+fn utf16_length(text: &str) -> usize {
     text.chars().map(char::len_utf16).sum()
 }
 
 /// Shortens a text to at most `most` characters. A shortened text ends with `…`.
 fn cut(text: &str, most: usize) -> String {
-    if length(text) <= most {
+    if utf16_length(text) <= most {
         return text.to_owned();
     }
-    let mut left = most.saturating_sub(1);
+    let mut remaining_length = most.saturating_sub(1);
     let mut kept: String = text
         .chars()
         .take_while(|c| {
-            let fits = c.len_utf16() <= left;
-            left = left.saturating_sub(c.len_utf16());
+            let fits = c.len_utf16() <= remaining_length;
+            remaining_length = remaining_length.saturating_sub(c.len_utf16());
             fits
         })
         .collect();
@@ -341,11 +347,11 @@ mod tests {
         ];
         for (message, detail, summaries, characters, fields, kept) in table {
             let text = cause(&error(message, detail), &summaries, 1000);
-            assert!(length(&text) <= 1000, "{text}");
+            assert!(utf16_length(&text) <= 1000, "{text}");
             let cause: Cause = serde_json::from_str(&text).unwrap();
             let names: Vec<&str> = cause.details.keys().map(String::as_str).collect();
             assert_eq!(names.join(" "), fields, "{text}");
-            assert_eq!(length(&cause.message), characters, "{text}");
+            assert_eq!(utf16_length(&cause.message), characters, "{text}");
             let stacks = cause.details.get("stacks").and_then(Value::as_array);
             assert_eq!(stacks.map_or(0, Vec::len), kept, "{text}");
             if fields.contains("stackCount") {
@@ -363,7 +369,7 @@ mod tests {
             let long = StackSummary { migrated: Some(text), ..StackSummary::new(&key("A"), Outcome::Failed) };
             for summaries in [&[long.clone(), long][..], &[]] {
                 let told = cause(&error, summaries, CAUSE);
-                assert!(length(&told) <= CAUSE, "{sample}");
+                assert!(utf16_length(&told) <= CAUSE, "{sample}");
                 assert_eq!(serde_json::from_str::<Cause>(&told).unwrap().code, "InternalError");
             }
         }

@@ -27,8 +27,8 @@ pub struct Prepared {
     /// The moves to make before the first stack is deployed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
-    /// The `ETag`s of the locks that belong to executions of cdkd. Later scans for consumers need not read these
-    /// locks.
+    /// The `ETag`s of the locks that belong to executions of cdkd. A scan for the consumers of exports needs only the locks of other
+    /// tools, so later scans do not read these again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub locks: Vec<String>,
     /// If the run watches alarms: the time at which none of them was in the state `ALARM`, from which monitoring
@@ -38,7 +38,8 @@ pub struct Prepared {
     /// The alarms of the run, including those of the stacks that are redeployed to get new values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub triggers: Option<RollbackTriggers>,
-    /// The stacks that an earlier run has left [staged](crate::state::Deploy::is_staged).
+    /// The stacks that an earlier run has left [staged](crate::state::Deploy::is_staged): it has applied their changes, but ended while it
+    /// watched alarms, and so has not published them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub staged: Vec<RecordKey>,
 }
@@ -75,7 +76,7 @@ impl Prepared {
     pub fn dropped(&self) -> DroppedExports {
         let dropped = self.dropped.iter();
         dropped
-            .map(|stack| (RecordKey::new(stack.stack.clone(), stack.region.clone()), stack.export.clone()))
+            .map(|entry| (RecordKey::new(entry.stack.clone(), entry.region.clone()), entry.export.clone()))
             .collect()
     }
 
@@ -93,6 +94,7 @@ pub struct ForeignExports {
     pub exports: BTreeMap<ExportName, String>,
 }
 
+// Here the name is that of a folder, to which `ForeignExports::name` adds the region and the file.
 document!(ForeignExports, "cloudformation", execution);
 
 impl ForeignExports {

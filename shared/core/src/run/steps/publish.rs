@@ -47,10 +47,10 @@ pub struct Evaluation {
     /// The addresses of the leftovers, of the nested stacks that contain them, and of all their dependencies.
     leftovers: BTreeSet<ResourceAddress>,
     /// As `leftovers`, for the snapshots (such as Lambda versions) that still have earlier values of their sources.
-    captured: BTreeSet<ResourceAddress>,
+    outdated_snapshots: BTreeSet<ResourceAddress>,
     /// The fingerprints of the existing resources that the deploy has imported. Other stacks may already use their
     /// values.
-    adopted: BTreeSet<String>,
+    imported_fingerprints: BTreeSet<String>,
     /// The addresses that wait for a delete, as the record lists them in [`Deploy::left_over`].
     unwanted: Vec<String>,
     /// The fingerprint of each resource that the template has, as the record lists them in [`Deploy::resources`].
@@ -72,13 +72,13 @@ pub struct StackEvaluation {
 }
 
 impl Evaluation {
-    /// Combines the results. `wanted` says whether the template has the resource with an address.
+    /// Combines the results. `is_in_template` says whether the template has the resource with an address.
     pub fn new(
         stacks: BTreeMap<StackPath, StackEvaluation>,
         record: &Record,
-        wanted: impl Fn(&ResourceAddress) -> bool,
+        is_in_template: impl Fn(&ResourceAddress) -> bool,
     ) -> Self {
-        let unwanted_states = record.resource_states().filter(|(address, _)| !wanted(address));
+        let unwanted_states = record.resource_states().filter(|(address, _)| !is_in_template(address));
         let mut leftovers = Vec::new();
         for (address, state) in unwanted_states.chain(record.pending_resources()) {
             if state.is_custom_leftover() {
@@ -88,10 +88,10 @@ impl Evaluation {
             leftovers.push(address.clone());
         }
         let leftovers = with_sources(record, leftovers);
-        let captured = with_sources(record, snapshots::outdated(record).cloned());
+        let outdated_snapshots = with_sources(record, snapshots::outdated(record).cloned());
 
         let mut unwanted: Vec<String> =
-            record.addresses().filter(|address| !wanted(address)).map(String::from).collect();
+            record.addresses().filter(|address| !is_in_template(address)).map(String::from).collect();
         for (address, _) in record.pending_resources() {
             unwanted.push(address.all_pending_deletes().into());
         }
@@ -100,10 +100,10 @@ impl Evaluation {
             stacks,
             left_over: !leftovers.is_empty(),
             leftovers,
-            captured,
-            adopted: BTreeSet::new(),
+            outdated_snapshots,
+            imported_fingerprints: BTreeSet::new(),
             unwanted,
-            resources: resource_identities(record, wanted),
+            resources: resource_identities(record, is_in_template),
             is_rollback: false,
             revision: None,
         }
@@ -133,8 +133,8 @@ impl Evaluation {
                 ..Deploy::default()
             };
 
-            let reads = tree.reads(path, ValueSources::nothing())?;
-            let mut reads = plan.imports.reads_to_record(&reads, &stack.pseudo.account);
+            let template_reads = tree.reads(path, ValueSources::nothing())?;
+            let mut reads = plan.imports.reads_to_record(&template_reads, &stack.pseudo.account);
 
             // Only the record of the root has the settings of the stack, and its place in the order of the app.
             if path.is_root() {
@@ -158,33 +158,34 @@ impl Evaluation {
         }
 
         // The plan also has the imported resources that were found by their names, which the input does not list.
-        let mut imported: Vec<_> = config.existing.keys().collect();
+        let mut imported_addresses: Vec<_> = config.existing.keys().collect();
         if config.adopted.is_none() {
-            imported.extend(plan.adopted_resources());
+            imported_addresses.extend(plan.adopted_resources());
         }
-        let adopted = imported.into_iter().filter_map(|id| record.view(id)).map(fingerprint).collect();
+        let imported_fingerprints =
+            imported_addresses.into_iter().filter_map(|id| record.view(id)).map(fingerprint).collect();
         let revision = bound.revision(plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default())?;
         Ok(Self {
-            adopted,
+            imported_fingerprints,
             is_rollback: bound.inputs.config.rollback_resources.is_some(),
             revision: Some(revision.encode()),
             ..Self::new(stacks, record, |id| is_wanted_in(tree, id))
         })
     }
 
-    /// Returns the revision, unless it is stored already. `earlier` is the revision that the record named before this
+    /// Returns the revision, unless it is stored already. `earlier_revision` is the revision that the record named before this
     /// run.
     pub fn revision_to_write(
         &self,
         plan: &Plan,
         records: &StackRecords,
-        earlier: Option<&Digest>,
+        earlier_revision: Option<&Digest>,
     ) -> Option<&EncodedRevision> {
         let revision = self.revision.as_ref()?;
         let is_on_record = records.revision().as_ref() == Some(&revision.digest);
 
         // The record names this revision, but the plan has not found its document.
-        let is_lost = earlier == Some(&revision.digest) && plan.stored_templates.is_empty();
+        let is_lost = earlier_revision == Some(&revision.digest) && plan.stored_templates.is_empty();
 
         if is_on_record && !is_lost { None } else { Some(revision) }
     }
@@ -214,7 +215,7 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
     for step in
         plan.deletes.iter().filter(|step| step.operation == Operation::Retain && !step.has_moved_away())
     {
-        let Some(planned) = step.pending() else { continue };
+        let Some(planned_delete) = step.pending() else { continue };
 
         // The step is about a live resource if its id is its address, and otherwise about a pending delete.
         if !step.is_pending_delete() {
@@ -222,7 +223,7 @@ fn retain_spared(record: &mut Record, plan: &Plan) {
             state.set_deletion_policy(Some(DeletionPolicy::Retain));
             record.put_resource(&step.id, state);
         } else if let Some(mut pending) =
-            record.pending_deletes().into_iter().find(|waiting| waiting.is_same_resource(&planned))
+            record.pending_deletes().into_iter().find(|waiting| waiting.is_same_resource(&planned_delete))
         {
             record.remove_pending_delete(&pending);
             pending.state.set_deletion_policy(Some(DeletionPolicy::Retain));
@@ -252,7 +253,7 @@ pub(crate) fn record_outputs(
     records.sync();
 
     // A nested stack that the template no longer has may still be there, but publishes nothing any more.
-    let nothing = Published::default();
+    let nothing_published = Published::default();
     let keys: BTreeMap<StackPath, RecordKey> =
         records.all_records().map(|(path, _)| (path.to_owned(), records.key_of(path))).collect();
 
@@ -262,13 +263,13 @@ pub(crate) fn record_outputs(
 
     let mut has_stale_exports = false;
     for (path, record) in records.all_records_mut() {
-        let published = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.published);
+        let published = evaluation.stacks.get(path).map_or(&nothing_published, |stack| &stack.published);
 
         // An export that a failed run has withdrawn returns as a retired one (which stays for its importers), if the
         // plan keeps its resources. The others stay withdrawn.
-        let mut lost: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
-        lost.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
-        export_state::republish_except(record, &lost);
+        let mut staying_withdrawn: Vec<ExportName> = by_export(record.withdrawing()).into_keys().collect();
+        staying_withdrawn.retain(|name| plan.retired.get(name).is_none_or(BTreeSet::is_empty));
+        export_state::republish_except(record, &staying_withdrawn);
 
         // Replace the outputs. The earlier values are remembered first, because consumers may still use them. `origins`
         // are the resources behind each value.
@@ -295,7 +296,7 @@ pub(crate) fn record_outputs(
         Exposure::from_records(records.all_records().map(|(_, record)| record))
             .into_fingerprints(&records.record),
     );
-    exposed.extend(evaluation.adopted.iter().cloned());
+    exposed.extend(evaluation.imported_fingerprints.iter().cloned());
 
     // Resources that have left the record need not be remembered.
     if !exposed.is_empty() && plan.steps().any(Step::removes) {
@@ -308,19 +309,24 @@ pub(crate) fn record_outputs(
 
 /// Writes the imports of the stacks to their records, and forgets the earlier values of exports that nobody needs.
 ///
-/// `complete` says that no leftover can use an earlier import. Then the records keep only the imports of the
+/// `is_complete` says that no leftover can use an earlier import. Then the records keep only the imports of the
 /// templates, and those that outdated snapshots have captured.
-pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: &Evaluation, complete: bool) {
-    let nothing = Reads::default();
+pub(crate) fn record_reads(
+    records: &mut StackRecords,
+    plan: &Plan,
+    evaluation: &Evaluation,
+    is_complete: bool,
+) {
+    let no_reads = Reads::default();
 
     for (path, record) in records.all_records_mut() {
-        let reads = evaluation.stacks.get(path).map_or(&nothing, |stack| &stack.reads);
+        let reads = evaluation.stacks.get(path).map_or(&no_reads, |stack| &stack.reads);
         let ids: BTreeSet<ResourceAddress> = record.addresses().cloned().collect();
-        let has_captured = !evaluation.captured.is_empty();
+        let has_outdated_snapshots = !evaluation.outdated_snapshots.is_empty();
 
         // These resources of this stack may still use earlier imports.
         let mut leftovers = BTreeSet::new();
-        for address in evaluation.leftovers.union(&evaluation.captured) {
+        for address in evaluation.leftovers.union(&evaluation.outdated_snapshots) {
             let (stack, logical_id) = address.parts();
             if stack == path {
                 leftovers.insert(ResourceAddress::from(logical_id));
@@ -329,11 +335,11 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
 
         // A nested stack may pass a value on to leftovers in other nested stacks or in the root. The empty (*detached*) address
         // stands for those.
-        if evaluation.left_over || has_captured {
+        if evaluation.left_over || has_outdated_snapshots {
             leftovers.insert(ResourceAddress::detached().clone());
         }
 
-        let save = match (complete, has_captured) {
+        let save = match (is_complete, has_outdated_snapshots) {
             (true, false) => Save::Success { wanted: &ids },
             (true, true) => Save::Captured { users: &leftovers },
             (false, _) => Save::Applied { leftovers: &leftovers },
@@ -348,14 +354,14 @@ pub(crate) fn record_reads(records: &mut StackRecords, plan: &Plan, evaluation: 
     }
 }
 
-/// Switches the records to the new revision, and copies its settings into them. `deployed` says whether the deploy has succeeded.
+/// Switches the records to the new revision, and copies its settings into them. `has_succeeded` says whether the deploy has succeeded.
 pub(crate) fn record_deploy(
     records: &mut StackRecords,
     plan: &Plan,
     evaluation: &Evaluation,
-    deployed: bool,
+    has_succeeded: bool,
 ) {
-    let earlier = records.revision();
+    let earlier_revision = records.revision();
     records.record.set_being_destroyed(false);
 
     for (path, record) in records.all_records_mut() {
@@ -383,12 +389,12 @@ pub(crate) fn record_deploy(
         record.set_deploy(&Deploy {
             held_exports,
             resources,
-            deployed: deployed || before.deployed,
+            deployed: has_succeeded || before.deployed,
             // `built_on` has a digest of each imported value. Until the deploy has succeeded, the stack may still use the earlier ones.
-            built_on: if deployed { plan.imports.built_on(record) } else { before.built_on },
-            has_accepted_changes: !deployed && before.has_accepted_changes,
-            former_names: if deployed { Map::new() } else { before.former_names },
-            unanswered_calls: if deployed { Map::new() } else { before.unanswered_calls },
+            built_on: if has_succeeded { plan.imports.built_on(record) } else { before.built_on },
+            has_accepted_changes: !has_succeeded && before.has_accepted_changes,
+            former_names: if has_succeeded { Map::new() } else { before.former_names },
+            unanswered_calls: if has_succeeded { Map::new() } else { before.unanswered_calls },
             left_over: if path.is_root() { evaluation.unwanted.clone() } else { Vec::new() },
             ..stack.deploy.clone()
         });
@@ -397,9 +403,9 @@ pub(crate) fn record_deploy(
     // The revision changes together with the outputs, so that the outputs of a record always belong to the revision
     // that it names.
     let revision_to_keep =
-        if deployed || Safeguard::SwitchRevisionWithOutputs.is_on() { None } else { earlier };
-    let new = evaluation.revision.as_ref().map(|revision| revision.digest.clone());
-    if let Some(digest) = revision_to_keep.or(new) {
+        if has_succeeded || Safeguard::SwitchRevisionWithOutputs.is_on() { None } else { earlier_revision };
+    let new_revision = evaluation.revision.as_ref().map(|revision| revision.digest.clone());
+    if let Some(digest) = revision_to_keep.or(new_revision) {
         records.switch_to(digest);
     }
 }

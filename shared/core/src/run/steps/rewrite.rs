@@ -1,8 +1,8 @@
 //! The decisions of the `rewrite-template` function: where the assets of a run go, and how the templates refer to
 //! them.
 //!
-//! CDK writes the bucket and repository of `cdk bootstrap` into the templates. If `cdkd-bootstrap` has created cdkd's
-//! own storage in a region, and a *marker* object says so, the assets go there instead. [`rewrite`] then redirects
+//! CDK writes the bucket and repository of `cdk bootstrap` into the templates. If `cdkd-bootstrap` has created the
+//! storage of cdkd in a region, and a *marker* object says so, the assets go there instead. [`rewrite`] then redirects
 //! the references in the templates.
 //!
 //! So there are three kinds of storage: that of `cdk bootstrap`, that of cdkd (`Storage`), and the user's own (`OwnStorage`).
@@ -36,8 +36,8 @@ pub struct AssetStorages<'a> {
     /// go where the assembly says.
     storages: BTreeMap<Region, Option<Storage>>,
     own_storage: OwnStorage<'a>,
-    /// The object keys and image tags of all assets of the run, for each region that has cdkd's own storage.
-    keys: BTreeMap<Region, Keys>,
+    /// The object keys and image tags of all assets of the run, for each region that has the storage of cdkd.
+    asset_keys: BTreeMap<Region, Keys>,
 }
 
 /// The buckets and repositories that the user provides, and to which the installation may publish. They belong neither
@@ -82,10 +82,10 @@ impl<'a> AssetStorages<'a> {
     ) -> Self {
         let manifests = || assembly.assets.values().flat_map(|assets| &assets.manifests);
         let with_storage = storages.iter().filter(|(_, storage)| storage.is_some());
-        let keys = with_storage
+        let asset_keys = with_storage
             .map(|(region, _)| (region.clone(), keys(manifests(), DeployTarget { account, region })))
             .collect();
-        Self { assembly, account, storages, own_storage, keys }
+        Self { assembly, account, storages, own_storage, asset_keys }
     }
 
     /// Returns the redirections of a stack, and the assets that have to be published for it.
@@ -96,12 +96,14 @@ impl<'a> AssetStorages<'a> {
     pub fn assets_of(&self, key: &RecordKey) -> Result<(AssetRedirections, Assets)> {
         let declared = self.assembly.assets_of(key)?;
         let storage = self.storages.get(&key.region).and_then(Option::as_ref);
-        let keys = self.keys.get(&key.region).cloned().unwrap_or_default();
+        let asset_keys = self.asset_keys.get(&key.region).cloned().unwrap_or_default();
         let target = DeployTarget { account: self.account, region: &key.region };
-        let redirections = AssetRedirections::new(&declared.manifests, &keys, target, storage);
-        let address =
-            |bucket: &str, key: &str, region: Option<&str>| redirections.address(bucket, key, region);
-        let files = collect(key.stack.as_str(), &declared.manifests, &declared.templates, address)?;
+        let redirections = AssetRedirections::new(&declared.manifests, &asset_keys, target, storage);
+        let redirected_address = |bucket: &str, object_key: &str, region: Option<&str>| {
+            redirections.address(bucket, object_key, region)
+        };
+        let files =
+            collect(key.stack.as_str(), &declared.manifests, &declared.templates, redirected_address)?;
         let images = collect_images(key, &declared.manifests, &redirections)?;
         let buckets = files.iter().map(|file| (StorageKind::Bucket, file.destination()));
         let repositories = images.iter().map(|image| (StorageKind::Repository, image.destination()));
@@ -176,34 +178,34 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
     let tree = stack.tree(|_| stack.pseudo.stack_id.clone())?;
     let mut rewritten =
         RewrittenTemplates { redirections: redirections.clone(), ..RewrittenTemplates::default() };
-    let mut missing = Vec::new();
-    for (path, template) in stack.inputs.documents() {
-        let name = path.record_key(&stack.inputs.key).stack;
+    let mut missing_asset_errors = Vec::new();
+    for (path, body) in stack.inputs.documents() {
+        let stack_name = path.record_key(&stack.inputs.key).stack;
 
-        let mut template: Value = serde_json::from_slice(template).map_err(|_| {
-            Error::new(Code::InvalidTemplate, format!("the template of stack `{name}` is not JSON"))
+        let mut template: Value = serde_json::from_slice(body).map_err(|_| {
+            Error::new(Code::InvalidTemplate, format!("the template of stack `{stack_name}` is not JSON"))
         })?;
         let outcome = rewritten.redirections.rewrite(&mut template, &constants(stack, &tree, path)?);
-        missing.extend(outcome.missing.into_iter().map(|(id, reference)| {
-            let text = format!(
+        missing_asset_errors.extend(outcome.missing.into_iter().map(|(id, reference)| {
+            let message = format!(
                 "the code or content of `{id}` is `{reference}`, which is not an asset of the assembly"
             );
             let hint = "synthesize the app again, and upload all of `cdk.out`";
-            Error::new(Code::InvalidAssembly, text)
+            Error::new(Code::InvalidAssembly, message)
                 .hint(hint)
-                .location(&TemplateLocation::stack(name.as_str()).at(id))
+                .location(&TemplateLocation::stack(stack_name.as_str()).at(id))
         }));
 
         // `left` are the other references into the asset storage that match no asset. They were left unchanged.
         for (id, reference) in outcome.left {
             rewritten.warnings.push(format!(
-                "`{id}` of stack `{name}` refers to `{reference}`, which is not an asset of the assembly, so cdkd does \
+                "`{id}` of stack `{stack_name}` refers to `{reference}`, which is not an asset of the assembly, so cdkd does \
                  not publish it and leaves the reference unchanged; make sure that it exists"
             ));
         }
         rewritten.documents.push((path.to_owned(), serde_json::to_vec_pretty(&template).unwrap_or_default()));
     }
-    Error::all(missing)?;
+    Error::all(missing_asset_errors)?;
     Ok(rewritten)
 }
 
@@ -211,13 +213,13 @@ pub fn rewrite(stack: &BoundStack, redirections: &AssetRedirections) -> Result<R
 /// nor is what only the deploy will know, such as the id of the stack.
 fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &StackPath) -> Result<Constants> {
     let pseudo = &stack.pseudo;
-    let name = path.record_key(&stack.inputs.key).stack.flattened();
+    let stack_name = path.record_key(&stack.inputs.key).stack.flattened();
     let mut values: BTreeMap<String, String> = [
         ("AWS::AccountId", &pseudo.account),
         ("AWS::Region", &pseudo.region),
         ("AWS::Partition", &pseudo.partition),
         ("AWS::URLSuffix", &pseudo.url_suffix),
-        ("AWS::StackName", &name),
+        ("AWS::StackName", &stack_name),
     ]
     .map(|(name, value)| (name.to_owned(), value.clone()))
     .into();
@@ -225,9 +227,11 @@ fn constants(stack: &BoundStack, tree: &StackTree<'_>, path: &StackPath) -> Resu
     // The condition of a nested stack may leave it out of the tree. Then its parameters have no values.
     if tree.stack(path).is_ok() {
         let bound = tree.parameters(path, ValueSources::nothing())?;
-        let plain = |(name, value): (&String, &Node)| Some((name.clone(), value.as_plain()?.to_owned()));
-        values
-            .extend(bound.values.iter().filter(|(name, _)| !bound.no_echo.contains(*name)).filter_map(plain));
+        let as_plain_text =
+            |(name, value): (&String, &Node)| Some((name.clone(), value.as_plain()?.to_owned()));
+        values.extend(
+            bound.values.iter().filter(|(name, _)| !bound.no_echo.contains(*name)).filter_map(as_plain_text),
+        );
     }
     Ok(Constants { values })
 }

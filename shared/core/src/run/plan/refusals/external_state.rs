@@ -141,8 +141,8 @@ impl RunPlan<'_> {
                 Work::Deploy(deployment) => {
                     required.add_deployment(deployment, timing);
                     if stack.reason().leaves() {
-                        let partners = destinations(key, stack.record()).into_iter();
-                        required.partners.extend(partners.filter(|partner| !self.has(partner)));
+                        let move_partners = destinations(key, stack.record()).into_iter();
+                        required.partners.extend(move_partners.filter(|partner| !self.has(partner)));
                     }
                     let shows_consumers = is_shown && !deployment.shown_exports().is_empty();
                     let shows_readers = (is_shown || self.guards.stops_to_ask)
@@ -153,15 +153,16 @@ impl RunPlan<'_> {
                         || stack.may_strand_dependents();
                 }
                 Work::Destroy(destruction) => {
-                    let partners = former_stacks(key, stack.record()).into_iter();
-                    let partners = partners.chain(destinations(key, stack.record()));
-                    required.partners.extend(partners.filter(|partner| !self.has(partner)));
+                    let move_sources = former_stacks(key, stack.record()).into_iter();
+                    let move_partners = move_sources.chain(destinations(key, stack.record()));
+                    required.partners.extend(move_partners.filter(|partner| !self.has(partner)));
                     required.all_records |=
                         is_shown || self.config.action() == Action::Expire || self.guards.approved.is_some();
                     if timing == Timing::Ahead {
                         required.locks |= destruction.intent.takes_from_others();
-                        let records = stack.records();
-                        let exports = proxy::exports_of(records.iter().map(|(_, record)| *record));
+                        let own_and_nested_records = stack.records();
+                        let exports =
+                            proxy::exports_of(own_and_nested_records.iter().map(|(_, record)| *record));
                         required.proxied.insert(key.clone(), exports);
                     }
                 }
@@ -180,8 +181,9 @@ impl StackPlan {
     /// Returns the stacks whose values this stack uses, before or after the run.
     fn producers(&self) -> BTreeSet<RecordKey> {
         let imports = &self.plan().imports;
-        let values = imports.exports.values().chain(imports.outputs.values());
-        let mut producers: BTreeSet<_> = values.map(|value| root_stack_of(&value.producer)).collect();
+        let imported_values = imports.exports.values().chain(imports.outputs.values());
+        let mut producers: BTreeSet<_> =
+            imported_values.map(|imported| root_stack_of(&imported.producer)).collect();
         for reads in self.records().into_iter().filter_map(|(_, record)| Reads::from_record(record).ok()) {
             let edges =
                 Edge::from_reads(self.key(), &reads).into_iter().filter(|edge| edge.kind != EdgeKind::Order);

@@ -77,8 +77,9 @@ impl Verdict {
             };
         };
         let is_about_stack = first.stack.is_some();
-        let alike = self.refusals.iter().take_while(|refusal| refusal.stack.is_some() == is_about_stack);
-        let errors = alike.map(|refusal| refusal.error.clone()).collect();
+        let leading_of_same_kind =
+            self.refusals.iter().take_while(|refusal| refusal.stack.is_some() == is_about_stack);
+        let errors = leading_of_same_kind.map(|refusal| refusal.error.clone()).collect();
         if is_about_stack { scan::together(errors) } else { Error::all(errors) }
     }
 
@@ -117,7 +118,7 @@ pub fn judge(plan: &RunPlan<'_>, external: &ExternalState<'_>) -> Verdict {
 /// Demands an approval if a deploy takes stacks from the apps that own them. The records alone show that, so this
 /// check runs before assets are published, locks are taken or a plan is made.
 pub fn judge_owners(stacks: &[StackConfig], records: &Records) -> Result<()> {
-    let mut taken = Vec::new();
+    let mut stacks_changing_owner = Vec::new();
     for (key, record) in records {
         let Some(owner) = record.as_ref().and_then(Record::deploy).and_then(|deploy| deploy.app) else {
             continue;
@@ -125,14 +126,14 @@ pub fn judge_owners(stacks: &[StackConfig], records: &Records) -> Result<()> {
         let Some(stack) = stacks.iter().find(|stack| stack.key() == *key) else { continue };
 
         if stack.app.as_ref().is_none_or(|app| app.name != owner.name) {
-            taken.push(key.stack.to_string());
+            stacks_changing_owner.push(key.stack.to_string());
         }
     }
 
-    if taken.is_empty() {
+    if stacks_changing_owner.is_empty() {
         return Ok(());
     }
-    Err(needs_approval(&format!("it changes which app owns {}", taken.join(", "))))
+    Err(needs_approval(&format!("it changes which app owns {}", stacks_changing_owner.join(", "))))
 }
 
 fn needs_approval(reason: &str) -> Error {
@@ -171,8 +172,13 @@ impl Judge<'_> {
 
         // A stack cannot be removed while it shares a moved resource with a *partner*, a stack outside of the run.
         for stack in plan.stacks.iter().filter(|stack| stack.reason().leaves()) {
-            for (other, partner_record) in &self.external.partners {
-                self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, partner_record));
+            for (partner_key, partner_record) in &self.external.partners {
+                self.verdict.refuse(unfinished_departure(
+                    stack.key(),
+                    stack.record(),
+                    partner_key,
+                    partner_record,
+                ));
             }
         }
         if let Some(ApprovedPlan::Deploy(approved)) = &plan.guards.approved {
@@ -181,10 +187,10 @@ impl Judge<'_> {
 
         // Changes of IAM permissions take time to spread, also to the resources of later stacks (requirement
         // P25).
-        let granting =
+        let changing_permissions =
             plan.stacks.iter().filter(|stack| stack.plan().applies.iter().any(changes_permissions));
         let order: Edges = plan.config.order().into_iter().collect();
-        let after_permissions = order.dependents(granting.map(StackPlan::key));
+        let after_permissions = order.dependents(changing_permissions.map(StackPlan::key));
 
         for stack in &plan.stacks {
             let Some(deployment) = stack.deployment() else { continue };
@@ -297,9 +303,19 @@ impl Judge<'_> {
         self.verdict.refuse(scan::together(importer_errors.collect()).err());
         self.verdict.refuse(task.refusals.iter().map(Cause::to_error));
         for stack in deleted_stacks {
-            for (other, partner_record) in &external.partners {
-                self.verdict.refuse(unfinished_move(stack.key(), stack.record(), other, partner_record));
-                self.verdict.refuse(unfinished_departure(stack.key(), stack.record(), other, partner_record));
+            for (partner_key, partner_record) in &external.partners {
+                self.verdict.refuse(unfinished_move(
+                    stack.key(),
+                    stack.record(),
+                    partner_key,
+                    partner_record,
+                ));
+                self.verdict.refuse(unfinished_departure(
+                    stack.key(),
+                    stack.record(),
+                    partner_key,
+                    partner_record,
+                ));
             }
         }
 
@@ -307,8 +323,8 @@ impl Judge<'_> {
         if task.conditions.only_if_expired {
             for stack in &plan.stacks {
                 let key = stack.key();
-                let end = stack.record().expiry();
-                if end.is_none_or(|end| end > external.now) {
+                let expires_at = stack.record().expiry();
+                if expires_at.is_none_or(|expires_at| expires_at > external.now) {
                     self.verdict.refuse([Error::new(Code::PlanOutdated, format!(
                         "{key} has not expired, so the scheduled destroy leaves it alone; nothing has to be done"))]);
                 }
@@ -316,8 +332,8 @@ impl Judge<'_> {
             }
         }
 
-        if let Some(ApprovedPlan::Destroy(given)) = &plan.guards.approved
-            && !plan.has_id_of_destroy(given, external)
+        if let Some(ApprovedPlan::Destroy(given_plan_id)) = &plan.guards.approved
+            && !plan.has_id_of_destroy(given_plan_id, external)
         {
             let message = "the plan is out of date: the destroy would now delete or retain different resources, or \
                 affect different stacks that read its outputs";
@@ -357,9 +373,9 @@ impl Judge<'_> {
         }
 
         // A stack whose resources are only checked may change too.
-        let changing =
+        let changing_stacks =
             plan.stacks.iter().zip(&views).filter(|(stack, view)| view.changes || stack.plan().has_steps());
-        let changing: Vec<RecordKey> = changing.map(|(stack, _)| stack.key().clone()).collect();
+        let changing: Vec<RecordKey> = changing_stacks.map(|(stack, _)| stack.key().clone()).collect();
         if changing.is_empty() {
             return;
         }
@@ -367,13 +383,13 @@ impl Judge<'_> {
 
         // An alarm that is missing or has gone off refuses the run. Its hint names the changing stacks that were
         // deployed before.
-        let mut deployed = Vec::new();
+        let mut changing_and_deployed = Vec::new();
         for stack in plan.stacks.iter().filter(|stack| stack.record().was_deployed()) {
-            deployed.extend(changing.iter().find(|key| *key == stack.key()).cloned());
+            changing_and_deployed.extend(changing.iter().find(|key| *key == stack.key()).cloned());
         }
 
-        self.verdict.refuse(self.external.alarm.clone().map(|found| match found {
-            Ok(problem) => problem.before_deploy(&deployed),
+        self.verdict.refuse(self.external.alarm.clone().map(|alarm_check| match alarm_check {
+            Ok(problem) => problem.before_deploy(&changing_and_deployed),
             Err(error) => error,
         }));
 
@@ -447,7 +463,7 @@ impl RunPlan<'_> {
 
     /// Returns the end of a hint: the command that makes this rollback after the user has deployed once more. It names the rollback
     /// point, because a plain rollback would undo that new deploy. If the rollback only removes stacks, the command is a destroy.
-    fn same_rollback(&self) -> String {
+    fn command_to_repeat_rollback(&self) -> String {
         let Some(resources) = self.deployments().find_map(|deployment| deployment.stack.rollback_resources())
         else {
             let leaving = self.stacks.iter().filter(|stack| stack.reason() == StackReason::Leaving);
@@ -475,7 +491,7 @@ impl RunPlan<'_> {
             Action::Rollback => Some(error.hint(format!(
                 "the rollback would destroy this stack. To keep it, roll back only the other stacks. To \
                  let it be destroyed, deploy it with `terminationProtection: false` and then {}",
-                self.same_rollback()
+                self.command_to_repeat_rollback()
             ))),
             Action::Deploy | Action::Adopt | Action::Redeploy => Some(error.hint(
                 "this deploy would destroy the stack, because the app no longer has it. To keep the \
@@ -489,9 +505,9 @@ impl RunPlan<'_> {
 /// Refuses deletes and replacements in a run that should only remove resources from the record. Such a run deploys
 /// the template of the last successful deploy.
 fn check_forgetting(plan: &Plan) -> Result<()> {
-    let is_removed =
+    let removes_or_loses_data =
         |step: &&Step| matches!(step.operation, Operation::Delete | Operation::Replace) || loses_data(step);
-    let Some(step) = plan.steps().find(is_removed) else { return Ok(()) };
+    let Some(step) = plan.steps().find(removes_or_loses_data) else { return Ok(()) };
     let message = format!(
         "cdkd cannot stop managing the resources that you named in {}. To do so, it has to redeploy the \
          stack's last successful template, and that would also delete or replace `{}`",

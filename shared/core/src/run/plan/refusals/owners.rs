@@ -17,7 +17,7 @@ use crate::state::tree::NESTED;
 use crate::template::Resources as _;
 
 /// CloudFormation is asked about at most this many resources of a stack.
-const SAMPLED: usize = 10;
+const MAX_SAMPLED_RESOURCES: usize = 10;
 
 /// A resource that a plan deletes, as CloudFormation would know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,13 +39,13 @@ impl StackPlan {
     /// Returns a sample of the resources that the plan deletes, if it removes the stack or loses data. Leftovers
     /// (which an earlier run failed to delete) come first, and then resources with data.
     pub(crate) fn doomed(&self) -> Vec<DoomedResource> {
-        let deletes = |step: &&Step| {
+        let deletes_resource = |step: &&Step| {
             matches!(step.operation, Operation::Delete | Operation::Replace)
                 && !step.retains()
                 && step.type_name != NESTED
         };
         let is_leftover = |step: &Step| step.before.as_ref().is_some_and(needs_consent);
-        let mut steps: Vec<&Step> = self.plan().steps().filter(deletes).collect();
+        let mut steps: Vec<&Step> = self.plan().steps().filter(deletes_resource).collect();
 
         // A pending delete, such as the old resource of an earlier replacement, counts only if its delete has failed before, and
         // another try could lose something (`needs_consent`).
@@ -57,7 +57,7 @@ impl StackPlan {
         // `false` sorts first.
         steps.sort_by_key(|step| (!is_leftover(step), !destroys_data(step)));
 
-        let doomed = |step: &Step| {
+        let to_doomed_resource = |step: &Step| {
             let physical_id = if step.is_pending_delete() {
                 step.identifier.clone()?
             } else {
@@ -66,7 +66,7 @@ impl StackPlan {
             let is_store = holds_data_of_app(&step.type_name);
             Some(DoomedResource { type_name: step.type_name.clone(), physical_id, is_store })
         };
-        steps.into_iter().filter_map(doomed).take(SAMPLED).collect()
+        steps.into_iter().filter_map(to_doomed_resource).take(MAX_SAMPLED_RESOURCES).collect()
     }
 }
 
@@ -76,9 +76,9 @@ impl RunPlan<'_> {
         let mut errors: Vec<Error> = external
             .in_cloudformation
             .iter()
-            .map(|(key, stack)| owned_by_cloudformation_error(key, stack))
+            .map(|(key, shared)| owned_by_cloudformation_error(key, shared))
             .collect();
-        errors.extend(self.stacks.iter().filter_map(new_owner_of_dependency));
+        errors.extend(self.stacks.iter().filter_map(refusal_if_dependency_changed_owner));
         if self.config.action() == Action::Expire {
             errors.extend(self.stacks.iter().flat_map(refusals_of_imported_resources));
         }
@@ -93,11 +93,12 @@ impl RunPlan<'_> {
         for moved in self.moves.decided.iter().filter(|moved| holds_data(&moved.type_name)) {
             let [from, to] = [&moved.from, &moved.to]
                 .map(|location| RecordKey::new(location.stack.clone(), moved.region.clone()));
-            let is_exposed = self.guards.rules.guards_data(&from) && !self.guards.rules.guards_data(&to);
+            let loses_protection =
+                self.guards.rules.guards_data(&from) && !self.guards.rules.guards_data(&to);
 
             // A destroy only reverses moves.
-            let is_exempt = self.config.deploy().is_err();
-            if !is_exposed || is_exempt || self.guards.data.allowed.contains(&moved.from.to_string()) {
+            let is_destroy = self.config.deploy().is_err();
+            if !loses_protection || is_destroy || self.guards.data.allowed.contains(&moved.from.to_string()) {
                 continue;
             }
 
@@ -143,7 +144,7 @@ fn owned_by_cloudformation_error(key: &RecordKey, shared: &SharedWithCloudFormat
 
 /// Refuses the deploy of a dependency whose owning app has changed between its selection and its lock. The deploy
 /// would restore the earlier owner.
-fn new_owner_of_dependency(stack: &StackPlan) -> Option<Error> {
+fn refusal_if_dependency_changed_owner(stack: &StackPlan) -> Option<Error> {
     if stack.reason() != StackReason::Dependency {
         return None;
     }
@@ -161,7 +162,7 @@ fn new_owner_of_dependency(stack: &StackPlan) -> Option<Error> {
 
 /// Refuses to delete imported resources when a stack expires, because they were not created as temporary ones.
 fn refusals_of_imported_resources(stack: &StackPlan) -> Vec<Error> {
-    let is_imported = |step: &&Step| {
+    let deletes_imported_resource = |step: &&Step| {
         step.operation == Operation::Delete && step.before.as_ref().is_some_and(ResourceState::is_imported)
     };
     let refusal = |step: &Step| {
@@ -173,5 +174,5 @@ fn refusals_of_imported_resources(stack: &StackPlan) -> Vec<Error> {
         Error::new(Code::DataLossRefused, message)
             .hint("to keep the stack, deploy it with `--expire-in never`; otherwise destroy it yourself")
     };
-    stack.plan().steps().filter(is_imported).map(refusal).collect()
+    stack.plan().steps().filter(deletes_imported_resource).map(refusal).collect()
 }

@@ -120,10 +120,10 @@ impl StackPlan {
     pub(super) fn disturbs_outputs(&self) -> bool {
         self.deletes_moved_resource()
             || self.records().into_iter().any(|(path, record)| {
-                let changes =
+                let value_changes =
                     |(name, value): (String, Value)| self.next_value(path, &name) != NextValue::Known(value);
                 let outputs = record.outputs();
-                !outputs.is_empty() && self.deletes_leftovers() || outputs.into_iter().any(changes)
+                !outputs.is_empty() && self.deletes_leftovers() || outputs.into_iter().any(value_changes)
             })
     }
 
@@ -198,15 +198,16 @@ fn replaces_for_certain(step: &Step) -> bool {
 
 impl Deployment {
     /// Whether the deploy may make this stack stop using a value of another stack.
-    fn gives_up_values(&self) -> bool {
+    fn may_stop_using_values(&self) -> bool {
         let imports = &self.planned.plan.imports;
-        let is_unknown = !imports.later_exports.is_empty() || !imports.later_outputs.is_empty();
+        let has_unknown_values = !imports.later_exports.is_empty() || !imports.later_outputs.is_empty();
         let may_change = imports
             .outputs
             .keys()
             .any(|read| imports.may_change.contains_key(&(read.source.clone(), read.output.clone())));
-        let is_current = self.stack.holds_current_values(&self.planned) && !self.stack.has_left_over_reads();
-        self.planned.plan.has_steps() && (is_unknown || may_change || !is_current)
+        let uses_only_current_values =
+            self.stack.holds_current_values(&self.planned) && !self.stack.has_left_over_reads();
+        self.planned.plan.has_steps() && (has_unknown_values || may_change || !uses_only_current_values)
     }
 
     fn deletes_custom_resource(&self) -> bool {
@@ -237,14 +238,14 @@ impl RunPlan<'_> {
         }
 
         // The delete of a custom resource must not remove a resource that another stack is about to import.
-        let is_imported = |target: ResourceState| {
+        let is_about_to_be_imported = |target: ResourceState| {
             let mut steps = self.stacks.iter().flat_map(|other| &other.plan().applies);
             steps.any(|step| {
                 step.operation == Operation::Adopt && step.identifier.as_ref() == Some(target.id())
             })
         };
 
-        if stack.deleted_states().filter_map(deleted_target).any(is_imported) {
+        if stack.deleted_states().filter_map(deleted_target).any(is_about_to_be_imported) {
             return true;
         }
 
@@ -271,7 +272,7 @@ impl RunPlan<'_> {
             other.deletes_custom_resource() || other.planned.plan.steps().any(|step| has_used(step, &deleted))
         };
         self.deployments().any(|other| {
-            readers.contains(other.stack.key()) && other.gives_up_values()
+            readers.contains(other.stack.key()) && other.may_stop_using_values()
                 || dependents.contains(other.stack.key()) && uses_deleted(other)
         })
     }
@@ -287,7 +288,7 @@ impl RunPlan<'_> {
         readers.retain(|reader| !self.has(reader.key));
         let mut affected = self.readers_in_run(stack);
         affected.extend(self.importers_behind_read(stack, external));
-        affected.extend(self.distant_readers(stack, external));
+        affected.extend(self.indirect_readers(stack, external));
         let proxy_outputs = stack.record().proxy_outputs();
         if readers.is_empty() && proxy_outputs.is_empty() {
             return affected;
@@ -349,21 +350,21 @@ impl RunPlan<'_> {
         });
 
         let exports = stack.records().into_iter().flat_map(|(_, record)| record.importable());
-        let lost: Vec<ExportName> =
+        let lost_exports: Vec<ExportName> =
             exports.filter(|(_, value)| losses.are_named_by(value)).map(|(name, _)| name.into()).collect();
-        if lost.is_empty() {
+        if lost_exports.is_empty() {
             return Vec::new();
         }
 
-        let importers =
-            scan::consumers(stack.key(), Some(&lost), external.records.iter().copied()).unwrap_or_default();
+        let importers = scan::consumers(stack.key(), Some(&lost_exports), external.records.iter().copied())
+            .unwrap_or_default();
         let outside = importers.consumers.iter().filter(|importer| !self.has(&importer.key));
         outside.map(|importer| reader_view(&importer.key, &importer.export, ReaderEffect::Loses)).collect()
     }
 
     /// Returns the indirect readers outside of the run, if `stack` deletes a leftover. The earlier deploy may have
     /// updated only some of them, and their records do not say which resource an old value refers to.
-    fn distant_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
+    fn indirect_readers(&self, stack: &StackPlan, external: &ExternalState<'_>) -> Vec<view::Reader> {
         if !stack.deletes_leftovers() {
             return Vec::new();
         }
@@ -372,14 +373,14 @@ impl RunPlan<'_> {
         // A *relay* is a stack whose outputs may pass on a value of this stack.
         let relays: BTreeSet<_> =
             edges.unprotected(stack.key()).into_iter().map(|edge| &edge.producer).collect();
-        let is_distant = |reader: &Reader<'_>| {
+        let is_indirect_and_outside = |reader: &Reader<'_>| {
             relays.contains(&root_stack_of(&reader.source))
                 && !self.has(&reader.source)
                 && !self.has(reader.key)
         };
-        let show =
+        let to_view =
             |reader: Reader<'_>| reader_view(reader.key, &qualified_output(&reader), ReaderEffect::Loses);
-        readers::all(&external.records).filter(is_distant).map(show).collect()
+        readers::all(&external.records).filter(is_indirect_and_outside).map(to_view).collect()
     }
 
     /// Collects what the included stacks of the run may delete.
@@ -405,7 +406,7 @@ impl RunPlan<'_> {
         let has_open_calls = self.deployments().any(|deployment| !deployment.stack.open_calls.is_empty());
         let needs_outlines = has_open_calls || self.guards.approved.is_some();
 
-        let basis = |stack: &StackPlan| {
+        let basis_of_stack = |stack: &StackPlan| {
             let mut basis = stack.basis.clone()?;
             basis.losing_readers = Some(self.losing_readers(stack, external));
             if needs_outlines {
@@ -415,7 +416,7 @@ impl RunPlan<'_> {
             }
             Some((stack.key().clone(), basis))
         };
-        self.stacks.iter().filter_map(basis).collect()
+        self.stacks.iter().filter_map(basis_of_stack).collect()
     }
 
     /// Returns a warning for each affected reader. A real run needs these, because nobody sees its plan.
@@ -435,9 +436,9 @@ impl RunPlan<'_> {
             };
 
             // An output with a dot is one of another stack; see `qualified_output`.
-            let source = if output.contains('.') { ", whose value may come from" } else { " of" };
+            let link_words = if output.contains('.') { ", whose value may come from" } else { " of" };
             format!(
-                "{name} ({region}) reads the output `{output}`{source} {}, and {consequence}",
+                "{name} ({region}) reads the output `{output}`{link_words} {}, and {consequence}",
                 stack.key()
             )
         };
@@ -482,11 +483,15 @@ impl RunPlan<'_> {
     }
 }
 
-/// Returns a warning that names the readers of a destroyed stack. `all` lists all stacks of the destroy.
-pub fn warning_of_destroy(key: &RecordKey, all: &[RecordKey], records: &[Extract<'_>]) -> Option<String> {
+/// Returns a warning that names the readers of a destroyed stack. `destroyed_stacks` lists all stacks of the destroy.
+pub fn warning_of_destroy(
+    key: &RecordKey,
+    destroyed_stacks: &[RecordKey],
+    records: &[Extract<'_>],
+) -> Option<String> {
     let readers = readers::for_producer(key, records)
         .into_iter()
-        .filter(|reader| !all.contains(&root_stack_of(reader.key)));
+        .filter(|reader| !destroyed_stacks.contains(&root_stack_of(reader.key)));
     let names: BTreeSet<String> = readers.map(|reader| reader.key.to_string()).collect();
     let names = Vec::from_iter(names);
     (!names.is_empty()).then(|| {

@@ -40,9 +40,9 @@ impl StrandedSnapshot<'_> {
     }
 
     fn message(&self) -> String {
-        let Self { snapshot, source, deleting_stack: owner, deleted_id: id } = self;
+        let Self { snapshot, source, deleting_stack, deleted_id } = self;
         format!(
-            "{owner} would delete `{id}`, but the Lambda version or API deployment `{}` of {} still \
+            "{deleting_stack} would delete `{deleted_id}`, but the Lambda version or API deployment `{}` of {} still \
              refers to it, because it was published with an earlier configuration of `{}`",
             snapshot.id, snapshot.key, source.id
         )
@@ -58,9 +58,8 @@ impl StrandedSnapshot<'_> {
 
 /// Returns the warnings about the stranded snapshots of a stack that cause no refusal.
 pub(crate) fn warnings_of(stranded: &[StrandedSnapshot<'_>], key: &RecordKey) -> Vec<String> {
-    let warned =
-        stranded.iter().filter(|snapshot| snapshot.snapshot.key == key && snapshot.refusal().is_none());
-    warned.map(|snapshot| format!("{}; {}", snapshot.message(), snapshot.hint())).collect()
+    let warned = stranded.iter().filter(|finding| finding.snapshot.key == key && finding.refusal().is_none());
+    warned.map(|finding| format!("{}; {}", finding.message(), finding.hint())).collect()
 }
 
 pub(super) fn deletes_for_certain(step: &Step) -> bool {
@@ -71,25 +70,26 @@ impl RunPlan<'_> {
     /// Returns the snapshots that would still refer to a resource which the run deletes.
     pub(crate) fn stranded_snapshots(&self) -> Vec<StrandedSnapshot<'_>> {
         let mut stranded = Vec::new();
-        let deleting: Vec<_> =
+        let deleting_stacks: Vec<_> =
             self.stacks.iter().filter(|stack| stack.plan().steps().any(deletes_for_certain)).collect();
-        if deleting.is_empty() {
+        if deleting_stacks.is_empty() {
             return stranded;
         }
 
-        for (snapshot, source, step) in self.outdated_snapshots() {
-            let Some(state) = &step.before else { continue };
+        for (snapshot, source, source_update) in self.outdated_snapshots() {
+            let Some(source_state) = &source_update.before else { continue };
 
             // The snapshot is stranded if its source names a deleted resource before its update, and no longer after
             // it. The properties are searched as one text.
-            let [before, after] =
-                [state.properties(), &step.desired].map(|properties| Value::from(properties.to_string()));
-            for stack in &deleting {
+            let [before, after] = [source_state.properties(), &source_update.desired]
+                .map(|properties| Value::from(properties.to_string()));
+            for stack in &deleting_stacks {
                 let steps = stack.plan().steps().filter(|step| deletes_for_certain(step));
                 let deleted = DeletedResources::from_steps(steps, stack.record());
-                let lost =
-                    deleted.found_in(&before).find(|id| deleted.found_in(&after).all(|kept| kept != *id));
-                stranded.extend(lost.map(|id| StrandedSnapshot {
+                let dropped_id = deleted
+                    .found_in(&before)
+                    .find(|id| deleted.found_in(&after).all(|still_named| still_named != *id));
+                stranded.extend(dropped_id.map(|id| StrandedSnapshot {
                     snapshot,
                     source,
                     deleting_stack: stack.key(),
@@ -103,11 +103,11 @@ impl RunPlan<'_> {
     /// Returns the snapshots that the run keeps, each with a source that the run updates, and the step of that
     /// update.
     fn outdated_snapshots(&self) -> Vec<(ResourceInRun<'_>, ResourceInRun<'_>, &Step)> {
-        let updates = |step: &&Step| step.operation == Operation::Update;
-        let updating: Vec<&StackPlan> = self
+        let is_update = |step: &&Step| step.operation == Operation::Update;
+        let updating_stacks: Vec<&StackPlan> = self
             .stacks
             .iter()
-            .filter(|stack| stack.plan().applies.iter().any(|step| updates(&step)))
+            .filter(|stack| stack.plan().applies.iter().any(|step| is_update(&step)))
             .collect();
 
         let mut outdated = Vec::new();
@@ -120,14 +120,19 @@ impl RunPlan<'_> {
                 .resource_states()
                 .filter(|(address, state)| has_sources(state.type_name()) && stays(address))
             {
-                let needs = state.dependency_list();
-                let Some(capture) = Capture::for_snapshot(state, &needs) else { continue };
-                for source_stack in
-                    updating.iter().filter(|source_stack| source_stack.key().region == stack.key().region)
+                let dependencies = state.dependency_list();
+                let Some(capture) = Capture::for_snapshot(state, &dependencies) else { continue };
+                for source_stack in updating_stacks
+                    .iter()
+                    .filter(|source_stack| source_stack.key().region == stack.key().region)
                 {
                     for (source, _) in capture.sources(source_stack.record()) {
-                        let step =
-                            source_stack.plan().applies.iter().filter(updates).find(|step| step.id == source);
+                        let step = source_stack
+                            .plan()
+                            .applies
+                            .iter()
+                            .filter(is_update)
+                            .find(|step| step.id == source);
                         if let Some(step) = step {
                             let snapshot = ResourceInRun { key: stack.key(), id: address };
                             outdated.push((

@@ -37,10 +37,11 @@ impl RunPlan<'_> {
     /// the same kind.
     pub(crate) fn mark_empty_successors(&mut self, former_producers: &FormerProducers) {
         // A store is abandoned if it is in a stack outside of the run, and loses its last user in the run.
-        let outside = former_producers.values().flat_map(stores).map(|(_, store)| store);
-        let abandoned: Vec<&ResourceState> = outside.filter(|store| self.stops_using(store)).collect();
+        let outside_stores = former_producers.values().flat_map(stores).map(|(_, store)| store);
+        let abandoned_stores: Vec<&ResourceState> =
+            outside_stores.filter(|store| self.stops_using(store)).collect();
         let mut deletes = self.stacks.iter().flat_map(|stack| &stack.plan().deletes);
-        if abandoned.is_empty() && !deletes.any(leaves_store_in_aws) {
+        if abandoned_stores.is_empty() && !deletes.any(leaves_store_in_aws) {
             return;
         }
         let new_stores: Vec<NewStore> = self.stacks.iter().flat_map(|stack| self.new_stores(stack)).collect();
@@ -49,7 +50,7 @@ impl RunPlan<'_> {
             let unpublished = stack.unpublished_ids();
             let stage = stack.stage();
             let has_successor = |type_name: &ResourceType| {
-                new_stores.iter().any(|new| new.can_succeed(type_name, stage.as_deref()))
+                new_stores.iter().any(|new_store| new_store.can_be_successor_of(type_name, stage.as_deref()))
             };
             let plan = stack.plan_mut();
 
@@ -59,7 +60,7 @@ impl RunPlan<'_> {
             }
 
             // A store outside of the run has no step, so the step of its first user gets the mark.
-            for store in abandoned.iter().filter(|store| has_successor(store.type_name())) {
+            for store in abandoned_stores.iter().filter(|store| has_successor(store.type_name())) {
                 let mut steps = plan.applies.iter_mut().chain(&mut plan.deletes);
                 if let Some(user) = steps.find(|step| has_used(step, store)) {
                     user.has_empty_successor = true;
@@ -71,12 +72,12 @@ impl RunPlan<'_> {
     /// Returns the stores of a stack that the plan creates, that a failed deploy has created, or that get their first user.
     fn new_stores(&self, stack: &StackPlan) -> Vec<NewStore> {
         let plan = stack.plan();
-        let mut types = Vec::new();
+        let mut new_store_types = Vec::new();
 
         for step in plan.applies.iter().filter(|step| holds_data_of_app(&step.type_name)) {
             // A create that `restores` brings an earlier resource back in a rollback, with its data.
             if step.operation == Operation::Create && step.restores.is_none() {
-                types.push(&step.type_name);
+                new_store_types.push(&step.type_name);
             }
         }
 
@@ -86,14 +87,15 @@ impl RunPlan<'_> {
             let stays = plan.deletes.iter().all(|step| step.id != id);
 
             // A store that a rollback brings back, or that only waited for its delete, is an old one and has its data.
-            let returns = stack.is_in_rollback() || left_over.iter().any(|left| left == id);
-            if stays && !returns && (unpublished.contains(id) || self.begins_using(store)) {
-                types.push(store.type_name());
+            let is_old_store =
+                stack.is_in_rollback() || left_over.iter().any(|left_over_id| left_over_id == id);
+            if stays && !is_old_store && (unpublished.contains(id) || self.begins_using(store)) {
+                new_store_types.push(store.type_name());
             }
         }
 
         let stage = stack.stage();
-        types
+        new_store_types
             .into_iter()
             .map(|type_name| NewStore { stage: stage.clone(), type_name: type_name.to_owned() })
             .collect()
@@ -123,7 +125,7 @@ impl RunPlan<'_> {
 
 impl NewStore {
     /// Whether this store could take the place of an old one of this type and CDK stage. An unknown stage matches all.
-    fn can_succeed(&self, type_name: &ResourceType, stage: Option<&str>) -> bool {
+    fn can_be_successor_of(&self, type_name: &ResourceType, stage: Option<&str>) -> bool {
         let is_in_stage = stage.is_none() || self.stage.as_deref() == stage;
         is_in_stage && kind_of(&self.type_name) == kind_of(type_name)
     }
@@ -198,7 +200,8 @@ impl StackPlan {
         let left_over = record.deploy().unwrap_or_default().left_over;
         let mut ids = BTreeSet::new();
         for (id, state) in record.resource_states() {
-            let was_published = published.contains_key(id) || left_over.iter().any(|left| left == id);
+            let was_published =
+                published.contains_key(id) || left_over.iter().any(|left_over_id| left_over_id == id);
             if was_created_in_place(state) && !was_published {
                 ids.insert(id.to_owned());
             }
@@ -234,8 +237,8 @@ fn uses(type_name: &ResourceType, properties: &Value, store: &ResourceState) -> 
         return false;
     }
 
-    let mut names = store.arn().into_iter().chain([store.id().as_str()]);
-    names.any(|name| json::strings(properties).any(|text| contains_name(text, name)))
+    let mut store_identifiers = store.arn().into_iter().chain([store.id().as_str()]);
+    store_identifiers.any(|name| json::strings(properties).any(|text| contains_name(text, name)))
 }
 
 /// Whether a step takes a live store out of its stack, and retains it. Pending deletes and moved stores do not count.

@@ -47,30 +47,33 @@ impl UnplannedStack {
         };
 
         for (path, part) in &planned.parts {
-            // `before` is the state record of this stack or nested stack before the run.
-            let before = self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
-            let outputs = before.outputs();
-            let exports = before.importable();
+            // `record_before` is the state record of this stack or nested stack before the run.
+            let record_before =
+                self.before(path).unwrap_or_else(|| Record::new(&path.record_key(self.key())));
+            let outputs_before = record_before.outputs();
+            let exports_before = record_before.importable();
             let value_after = |name: &str| part.listing.preview(name);
 
             // An output is shown under its own name. The name under which it is exported is shown among the
             // exports.
             let is_output_name =
                 |name: &str| part.listing.entries.get(name).is_none_or(|entry| entry.output == name);
-            let output_names: IndexSet<&String> = part.listing.entries.keys().chain(outputs.keys()).collect();
+            let output_names: IndexSet<&String> =
+                part.listing.entries.keys().chain(outputs_before.keys()).collect();
             view_context.outputs.extend(
                 output_names
                     .into_iter()
-                    .filter(|name| is_output_name(name) && !exports.contains_key(*name))
+                    .filter(|name| is_output_name(name) && !exports_before.contains_key(*name))
                     .map(|name| view::Published {
                         name: path.join(name).into(),
-                        before: outputs.get(name).cloned(),
+                        before: outputs_before.get(name).cloned(),
                         after: value_after(name),
                     }),
             );
 
-            let exported = part.listing.export_names().map(String::from);
-            let export_names: IndexSet<String> = exported.chain(exports.keys().cloned()).collect();
+            let export_names_after = part.listing.export_names().map(String::from);
+            let export_names: IndexSet<String> =
+                export_names_after.chain(exports_before.keys().cloned()).collect();
             view_context.exports.extend(export_names.into_iter().map(|name| {
                 let is_export = part.listing.entries.get(&name).is_some_and(|entry| entry.export);
                 let withdrawal = part.difference.withdrawn.iter().find(|withdrawal| withdrawal.name == name);
@@ -85,7 +88,7 @@ impl UnplannedStack {
                         .map(String::from),
                     consumers: consumers.get(&name).cloned().unwrap_or_default(),
                     published: view::Published {
-                        before: exports.get(&name).cloned(),
+                        before: exports_before.get(&name).cloned(),
                         after: if is_export { value_after(&name) } else { None },
                         name,
                     },
@@ -98,12 +101,13 @@ impl UnplannedStack {
     /// Returns the settings of the stack that a plan changes.
     fn changed_settings(&self, plan: &Plan) -> Vec<Difference> {
         let config = &self.stack.inputs.config;
-        let old = self.record.deploy().unwrap_or_default();
+        let last_deploy = self.record.deploy().unwrap_or_default();
         // Other tools do not record the tags of a stack.
-        let knows_tags = self.record.is_empty() || !old.is_taken_over && self.record.deploy().is_some();
+        let knows_tags =
+            self.record.is_empty() || !last_deploy.is_taken_over && self.record.deploy().is_some();
 
         // If the earlier topics are unknown, the new ones stand in for them, so that no change is shown.
-        let topics = match &self.deployed.notification_arns {
+        let old_topics = match &self.deployed.notification_arns {
             Some(topics) => topics.as_slice(),
             None if self.record.is_empty() => &[],
             None => &config.notification_arns,
@@ -111,29 +115,30 @@ impl UnplannedStack {
 
         // A parameter that is added or removed is not listed, because the resources that use it show the change.
         let parameters = plan.parameters.stored();
-        let shared_with = |values: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
-            values.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
-        };
+        let with_names_also_in =
+            |values: &Map<String, Value>, other: &Map<String, Value>| -> Map<String, Value> {
+                values.clone().into_iter().filter(|(name, _)| other.contains_key(name)).collect()
+            };
 
         // Describe the settings before and after the deploy as two JSON objects, and compare these at the end.
         let mut before = json!({
-            "TerminationProtection": old.termination_protection,
-            "Tags": if knows_tags { &old.tags } else { &config.tags },
-            "Parameters": shared_with(&old.parameters, &parameters),
-            "NotificationArns": topics,
+            "TerminationProtection": last_deploy.termination_protection,
+            "Tags": if knows_tags { &last_deploy.tags } else { &config.tags },
+            "Parameters": with_names_also_in(&last_deploy.parameters, &parameters),
+            "NotificationArns": old_topics,
         });
 
         let mut after = json!({
             "TerminationProtection": config.termination_protection,
             "Tags": config.tags,
-            "Parameters": shared_with(&parameters, &old.parameters),
+            "Parameters": with_names_also_in(&parameters, &last_deploy.parameters),
             "NotificationArns": config.notification_arns,
         });
 
-        let proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
+        let new_proxy = plan.proxy.as_ref().map(|proxy| proxy.settings).unwrap_or_default();
         let old_proxy = self.deployed.proxy.unwrap_or_else(|| self.record.proxy());
         for (settings, role, proxy) in
-            [(&mut before, &old.role, old_proxy), (&mut after, &config.role, proxy)]
+            [(&mut before, &last_deploy.role, old_proxy), (&mut after, &config.role, new_proxy)]
         {
             settings["ProxyStack"] =
                 json!({ "exports": proxy.exports, "imports": proxy.imports, "outputs": proxy.outputs });
@@ -142,20 +147,25 @@ impl UnplannedStack {
             }
         }
 
-        let app = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
+        let app_name = |app: &Option<AppMembership>| app.as_ref().map(|app| app.name.clone());
         let expires_at = config.expires_at(&self.record);
-        let earlier = self.earlier_expiry();
+        let expiry_before = self.earlier_expiry();
 
         // The setting `Expires` is only a flag for programs that read the plan: "yes" if the stack expires, and "later"
         // if the deploy changes its expiry. Users see the dates from `changed_expiry` instead.
-        let expiry_word = if earlier.is_some() && expires_at != earlier { "later" } else { "yes" };
-        for (name, old, new) in [
-            ("App", json!(app(&old.app)), json!(app(&config.app))),
-            ("RollbackTriggers", json!(old.rollback_triggers), json!(config.rollback_triggers(&self.record))),
-            ("Expires", json!(earlier.map(|_| "yes")), json!(expires_at.map(|_| expiry_word))),
+        let expiry_word =
+            if expiry_before.is_some() && expires_at != expiry_before { "later" } else { "yes" };
+        for (name, old_value, new_value) in [
+            ("App", json!(app_name(&last_deploy.app)), json!(app_name(&config.app))),
+            (
+                "RollbackTriggers",
+                json!(last_deploy.rollback_triggers),
+                json!(config.rollback_triggers(&self.record)),
+            ),
+            ("Expires", json!(expiry_before.map(|_| "yes")), json!(expires_at.map(|_| expiry_word))),
             ("Pruned", Value::Null, json!((config.reason == StackReason::Leaving).then_some(true))),
         ] {
-            for (settings, value) in [(&mut before, old), (&mut after, new)] {
+            for (settings, value) in [(&mut before, old_value), (&mut after, new_value)] {
                 if !value.is_null() {
                     settings[name] = value;
                 }
@@ -190,7 +200,7 @@ impl UnplannedStack {
         let Ok(tree) = self.tree() else { return BTreeMap::new() };
         let resources = PlannedResources::new(&self.record, plan);
         let sources = ValueSources { resources: &resources, imports: &resources.with_imports(&plan.imports) };
-        let evaluate = |step: &stack_plan::Step| {
+        let worst_case_of_step = |step: &stack_plan::Step| {
             // Likelihoods are ordered from the most to the least likely: `OnUpdate`, `OnReplacement`, `Unexpected`. So
             // this leaves out only the steps whose inputs are expected to stay, and `with_unknown_up_to` treats the
             // first two kinds as unknown.
@@ -205,7 +215,7 @@ impl UnplannedStack {
             schema::coerce(&schema::lookup(&step.type_name).unwrap_or_default(), &mut worst);
             Some((step.id.clone(), worst))
         };
-        plan.applies.iter().filter_map(evaluate).collect()
+        plan.applies.iter().filter_map(worst_case_of_step).collect()
     }
 
     /// Returns, for each step that is only checked or may replace its resource, the uncertain values that cause this.

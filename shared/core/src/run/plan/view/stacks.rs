@@ -30,20 +30,20 @@ impl Deployment {
     /// ignored here, because the checks of the plan report it.
     fn consumers(&self, external: &ExternalState<'_>) -> BTreeMap<String, Vec<String>> {
         let key = self.stack.key();
-        let names = self.shown_exports();
+        let shown_exports = self.shown_exports();
         let mut by_export = BTreeMap::<String, Vec<String>>::new();
-        if names.is_empty() {
+        if shown_exports.is_empty() {
             return by_export;
         }
 
-        let scanned = scan::consumers(key, Some(&names), external.records.iter().copied());
+        let scanned = scan::consumers(key, Some(&shown_exports), external.records.iter().copied());
         for consumer in scanned.unwrap_or_default().consumers {
             by_export.entry(consumer.export.into()).or_default().push(consumer.key.to_string());
         }
 
         for importer in external.importers.get(key).into_iter().flatten().flat_map(|scan| &scan.consumers) {
-            let name = format!("{} in CloudFormation", importer.key);
-            by_export.entry(importer.export.to_string()).or_default().push(name);
+            let importer_label = format!("{} in CloudFormation", importer.key);
+            by_export.entry(importer.export.to_string()).or_default().push(importer_label);
         }
         by_export
     }
@@ -158,13 +158,13 @@ impl RunPlan<'_> {
 
     /// Returns a move with the construct paths of its two ends.
     fn shown_move(&self, moved: &Move) -> MoveView {
-        let mut shown = moved.shown();
-        for (end_view, end) in [(&mut shown.from, &moved.from), (&mut shown.to, &moved.to)] {
+        let mut move_view = moved.shown();
+        for (end_view, end) in [(&mut move_view.from, &moved.from), (&mut move_view.to, &moved.to)] {
             let key = RecordKey::new(end.stack.clone(), moved.region.clone());
             let stack = self.stacks.iter().find(|stack| *stack.key() == key);
             end_view.path = stack.and_then(|stack| stack.paths.get(end.logical_id.as_str())).cloned();
         }
-        shown
+        move_view
     }
 
     /// Returns the stacks of the run that will import each export of a region.

@@ -55,28 +55,33 @@ impl Producers {
             records.iter().filter_map(|(key, record)| Some((*key, record.reads.as_ref().ok()?)))
         {
             // The producers of a stack are the stacks that it imports from, the stacks through which these values were
-            // passed on (`chains`), the present exporters of the names, and the stacks whose outputs it reads.
-            let sources = reads
+            // passed on (`relaying_stacks`), the present exporters of the names, and the stacks whose outputs it reads.
+            let import_sources = reads
                 .imports
                 .iter()
                 .map(|import| (import.source_stack.as_str(), import.source_region.as_str()));
-            let chains = reads.holds.values().flatten().flat_map(|held| held.resources.values()).flatten();
-            let sources = sources.chain(chains.map(|stack| (stack.as_str(), key.region.as_str())));
-            let sources = sources.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
+            let relaying_stacks =
+                reads.holds.values().flatten().flat_map(|held| held.resources.values()).flatten();
+            let source_names =
+                import_sources.chain(relaying_stacks.map(|stack| (stack.as_str(), key.region.as_str())));
+            let source_keys = source_names.filter_map(|(stack, region)| RecordKey::parse(stack, region).ok());
             // An export may have moved since it was imported, so the stack that has it now is a producer too.
-            let names = reads.imports.iter().map(Import::export);
-            let names = names.chain(reads.cfn_imports.iter().map(CfnImport::export));
-            let owners = names.filter_map(|name| exporters.get(&(&key.region, name))).flatten().cloned();
-            let owners = if Safeguard::FollowExportNames.is_on() { owners.collect() } else { Vec::new() };
+            let imported_names = reads.imports.iter().map(Import::export);
+            let imported_names = imported_names.chain(reads.cfn_imports.iter().map(CfnImport::export));
+            let present_exporters =
+                imported_names.filter_map(|name| exporters.get(&(&key.region, name))).flatten().cloned();
+            let present_exporters =
+                if Safeguard::FollowExportNames.is_on() { present_exporters.collect() } else { Vec::new() };
             let root = root_stack_of(key);
-            let read = Edge::from_reads(key, reads).into_iter().filter(|edge| edge.kind == EdgeKind::Read);
-            let all: Vec<RecordKey> = sources
-                .chain(owners)
-                .chain(read.map(|edge| edge.producer))
+            let output_read_edges =
+                Edge::from_reads(key, reads).into_iter().filter(|edge| edge.kind == EdgeKind::Read);
+            let producers: Vec<RecordKey> = source_keys
+                .chain(present_exporters)
+                .chain(output_read_edges.map(|edge| edge.producer))
                 .map(|producer| root_stack_of(&producer))
                 .filter(|producer| *producer != root)
                 .collect();
-            self.0.entry(root).or_default().extend(all);
+            self.0.entry(root).or_default().extend(producers);
         }
     }
 
@@ -107,25 +112,27 @@ pub(crate) fn deleted_resource(record: &Record, revision: &Revision) -> Option<R
 impl UnplannedStack {
     /// Whether a record of the stack lists an import, or a read of an output, that its templates do not have.
     pub fn has_left_over_reads(&self) -> bool {
-        let wanted = self.reads().outputs;
-        let is_wanted = |listed: &OutputRead| {
-            wanted.keys().any(|read| {
-                read.output == listed.output_name
-                    && read.source.stack.as_str() == listed.source_stack
-                    && read.source.region.as_str() == listed.source_region
+        let outputs_in_templates = self.reads().outputs;
+        let is_in_templates = |recorded_read: &OutputRead| {
+            outputs_in_templates.keys().any(|read| {
+                read.output == recorded_read.output_name
+                    && read.source.stack.as_str() == recorded_read.source_stack
+                    && read.source.region.as_str() == recorded_read.source_region
             })
         };
-        let listed = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
+        let recorded_reads = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
         self.has_left_over_imports()
-            || listed.flat_map(|reads| reads.output_reads).any(|read| !is_wanted(&read))
+            || recorded_reads.flat_map(|reads| reads.output_reads).any(|read| !is_in_templates(&read))
     }
 
     /// Whether a record of the stack lists an import that its templates do not have. A deploy that fails without a rollback leaves such
     /// imports.
     pub fn has_left_over_imports(&self) -> bool {
-        let wanted = self.reads().exports;
-        let listed = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
-        listed.flat_map(|reads| reads.imports).any(|import| !wanted.contains_key(import.export()))
+        let imports_in_templates = self.reads().exports;
+        let recorded_reads = self.records().filter_map(|(_, record)| Reads::from_record(record).ok());
+        recorded_reads
+            .flat_map(|reads| reads.imports)
+            .any(|import| !imports_in_templates.contains_key(import.export()))
     }
 
     /// Whether the recorded values of the stack's imports and output reads are those of the plan, and come from the
@@ -135,8 +142,8 @@ impl UnplannedStack {
             let (Ok(recorded), Some(part)) = (Reads::from_record(record), planned.parts.get(path)) else {
                 return false;
             };
-            let mut outputs = part.reads.read_values.iter();
-            if outputs.any(|(read, value)| recorded.read_values.get(read) != Some(value)) {
+            let mut planned_output_values = part.reads.read_values.iter();
+            if planned_output_values.any(|(read, value)| recorded.read_values.get(read) != Some(value)) {
                 return false;
             }
 
@@ -156,7 +163,7 @@ impl UnplannedStack {
                 };
 
                 (recorded.imports.contains(import)
-                    || recorded.cfn_imports.iter().any(|import| import.export_name == *name))
+                    || recorded.cfn_imports.iter().any(|cfn_import| cfn_import.export_name == *name))
                     && recorded.holds.get(name).is_some_and(|values| values.iter().all(is_current))
             })
         })

@@ -49,8 +49,8 @@ impl Planned {
             let Some(part) = self.parts.get(path) else { continue };
             record_imports(record, &part.reads, Save::Midway);
             export_state::claim(record, part.difference.claims.iter());
-            let names = part.difference.withdrawn_names();
-            export_state::withdraw(record, names.iter());
+            let withdrawn_names = part.difference.withdrawn_names();
+            export_state::withdraw(record, withdrawn_names.iter());
         }
         if !has_stored_record {
             // This run creates the stack. `note_deploy` marks it as never deployed, so that the record is deleted if the run creates
@@ -81,8 +81,8 @@ pub fn destroy_intent(
     records: &BTreeMap<StackPath, Record>,
     retained: &Retained<'_>,
 ) -> StackIntent {
-    let importable = records.values().any(export_state::has_exports);
-    let takes = if importable { ExportLoss::All } else { ExportLoss::Nothing };
+    let has_any_export = records.values().any(export_state::has_exports);
+    let takes = if has_any_export { ExportLoss::All } else { ExportLoss::Nothing };
 
     // A resource is *exposed* if an export has referred to it, so that other stacks may use its value. The deletes are
     // planned only if there is such a resource.
@@ -103,26 +103,26 @@ pub fn destroy_intent(
 }
 
 /// Returns the changes that take the nested stacks of [`begin_nested`] off the record again. They come before
-/// [`roll_back`]. `found` are the records by their paths, as they were before the intent.
-pub fn remove_empty_nested(record: &Record, found: &BTreeMap<StackPath, Record>) -> Vec<Change> {
-    let was_there = |path: &ResourceAddress| {
+/// [`roll_back`]. `records_before` are the records by their paths, as they were before the intent.
+pub fn remove_empty_nested(record: &Record, records_before: &BTreeMap<StackPath, Record>) -> Vec<Change> {
+    let was_on_record_before = |path: &ResourceAddress| {
         let (parent, logical_id) = path.parts();
-        found.get(&parent).is_some_and(|record| record.resource(&logical_id).is_some())
+        records_before.get(&parent).is_some_and(|parent_record| parent_record.resource(&logical_id).is_some())
     };
-    let empty = tree::empty_unfinished(record, was_there);
-    empty.into_iter().map(|logical_id| Change::Remove { address: logical_id }).collect()
+    let empty = tree::empty_unfinished(record, was_on_record_before);
+    empty.into_iter().map(|stack_address| Change::Remove { address: stack_address }).collect()
 }
 
 /// Rolls the intent back. A run that was refused before its first call leaves the records as it found them
 /// (requirement E28). Returns what has to be done with the record of the root.
 pub fn roll_back(
     records: &mut StackRecords,
-    found: &BTreeMap<StackPath, Record>,
+    records_before: &BTreeMap<StackPath, Record>,
     begun: &Begun,
 ) -> RecordAction {
     let mut record_action = RecordAction::Save;
     for (path, record) in records.all_records_mut() {
-        let found = found.get(path);
+        let found = records_before.get(path);
         export_state::roll_back_intent(record, found, begun.withdrawn(path));
         let action = record_imports(record, &Reads::default(), Save::AsFound { found });
         if path.is_root() {

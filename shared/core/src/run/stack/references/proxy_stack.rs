@@ -37,8 +37,8 @@ impl UnplannedStack {
 
         // In an adoption, the outputs that CloudFormation stacks use have to stay in the proxy stack, so they must not
         // be secret.
-        let mut kept = self.adopted.iter().flat_map(|adopted| &adopted.kept_outputs);
-        if let Some(name) = kept.find(|name| root.listing.entries.get(*name).is_some_and(is_secret)) {
+        let mut kept_outputs = self.adopted.iter().flat_map(|adopted| &adopted.kept_outputs);
+        if let Some(name) = kept_outputs.find(|name| root.listing.entries.get(*name).is_some_and(is_secret)) {
             return Err(secret_in_use(&key.to_string(), name));
         }
 
@@ -50,7 +50,7 @@ impl UnplannedStack {
         // CloudFormation allows.
         let dangling = self.dangling_exports();
         difference.changed.retain(|name| !dangling.contains(name));
-        let plan = ProxyPlan::new(
+        let proxy_plan = ProxyPlan::new(
             recorded_settings,
             settings,
             earlier_exports.map(ExportName::from).collect(),
@@ -58,23 +58,27 @@ impl UnplannedStack {
             &root.listing,
         );
         let entries = planned.parts.values().flat_map(|part| &part.listing.entries);
-        let secrets = entries.filter(|(_, entry)| settings.exports && entry.export && is_secret(entry));
-        planned.plan.warnings.extend(secrets.map(|(name, _)| {
+        let secret_exports =
+            entries.filter(|(_, entry)| settings.exports && entry.export && is_secret(entry));
+        planned.plan.warnings.extend(secret_exports.map(|(name, _)| {
             format!(
                 "CloudFormation stacks cannot import `{name}` from {key}, because it contains a secret; if they need \
                  it, export the ARN of the secret instead")
         }));
         let reader_warnings = self.warnings_about_read_outputs(&planned.plan, &root.listing, settings)?;
         planned.plan.warnings.extend(reader_warnings);
-        planned.plan.proxy = Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..plan });
+        planned.plan.proxy =
+            Some(ProxyPlan { deployed: self.deployed.proxy.unwrap_or_default(), ..proxy_plan });
         Ok(())
     }
 
     /// Returns the exports that refer to resources which were deleted outside of cdkd.
     fn dangling_exports(&self) -> Vec<ExportName> {
         let states = self.record.resource_states().chain(self.record.pending_resources());
-        let existing = states.map(|(_, state)| fingerprint(state)).collect();
-        self.records().flat_map(|(_, record)| origins::dangling(&before(record), &existing)).collect()
+        let existing_fingerprints = states.map(|(_, state)| fingerprint(state)).collect();
+        self.records()
+            .flat_map(|(_, record)| origins::dangling(&before(record), &existing_fingerprints))
+            .collect()
     }
 }
 

@@ -73,9 +73,9 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
         // A consumer in the run gives an import up if its templates no longer have it, and it keeps no resource that
         // may still use it.
         let drops_import = |consumer: &&Consumer| {
-            stacks.iter().zip(&retired).any(|(stack, retired)| {
+            stacks.iter().zip(&retired).any(|(stack, retired_in_stack)| {
                 stack.key == root_stack_of(&consumer.key)
-                    && retired.is_empty()
+                    && retired_in_stack.is_empty()
                     && !stack.has_stuck_delete
                     && !stack.imports.contains(&consumer.export)
             })
@@ -91,11 +91,11 @@ pub fn decide(stacks: &[Candidate]) -> Vec<BTreeMap<ExportName, Vec<String>>> {
             exports
         };
 
-        let next: Vec<_> = stacks.iter().map(exports_in_use).collect();
-        if next == retired {
+        let retired_after_round: Vec<_> = stacks.iter().map(exports_in_use).collect();
+        if retired_after_round == retired {
             return retired;
         }
-        retired = next;
+        retired = retired_after_round;
     }
 }
 
@@ -112,10 +112,10 @@ pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<R
     // Build an undirected graph of the deletes, and keep all that can be reached from a named resource. Without named
     // resources the graph stays empty.
     // `named` has addresses, but `needs` has ids, which differ for a pending delete (`Queue#1`). A `Note` changes only the record.
-    let removes = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
+    let is_in_graph = |step: &&Step| !named.is_empty() && step.operation != Operation::Note;
     let mut neighbours: BTreeMap<&ResourceAddress, Vec<&ResourceAddress>> =
-        deletes.iter().filter(removes).map(|step| (&step.id, Vec::new())).collect();
-    for step in deletes.iter().filter(removes) {
+        deletes.iter().filter(is_in_graph).map(|step| (&step.id, Vec::new())).collect();
+    for step in deletes.iter().filter(is_in_graph) {
         for need in &step.needs {
             let Some(neighbours_of_need) = neighbours.get_mut(&need) else { continue };
             neighbours_of_need.push(&step.id);
@@ -124,7 +124,7 @@ pub fn keep(deletes: &mut Vec<Step>, named: &BTreeSet<ResourceAddress>) -> Vec<R
     }
 
     let named_steps =
-        deletes.iter().filter(removes).filter(|step| named.contains(&step.address)).map(|step| &step.id);
+        deletes.iter().filter(is_in_graph).filter(|step| named.contains(&step.address)).map(|step| &step.id);
     let kept = reachable(named_steps, |id| neighbours.get(id).cloned().unwrap_or_default());
     let kept: Vec<ResourceAddress> = kept.into_iter().cloned().collect();
     deletes.retain(|step| !kept.contains(&step.id));
@@ -159,7 +159,7 @@ impl UnplannedStack {
         let is_unwanted =
             |address: &ResourceAddress| self.tree().is_ok_and(|tree| !is_wanted_in(&tree, address));
 
-        let has_failed_delete = self.record.pending_resources().any(|recorded| has_failed(&recorded))
+        let has_failed_delete = self.record.pending_resources().any(|pending| has_failed(&pending))
             || self.record.resource_states().filter(has_failed).any(|(address, _)| is_unwanted(address));
         // A stack that is removed abandons such a resource.
         has_failed_delete && !self.reason().leaves()
@@ -172,12 +172,15 @@ impl UnplannedStack {
             return BTreeSet::new();
         }
 
-        let wanted = self.reads().exports;
+        let imports_in_templates = self.reads().exports;
         let imports = self
             .records()
             .filter_map(|(_, record)| Reads::from_record(record).ok())
             .flat_map(|reads| reads.imports);
-        imports.map(|import| import.export().clone()).filter(|name| !wanted.contains_key(name)).collect()
+        imports
+            .map(|import| import.export().clone())
+            .filter(|name| !imports_in_templates.contains_key(name))
+            .collect()
     }
 
     /// Removes the deletes of the resources that the retired exports need from a plan.
@@ -193,8 +196,8 @@ impl UnplannedStack {
         // Nothing is deleted here. This is an index of all recorded resources, to find those behind an export.
         let all_resources = DeletedResources::all(&self.record);
         // A resource that has moved away is protected in its new stack.
-        let has_left = |address: &ResourceAddress| {
-            self.record.departures().iter().any(|(left, _)| left.address() == address)
+        let has_moved_away = |address: &ResourceAddress| {
+            self.record.departures().iter().any(|(departed, _)| departed.address() == address)
         };
 
         for (path, record) in self.records() {
@@ -215,23 +218,26 @@ impl UnplannedStack {
                     .map(|(address, _)| address);
 
                 // A removed nested stack has to stay too, because the export is stored in its record.
-                let nested = tree.stack(path).is_err().then(|| path.address());
-                let ids: BTreeSet<ResourceAddress> = resources_behind_export
-                    .filter(|address| !has_left(address))
+                let removed_nested_stack = tree.stack(path).is_err().then(|| path.address());
+                let needed_addresses: BTreeSet<ResourceAddress> = resources_behind_export
+                    .filter(|address| !has_moved_away(address))
                     .cloned()
-                    .chain(nested)
+                    .chain(removed_nested_stack)
                     .collect();
 
                 // The export cannot keep its value if one of these resources is replaced, or if an output takes its
                 // name.
                 let importers = importers.join(", ");
-                let is_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
-                let replaced =
-                    plan.applies.iter().filter(is_replaced).find(|step| ids.contains(&step.address));
-                let has_output =
+                let may_be_replaced = |step: &&Step| step.operation == Operation::Replace || step.may_replace;
+                let replaced = plan
+                    .applies
+                    .iter()
+                    .filter(may_be_replaced)
+                    .find(|step| needed_addresses.contains(&step.address));
+                let is_name_of_output =
                     tree.stack(path).is_ok_and(|stack| stack.template.outputs.contains_key(name));
                 let obstacle = replaced.map(|step| format!("the deploy may replace `{}`", step.address));
-                if let Some(obstacle) = obstacle.or(has_output.then(|| {
+                if let Some(obstacle) = obstacle.or(is_name_of_output.then(|| {
                     "the export's name is now the logical id of an output in the template".to_owned()
                 })) {
                     let message = format!(
@@ -251,7 +257,7 @@ impl UnplannedStack {
                          stays for {importers}; a deploy removes it once no stack imports it. No action \
                          is needed now"
                 ));
-                plan.retired.insert(name.clone(), ids);
+                plan.retired.insert(name.clone(), needed_addresses);
             }
         }
 
@@ -291,7 +297,13 @@ impl UnplannedStack {
         for (path, record) in records {
             let record = before(record);
             for (name, value) in record.importable() {
-                let ids = self.named_by(path, &record, &all_resources, ExportName::borrowed(&name), &value);
+                let ids = self.resources_named_by_export(
+                    path,
+                    &record,
+                    &all_resources,
+                    ExportName::borrowed(&name),
+                    &value,
+                );
                 let resources = all_resources
                     .fingerprints(&ids)
                     .map(|fingerprint| (fingerprint.clone(), Vec::new()))
@@ -304,7 +316,7 @@ impl UnplannedStack {
     }
 
     /// Returns the resources that an export of the stack at `path` refers to, or may refer to.
-    fn named_by(
+    fn resources_named_by_export(
         &self,
         path: &StackPath,
         record: &Record,
@@ -328,7 +340,11 @@ impl UnplannedStack {
                 .output_references(&conditions)
                 .into_iter()
                 .filter(|(key, _)| outputs.get(*key) == Some(value));
-            ids.extend(equal_outputs.flat_map(|(_, named)| named).map(|logical_id| path.join(logical_id)));
+            ids.extend(
+                equal_outputs
+                    .flat_map(|(_, logical_ids)| logical_ids)
+                    .map(|logical_id| path.join(logical_id)),
+            );
         }
         ids
     }
@@ -341,11 +357,11 @@ impl UnplannedStack {
                     || reads.cfn_imports.iter().any(|import| import.export() == name)
             })
         };
-        let new = imported
+        let new_retired_imports = imported
             .exports
             .iter()
             .filter(|(name, _)| imported.retired.contains(*name) && !is_recorded(name));
-        let errors = new.map(|(name, found)| {
+        let errors = new_retired_imports.map(|(name, found)| {
             let key = self.key();
             let producer = &found.producer;
             let message =

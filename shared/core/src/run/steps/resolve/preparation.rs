@@ -96,9 +96,9 @@ impl Preparation {
         let summary = DeploySummary::from_plan(&plan)?;
         let entries_of_moves = entries_of_moves(&plan)?;
 
-        let mut prepared = verdict.stacks;
+        let mut prepared_stacks = verdict.stacks;
         for (summary, _) in &unchanged.stacks {
-            prepared.entry(id_in_run(&summary.key())).or_default().unchanged = true;
+            prepared_stacks.entry(id_in_run(&summary.key())).or_default().unchanged = true;
         }
 
         let mut failures_to_clear = Vec::new();
@@ -113,10 +113,13 @@ impl Preparation {
         if may_start_early
             && !stacks.iter().any(|stack| stack.documents.contains_key(UnpublishedAssets::NAME))
         {
-            early::choose(&plan, &mut prepared)?;
+            early::choose(&plan, &mut prepared_stacks)?;
         }
-        let early =
-            prepared.iter().filter(|(_, stack)| stack.early.is_some()).map(|(id, _)| id.clone()).collect();
+        let early = prepared_stacks
+            .iter()
+            .filter(|(_, stack)| stack.early.is_some())
+            .map(|(id, _)| id.clone())
+            .collect();
 
         let staged = plan.stacks.iter().filter(|stack| stack.record().is_staged());
         let prepared = Prepared {
@@ -124,7 +127,7 @@ impl Preparation {
             moves: plan.moves.decided,
             watched_since,
             triggers: plan.guards.triggers,
-            ..Prepared::new(&run.execution, &plan.dropped, prepared)
+            ..Prepared::new(&run.execution, &plan.dropped, prepared_stacks)
         };
         Ok(Self { prepared, unchanged, summary, entries_of_moves, failures_to_clear, early })
     }
@@ -185,17 +188,17 @@ pub fn unchanged_stacks(
         return unchanged;
     }
 
-    let stacks: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has(&stack.key())).collect();
+    let planned_refs: Vec<&StackRef> = stacks.iter().filter(|stack| plan.has(&stack.key())).collect();
 
     // A stack is certain to be unchanged only if no stack before it may give it another value.
-    let mut certainty = Certainty::new(&stacks.iter().map(|stack| stack.key()).collect::<Vec<_>>());
-    for (Deployment { stack, planned }, stack_ref) in plan.deployments().zip(stacks) {
+    let mut certainty = Certainty::new(&planned_refs.iter().map(|stack| stack.key()).collect::<Vec<_>>());
+    for (Deployment { stack, planned }, stack_ref) in plan.deployments().zip(planned_refs) {
         // A stack needs its turn to report unpublished assets, or the results of recovering from an earlier run.
         let has_report =
             stack_ref.documents.contains_key(UnpublishedAssets::NAME) || Done::count(stack_ref) > 0;
-        let idle = if has_report { None } else { idle_commits.remove(stack.key()) };
-        if certainty.add(stack, planned, idle.is_some()) {
-            unchanged.stacks.extend(idle);
+        let idle_commit = if has_report { None } else { idle_commits.remove(stack.key()) };
+        if certainty.add(stack, planned, idle_commit.is_some()) {
+            unchanged.stacks.extend(idle_commit);
         }
     }
 

@@ -133,7 +133,7 @@ pub fn follow_prepared(stack: &mut UnplannedStack, prepared: &PreparedStack) {
 /// Refuses a new nested stack if one of the same name is still on record. Earlier versions of cdkd leave the record of a retained one.
 pub fn check_nested_names_are_free(
     stack: &UnplannedStack,
-    on_record: Vec<RecordKey>,
+    keys_on_record: Vec<RecordKey>,
     state_bucket: &str,
     prefix: &str,
 ) -> Result<()> {
@@ -141,7 +141,7 @@ pub fn check_nested_names_are_free(
     let new_nested: Vec<&StackPath> = stack.new_nested().collect();
 
     let mut errors = Vec::new();
-    for nested in on_record {
+    for nested in keys_on_record {
         if !StackPath::below(key, &nested).is_some_and(|path| new_nested.contains(&&path)) {
             continue;
         }
