@@ -131,8 +131,8 @@ impl Safeguard {
 
 /// Does some work on this thread without a safeguard.
 pub fn without<T>(safeguard: Option<Safeguard>, work: impl FnOnce() -> T) -> T {
-    let before = SWITCHED_OFF.replace(safeguard);
-    let done = work();
-    SWITCHED_OFF.set(before);
-    done
+    let switched_off_before = SWITCHED_OFF.replace(safeguard);
+    let result = work();
+    SWITCHED_OFF.set(switched_off_before);
+    result
 }

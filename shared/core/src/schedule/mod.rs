@@ -22,8 +22,8 @@ pub struct Schedule {
     done: HashMap<ResourceAddress, usize>,
     /// The steps whose resources others can use already, also with the moment.
     usable: HashMap<ResourceAddress, usize>,
-    /// The number of moments so far. A later one has a larger number.
-    moments: usize,
+    /// The counter that numbers the moments. A later one has a larger number.
+    latest_moment: usize,
     running: HashSet<ResourceAddress>,
     /// The steps that have started, whether they still run or not.
     started: HashSet<ResourceAddress>,
@@ -102,19 +102,19 @@ impl Schedule {
         Some(id)
     }
 
-    /// Notes that a step has ended. `done` says whether the steps that need it may start.
-    pub fn finish(&mut self, address: &ResourceAddress, done: bool) {
+    /// Notes that a step has ended. `is_done` says whether the steps that need it may start.
+    pub fn finish(&mut self, address: &ResourceAddress, is_done: bool) {
         self.running.remove(address);
-        if done {
-            self.moments += 1;
-            self.done.insert(address.to_owned(), self.moments);
+        if is_done {
+            self.latest_moment += 1;
+            self.done.insert(address.to_owned(), self.latest_moment);
         }
     }
 
     /// Notes that others can use the resource of a step from now on.
     pub fn set_usable(&mut self, address: &ResourceAddress) {
-        self.moments += 1;
-        self.usable.entry(address.to_owned()).or_insert(self.moments);
+        self.latest_moment += 1;
+        self.usable.entry(address.to_owned()).or_insert(self.latest_moment);
     }
 
     /// Puts a running step back, because it has started too early. It starts again once everything that it

@@ -1,8 +1,8 @@
 //! This module converts scalars to the types that a schema wants.
 //!
 //! The types come from `Shapes`, a compact text with one entry for each kind of object in the schema. The functions here get these entries
-//! as `objects`, and the `position` of the current one. Position 0 describes the properties of the resource, and the member `*` stands for
-//! all names that are not listed.
+//! as `object_shapes`, and the `position` of the current one. Position 0 describes the properties of the resource, and the member `*`
+//! stands for all names that are not listed.
 
 use serde_json::{Map, Number, Value};
 
@@ -32,36 +32,36 @@ pub fn coerce(schema: &TypeSchema, properties: &mut Value) {
     }
 }
 
-fn coerce_object(objects: &[&str], position: usize, map: &mut Map<String, Value>) {
-    let Some(object) = objects.get(position) else { return };
-    for (name, shape) in members(object) {
+fn coerce_object(object_shapes: &[&str], position: usize, map: &mut Map<String, Value>) {
+    let Some(object_shape) = object_shapes.get(position) else { return };
+    for (name, shape) in members(object_shape) {
         if name == "*" {
-            let named = |key: &str| members(object).any(|(name, _)| name == key);
-            for (_, value) in map.iter_mut().filter(|(key, _)| !named(key)) {
-                coerce_value(objects, shape, value);
+            let is_listed = |key: &str| members(object_shape).any(|(name, _)| name == key);
+            for (_, value) in map.iter_mut().filter(|(key, _)| !is_listed(key)) {
+                coerce_value(object_shapes, shape, value);
             }
         } else if let Some(value) = map.get_mut(name) {
-            coerce_value(objects, shape, value);
+            coerce_value(object_shapes, shape, value);
         }
     }
 }
 
-fn coerce_value(objects: &[&str], shape: &str, value: &mut Value) {
+fn coerce_value(object_shapes: &[&str], shape: &str, value: &mut Value) {
     let coerced = match (Shape::parse(shape), &mut *value) {
         (Shape::List(shape), Value::Array(items)) => {
             for item in items {
-                coerce_value(objects, shape, item);
+                coerce_value(object_shapes, shape, item);
             }
             None
         }
         (Shape::Object(position), Value::Object(map)) => {
-            coerce_object(objects, position, map);
+            coerce_object(object_shapes, position, map);
             None
         }
         (Shape::Text, Value::Number(number)) => Some(Value::String(number.to_string())),
         (Shape::Text, Value::Bool(flag)) => Some(Value::String(flag.to_string())),
-        (Shape::Integer, Value::String(text)) => number(text).filter(is_integer).map(Value::Number),
-        (Shape::Number, Value::String(text)) => number(text).map(Value::Number),
+        (Shape::Integer, Value::String(text)) => parse_number(text).filter(is_integer).map(Value::Number),
+        (Shape::Number, Value::String(text)) => parse_number(text).map(Value::Number),
         (Shape::Boolean, Value::String(text)) => boolean(text).map(Value::Bool),
         _ => None,
     };
@@ -71,9 +71,9 @@ fn coerce_value(objects: &[&str], shape: &str, value: &mut Value) {
 }
 
 /// Returns the number that JSON writes as this text, or else the integer that it spells.
-fn number(text: &str) -> Option<Number> {
-    let exact = text.parse().ok().filter(|number: &Number| number.to_string() == text);
-    exact.or_else(|| text.parse::<i64>().ok().map(Number::from))
+fn parse_number(text: &str) -> Option<Number> {
+    let written_as_json = text.parse().ok().filter(|number: &Number| number.to_string() == text);
+    written_as_json.or_else(|| text.parse::<i64>().ok().map(Number::from))
 }
 
 /// Returns the path of the first value that does not have the type that the schema names, such as a list in the place of a boolean. Code
@@ -85,24 +85,24 @@ pub(crate) fn find_misfit(schema: &TypeSchema, properties: &Value) -> Option<Str
     misfit_in_object(&schema.shapes.objects(), 0, properties.as_object()?)
 }
 
-fn misfit_in_object(objects: &[&str], position: usize, map: &Map<String, Value>) -> Option<String> {
-    members(objects.get(position)?).find_map(|(name, shape)| {
-        let below = misfit_in_value(objects, shape, map.get(name)?)?;
-        Some(format!("{name}{below}"))
+fn misfit_in_object(object_shapes: &[&str], position: usize, map: &Map<String, Value>) -> Option<String> {
+    members(object_shapes.get(position)?).find_map(|(name, shape)| {
+        let rest_of_path = misfit_in_value(object_shapes, shape, map.get(name)?)?;
+        Some(format!("{name}{rest_of_path}"))
     })
 }
 
 /// Returns the rest of the path, which is empty for the value itself.
-fn misfit_in_value(objects: &[&str], shape: &str, value: &Value) -> Option<String> {
+fn misfit_in_value(object_shapes: &[&str], shape: &str, value: &Value) -> Option<String> {
     let fits = match (Shape::parse(shape), value) {
         (Shape::List(shape), Value::Array(items)) => {
-            return items.iter().find_map(|item| misfit_in_value(objects, shape, item));
+            return items.iter().find_map(|item| misfit_in_value(object_shapes, shape, item));
         }
         (Shape::Object(position), Value::Object(map)) => {
-            return misfit_in_object(objects, position, map).map(|path| format!(".{path}"));
+            return misfit_in_object(object_shapes, position, map).map(|path| format!(".{path}"));
         }
         (Shape::Object(_), Value::String(document)) => document.trim_start().starts_with('{'),
-        (Shape::Integer | Shape::Number, Value::String(text)) => number(text).is_some(),
+        (Shape::Integer | Shape::Number, Value::String(text)) => parse_number(text).is_some(),
         (Shape::Text, other) => !other.is_array() && !other.is_object(),
         (Shape::Open, _)
         | (_, Value::Null)
@@ -308,7 +308,7 @@ mod tests {
         crate::json::edit_strings(&mut value, &mut |text| {
             if let Some(flag) = boolean(text) {
                 *text = flag.to_string();
-            } else if let Some(number) = number(text) {
+            } else if let Some(number) = parse_number(text) {
                 *text = number.to_string();
             }
         });
@@ -316,13 +316,18 @@ mod tests {
     }
 
     /// Creates a value of this shape. Its scalars come from the iterator, whatever types the shape wants.
-    fn fill(objects: &[&str], shape: &str, depth: usize, scalars: &mut dyn Iterator<Item = Value>) -> Value {
+    fn fill(
+        object_shapes: &[&str],
+        shape: &str,
+        depth: usize,
+        scalars: &mut dyn Iterator<Item = Value>,
+    ) -> Value {
         match Shape::parse(shape) {
             Shape::List(items) if depth > 0 => {
-                (0..2).map(|_| fill(objects, items, depth - 1, scalars)).collect()
+                (0..2).map(|_| fill(object_shapes, items, depth - 1, scalars)).collect()
             }
-            Shape::Object(position) if depth > 0 => members(objects[position])
-                .map(|(name, shape)| (name.to_owned(), fill(objects, shape, depth - 1, scalars)))
+            Shape::Object(position) if depth > 0 => members(object_shapes[position])
+                .map(|(name, shape)| (name.to_owned(), fill(object_shapes, shape, depth - 1, scalars)))
                 .collect::<Map<_, _>>()
                 .into(),
             _ => scalars.next().unwrap_or_default(),
@@ -353,8 +358,8 @@ mod tests {
             scalars in prop::collection::vec(scalar(), 1..40),
         ) {
             let schema = lookup(type_name).unwrap();
-            let objects = schema.shapes.objects();
-            let before = fill(&objects, ":0", 5, &mut scalars.into_iter().cycle());
+            let object_shapes = schema.shapes.objects();
+            let before = fill(&object_shapes, ":0", 5, &mut scalars.into_iter().cycle());
             let mut once = before.clone();
             coerce(&schema, &mut once);
             prop_assert!(loosely_equal(&normalized(before.clone()), &normalized(once.clone())), "{before} {once}");

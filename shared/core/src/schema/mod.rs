@@ -140,9 +140,10 @@ pub fn is_listed(type_name: &str) -> bool {
 /// Whether the registry of an account may have a type that the table lacks: a newer one, a private one, or one of a third party. The
 /// types of the Serverless Application Model are macros.
 fn may_be_registered(type_name: &str) -> bool {
-    let is_part = |part: &str| part.len() >= 2 && part.chars().all(|letter| letter.is_ascii_alphanumeric());
-    let is_other = is_custom(type_name) || type_name.starts_with("AWS::Serverless::");
-    type_name.split("::").count() == 3 && type_name.split("::").all(is_part) && !is_other
+    let is_valid_part =
+        |part: &str| part.len() >= 2 && part.chars().all(|letter| letter.is_ascii_alphanumeric());
+    let is_custom_or_macro = is_custom(type_name) || type_name.starts_with("AWS::Serverless::");
+    type_name.split("::").count() == 3 && type_name.split("::").all(is_valid_part) && !is_custom_or_macro
 }
 
 /// Parts of names, in lower case, that secrets have.
@@ -159,17 +160,18 @@ pub fn mask_secrets(name: &str, value: &mut Value) {
     mask(name, false, value);
 }
 
-/// Does the work of [`mask_secrets`]. `is_inside` says whether an enclosing value has a name that suggests a secret.
-fn mask(name: &str, is_inside: bool, value: &mut Value) {
-    let lower = name.to_lowercase();
+/// Does the work of [`mask_secrets`]. `is_inside_secret` says whether an enclosing value has a name that suggests a secret.
+fn mask(name: &str, is_inside_secret: bool, value: &mut Value) {
+    let lower_case_name = name.to_lowercase();
     // A field such as `SecretArn` only refers to a secret.
-    let is_reference = ["arn", "id", "name"].iter().any(|end| lower.trim_end_matches('s').ends_with(end));
-    let may_be_secret = !is_reference && (is_inside || has_secret_word(&lower));
+    let is_reference =
+        ["arn", "id", "name"].iter().any(|end| lower_case_name.trim_end_matches('s').ends_with(end));
+    let may_be_secret = !is_reference && (is_inside_secret || has_secret_word(&lower_case_name));
     match value {
         Value::Object(fields) => {
             fields.iter_mut().for_each(|(field, value)| mask(field, may_be_secret, value));
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| mask(name, is_inside, item)),
+        Value::Array(items) => items.iter_mut().for_each(|item| mask(name, is_inside_secret, item)),
         Value::String(text) if may_be_secret => MASK.clone_into(text),
         _ => {}
     }
@@ -178,8 +180,8 @@ fn mask(name: &str, is_inside: bool, value: &mut Value) {
 impl TypeSchema {
     /// Returns how a resource with these properties takes tags, if it does.
     pub(crate) fn tagging_with(&self, properties: &Value) -> Option<&Tagging> {
-        let excluding = crate::resource_types::facts(&self.type_name).request.no_tags_with;
-        if excluding.iter().any(|name| properties.get(name).is_some()) {
+        let properties_forbidding_tags = crate::resource_types::facts(&self.type_name).request.no_tags_with;
+        if properties_forbidding_tags.iter().any(|name| properties.get(name).is_some()) {
             return None;
         }
         self.tagging.as_ref()
@@ -202,8 +204,8 @@ impl TypeSchema {
             // Such a type is deployed through CloudFormation. Without handlers, it does not count as provisionable.
             self.handlers.clear();
         }
-        let also = facts.update.also_create_only.iter();
-        self.create_only.extend(also.map(|property| PropertyPath::new([(*property).to_owned()])));
+        let also_create_only = facts.update.also_create_only.iter();
+        self.create_only.extend(also_create_only.map(|property| PropertyPath::new([(*property).to_owned()])));
     }
 
     /// Reads the schema of a resource type, from the `Schema` of `DescribeType` or from a file of cfn-lint.
@@ -225,7 +227,7 @@ impl TypeSchema {
         // Some schemas also declare a property read-only that a create may set
         // (`AWS::Signer::SigningProfile.ProfileName`).
         let mut read_only = paths("readOnlyProperties");
-        read_only.retain(|path| !create_only.iter().chain(&write_only).any(|given| path.covers(given)));
+        read_only.retain(|path| !create_only.iter().chain(&write_only).any(|settable| path.covers(settable)));
         let set_by_aws =
             |name: &str| read_only.iter().any(|path| matches!(path.segments(), [top] if top == name));
         Some(Self {
@@ -242,7 +244,9 @@ impl TypeSchema {
             additional_identifiers: schema
                 .get("additionalIdentifiers")
                 .and_then(Value::as_array)
-                .map(|all| all.iter().map(|one| read_paths(Some(one))).collect())
+                .map(|identifiers| {
+                    identifiers.iter().map(|identifier| read_paths(Some(identifier))).collect()
+                })
                 .unwrap_or_default(),
             required: sorted(read_strings(schema.get("required"))),
             delete_then_create: schema.get("replacementStrategy").and_then(Value::as_str)
@@ -301,10 +305,11 @@ impl TypeSchema {
             &self.conditional_create_only,
             &self.write_only,
         ];
-        let tops = paths.into_iter().flatten().chain(self.additional_identifiers.iter().flatten());
-        let tops = tops.filter_map(|path| path.segments().first()).map(String::as_str);
+        let top_level_names = paths.into_iter().flatten().chain(self.additional_identifiers.iter().flatten());
+        let top_level_names = top_level_names.filter_map(|path| path.segments().first()).map(String::as_str);
         let members = self.shapes.members();
-        tops.chain(self.required.iter().chain(&self.more_attributes).map(String::as_str))
+        top_level_names
+            .chain(self.required.iter().chain(&self.more_attributes).map(String::as_str))
             .chain(members)
             .collect()
     }
@@ -458,8 +463,8 @@ fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
 /// Whether a node of a JSON schema allows a type such as `array`.
 fn is_type(node: &Value, name: &str) -> bool {
     match node.get("type") {
-        Some(Value::String(one)) => one == name,
-        Some(Value::Array(any)) => any.iter().any(|one| one == name),
+        Some(Value::String(allowed)) => allowed == name,
+        Some(Value::Array(allowed_types)) => allowed_types.iter().any(|allowed| allowed == name),
         _ => false,
     }
 }

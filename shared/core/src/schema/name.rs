@@ -62,12 +62,12 @@ pub(crate) fn physical_name(
     seed: &NameSeed<'_>,
     properties: &Value,
 ) -> Option<(String, String)> {
-    let naming = schema.name.as_ref()?;
+    let rule = schema.name.as_ref()?;
     let is_set = |property: &str| properties.get(property).is_some_and(|value| !value.is_null());
-    if is_set(&naming.property) || naming.unless.iter().any(|property| is_set(property)) {
+    if is_set(&rule.property) || rule.unless.iter().any(|property| is_set(property)) {
         return None;
     }
-    Some((naming.property.clone(), naming.compose(seed, properties)?))
+    Some((rule.property.clone(), rule.compose(seed, properties)?))
 }
 
 impl NameRule {
@@ -82,8 +82,8 @@ impl NameRule {
             .filter(|suffix| properties.get(suffix.when).and_then(scalar).as_deref() == Some("true"))
             .map_or("", |suffix| suffix.text);
         let separator = self.separator.map(String::from).unwrap_or_default();
-        let room = self.max_length.checked_sub(HASH_LENGTH + separator.len() + suffix.len())?;
-        if room == 0 {
+        let room_before_hash = self.max_length.checked_sub(HASH_LENGTH + separator.len() + suffix.len())?;
+        if room_before_hash == 0 {
             return None;
         }
 
@@ -94,9 +94,9 @@ impl NameRule {
         let logical_id = self.with_allowed_characters(seed.logical_id.as_str());
         // If there is not enough room, the name of the stack is shortened first, but not below half of the
         // room.
-        let room_for_names = room.saturating_sub(separator.len());
-        let for_stack = room_for_names.saturating_sub(logical_id.len()).max(room_for_names / 2);
-        let stack = self.shorten(&stack, for_stack);
+        let room_for_names = room_before_hash.saturating_sub(separator.len());
+        let room_for_stack = room_for_names.saturating_sub(logical_id.len()).max(room_for_names / 2);
+        let stack = self.shorten(&stack, room_for_stack);
         let logical_id = self.shorten(&logical_id, room_for_names - stack.len());
 
         let words = [stack, logical_id, &hash(seed)];
@@ -125,7 +125,7 @@ impl NameRule {
     /// name that the service refuses would break a correct template. [`apply_naming_facts`] adds naming rules for
     /// some of these types.
     pub(super) fn from_schema(type_name: &str, schema: &Value) -> Option<Self> {
-        let resource = type_name.rsplit("::").next()?.to_ascii_lowercase();
+        let last_part_of_type = type_name.rsplit("::").next()?.to_ascii_lowercase();
         let top_level_properties = |key: &str| -> Vec<String> {
             read_strings(schema.get(key))
                 .iter()
@@ -136,8 +136,9 @@ impl NameRule {
         };
         // The name is among the properties that cannot be changed. cdkd sets none that AWS or the template has to set, and none that a
         // rule of the schema mentions, because setting it might break that rule.
-        let fixed = [top_level_properties("createOnlyProperties"), top_level_properties("primaryIdentifier")]
-            .concat();
+        let unchangeable =
+            [top_level_properties("createOnlyProperties"), top_level_properties("primaryIdentifier")]
+                .concat();
         let set_by_others =
             [top_level_properties("readOnlyProperties"), read_strings(schema.get("required"))].concat();
         let combination_rules: String =
@@ -152,14 +153,14 @@ impl NameRule {
             let property = property.to_ascii_lowercase();
             let stem = property.strip_suffix("name")?;
             match stem {
-                _ if stem == resource => Some(0),
+                _ if stem == last_part_of_type => Some(0),
                 "" => Some(1),
-                _ if resource.ends_with(stem) => Some(2),
+                _ if last_part_of_type.ends_with(stem) => Some(2),
                 _ => None,
             }
         };
 
-        let mut candidates: Vec<(usize, &String)> = fixed
+        let mut candidates: Vec<(usize, &String)> = unchangeable
             .iter()
             .filter(|property| {
                 !set_by_others.contains(property) && !combination_rules.contains(&format!("\"{property}\""))
@@ -188,8 +189,13 @@ impl NameRule {
         let mut words = text.split(':');
         let property = words.next()?.to_owned();
         let max_length = words.next()?.parse().ok()?;
-        let form = words.next()?;
-        Some(Self::new(property, max_length, form.starts_with('a'), form.chars().nth(1)))
+        let case_and_separator = words.next()?;
+        Some(Self::new(
+            property,
+            max_length,
+            case_and_separator.starts_with('a'),
+            case_and_separator.chars().nth(1),
+        ))
     }
 }
 
@@ -227,7 +233,7 @@ struct Pattern {
     separator: Option<char>,
 }
 
-/// A set of ASCII characters.
+/// A set of ASCII characters, with one bit for each character code.
 #[derive(Clone, Copy)]
 struct CharacterSet(u128);
 
@@ -267,13 +273,15 @@ impl Pattern {
                 .filter(|(_, max_repetitions)| *max_repetitions != Some(1))
                 .all(|(set, _)| set.contains_all(wanted))
         };
+        // `allowed_inside` skips the classes that match only one character, whereas `allowed_everywhere` asks all of them.
         let allowed_everywhere = |wanted: &str| classes.iter().all(|(set, _)| set.contains_all(wanted));
-        let digits =
+        let allows_digits =
             classes.iter().skip(1).all(|(set, _)| set.contains_all(DIGITS)) && allowed_inside(DIGITS);
-        if classes.is_empty() || !digits || !allowed_everywhere(LOWER) {
+        if classes.is_empty() || !allows_digits || !allowed_everywhere(LOWER) {
             return None;
         }
         Some(Self {
+            // The sum is `None` as soon as one class may repeat without limit.
             max_length: classes.iter().map(|(_, max_repetitions)| *max_repetitions).sum(),
             lower_case: !allowed_everywhere(UPPER),
             separator: ['-', '_'].into_iter().find(|c| allowed_inside(&c.to_string())),
@@ -287,7 +295,7 @@ fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
         return Some((CharacterSet::from_text(&[LOWER, UPPER, DIGITS, "_"].concat()), rest));
     }
     let mut chars = text.strip_prefix('[')?.chars().peekable();
-    let mut set = 0_u128;
+    let mut character_bits = 0_u128;
     // The previous character, if it can begin a range such as `a-z`.
     let mut range_start = None::<char>;
     let mut is_first = true;
@@ -297,30 +305,31 @@ fn parse_class(text: &str) -> Option<(CharacterSet, &str)> {
             '^' if is_first => return None,
             ']' => break,
             '\\' => match chars.next()? {
-                'w' => set |= CharacterSet::from_text(&[LOWER, UPPER, DIGITS, "_"].concat()).0,
-                'd' => set |= CharacterSet::from_text(DIGITS).0,
-                's' => set |= CharacterSet::from_text(" ").0,
+                'w' => character_bits |= CharacterSet::from_text(&[LOWER, UPPER, DIGITS, "_"].concat()).0,
+                'd' => character_bits |= CharacterSet::from_text(DIGITS).0,
+                's' => character_bits |= CharacterSet::from_text(" ").0,
                 escaped if escaped.is_ascii_alphanumeric() => return None,
-                escaped => set |= CharacterSet::from_text(&escaped.to_string()).0,
+                escaped => character_bits |= CharacterSet::from_text(&escaped.to_string()).0,
             },
             '-' if range_start.is_some()
                 && chars.peek().is_some_and(|next| *next != ']' && *next != '\\') =>
             {
                 let from = range_start?;
                 let to = chars.next()?;
-                set |= (from..=to).fold(0, |set, c| set | CharacterSet::from_text(&c.to_string()).0);
+                character_bits |= (from..=to)
+                    .fold(0, |range_bits, c| range_bits | CharacterSet::from_text(&c.to_string()).0);
                 range_start = None;
                 is_first = false;
                 continue;
             }
-            c => set |= CharacterSet::from_text(&c.to_string()).0,
+            c => character_bits |= CharacterSet::from_text(&c.to_string()).0,
         }
         range_start = (c != '\\').then_some(c);
         is_first = false;
     }
 
     // The characters that have not been consumed are the rest of the pattern.
-    Some((CharacterSet(set), text.get(text.len() - chars.collect::<String>().len()..)?))
+    Some((CharacterSet(character_bits), text.get(text.len() - chars.collect::<String>().len()..)?))
 }
 
 /// Parses `*`, `+`, `{n}`, `{n,}`, `{n,m}` or nothing. Returns the largest number of repetitions, or `None`
@@ -350,10 +359,10 @@ pub(super) fn apply_naming_facts(schema: &mut TypeSchema) {
             schema.name = Some(NameRule::new(property.to_owned(), max_length, lower_case, Some('-')));
         }
     }
-    if let Some(naming) = &mut schema.name {
-        naming.suffix = facts.names.name_suffix;
-        naming.unless = facts.names.named_otherwise_by;
-        naming.reserved = facts.names.reserved_prefixes;
+    if let Some(rule) = &mut schema.name {
+        rule.suffix = facts.names.name_suffix;
+        rule.unless = facts.names.named_otherwise_by;
+        rule.reserved = facts.names.reserved_prefixes;
     }
 }
 

@@ -130,9 +130,10 @@ fn differs(path: &[String], value_type: ValueType<'_>, old: Option<&Value>, new:
     let Some(present) = old.or(new) else { return false };
     match present {
         Value::Array(_) => {
+            // A path that omits `*` goes on unchanged in the items.
             let rest = if segment == "*" { rest } else { path };
-            let items = |value: Option<&Value>| value.and_then(Value::as_array).map_or(0, Vec::len);
-            (0..items(old).max(items(new))).any(|i| {
+            let count_items = |value: Option<&Value>| value.and_then(Value::as_array).map_or(0, Vec::len);
+            (0..count_items(old).max(count_items(new))).any(|i| {
                 differs(rest, value_type.item(), old.and_then(|v| v.get(i)), new.and_then(|v| v.get(i)))
             })
         }

@@ -61,17 +61,17 @@ pub(crate) fn document_on_path<'p>(type_name: &str, path: &'p [String]) -> Optio
         }
         let Some(parent) = position else { return Some(&path[..end]) };
         let object: &'static str = objects.get(parent).copied().unwrap_or_default();
-        let found = object.split(',').map(member).find(|known| known.name == name.as_str());
-        position = found.and_then(|known| known.object);
+        let named_member = object.split(',').map(parse_member).find(|known| known.name == name.as_str());
+        position = named_member.and_then(|known| known.object);
     }
     None
 }
 
 /// Returns the objects in the line of a type, or none if the table lacks the type.
 fn objects_of_type(type_name: &str) -> Vec<&'static str> {
-    let head = format!("\n{type_name} ");
-    let line = memchr::memmem::find(TABLE.as_bytes(), head.as_bytes())
-        .and_then(|at| TABLE.get(at + head.len()..)?.lines().next());
+    let line_start = format!("\n{type_name} ");
+    let line = memchr::memmem::find(TABLE.as_bytes(), line_start.as_bytes())
+        .and_then(|at| TABLE.get(at + line_start.len()..)?.lines().next());
     line.into_iter().flat_map(|line| line.split(';')).collect()
 }
 
@@ -83,25 +83,25 @@ fn compare(objects: &[&'static str], position: usize, value: &Value, prefix: &st
     }
     let (Some(given), Some(object)) = (value.as_object(), objects.get(position)) else { return };
 
-    let members: Vec<Member> = object.split(',').map(member).collect();
+    let members: Vec<Member> = object.split(',').map(parse_member).collect();
     let mut unset: Vec<&Member> = members.iter().filter(|member| !given.contains_key(member.name)).collect();
     for (name, value) in given {
         let path = format!("{prefix}{name}");
         match members.iter().find(|member| member.name == name || member.name == "*") {
-            Some(Member { object: Some(inner), .. }) => {
-                compare(objects, *inner, value, &format!("{path}."), found);
+            Some(Member { object: Some(inner_position), .. }) => {
+                compare(objects, *inner_position, value, &format!("{path}."), found);
             }
             Some(_) => {}
             None => {
-                let typo = unset
+                let meant_by_typo = unset
                     .iter()
                     .filter_map(|member| Some((typos(name, member.name)?, member.name)))
                     .min()
                     .map(|(_, name)| name);
-                let meant = typo.or_else(|| nearest(name, unset.iter().map(|member| member.name)));
+                let meant = meant_by_typo.or_else(|| nearest(name, unset.iter().map(|member| member.name)));
                 // A misspelt property is not missing as well.
-                unset.retain(|member| Some(member.name) != typo);
-                found.push(Mistake::Unknown { path, meant, is_typo: typo.is_some() });
+                unset.retain(|member| Some(member.name) != meant_by_typo);
+                found.push(Mistake::Unknown { path, meant, is_typo: meant_by_typo.is_some() });
             }
         }
     }
@@ -110,7 +110,7 @@ fn compare(objects: &[&'static str], position: usize, value: &Value, prefix: &st
 }
 
 /// Parses a member such as `Rules!:3`.
-fn member(text: &'static str) -> Member {
+fn parse_member(text: &'static str) -> Member {
     let (name, object) = match text.split_once(':') {
         Some((name, position)) => (name, position.parse().ok()),
         None => (text, None),

@@ -108,12 +108,18 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
         return Some(from_model);
     }
 
-    // A template has all parts but the one that AWS generates, so the physical id is that part.
-    let names = &schema.primary_identifier;
-    let generated: Vec<_> =
-        names.iter().filter(|name| names.len() == 1 || schema.is_read_only(name)).collect();
-    let only = if let [only] = generated[..] { Some(only.top()) } else { None };
-    if let (Some(property), Some(model)) = (schema.reference.as_deref().or(only), model.as_object_mut()) {
+    // A template has all parts but the one that AWS generates. The physical id is that part, unless the schema says which property
+    // `Ref` returns.
+    let identifier_paths = &schema.primary_identifier;
+    let generated_parts: Vec<_> = identifier_paths
+        .iter()
+        .filter(|name| identifier_paths.len() == 1 || schema.is_read_only(name))
+        .collect();
+    let only_generated_part =
+        if let [only_generated_part] = generated_parts[..] { Some(only_generated_part.top()) } else { None };
+    if let (Some(property), Some(model)) =
+        (schema.reference.as_deref().or(only_generated_part), model.as_object_mut())
+    {
         model.insert(property.to_owned(), reference.into());
     }
 
@@ -125,11 +131,13 @@ pub(crate) fn identifier_with(schema: &TypeSchema, reference: &str, model: &Valu
 /// Whether a physical id is a compound identifier, whose parts are those of the model as far as it has them.
 pub(crate) fn is_compound_identifier(schema: &TypeSchema, id: &str, model: &Value) -> bool {
     let parts: Vec<&str> = id.split('|').collect();
-    let names = &schema.primary_identifier;
-    let is_part = |(path, part): (&PropertyPath, &&str)| {
+    let identifier_paths = &schema.primary_identifier;
+    let agrees_with_model = |(path, part): (&PropertyPath, &&str)| {
         path.first(model).and_then(scalar).is_none_or(|value| value == *part)
     };
-    names.len() > 1 && names.len() == parts.len() && names.iter().zip(&parts).all(is_part)
+    identifier_paths.len() > 1
+        && identifier_paths.len() == parts.len()
+        && identifier_paths.iter().zip(&parts).all(agrees_with_model)
 }
 
 /// Whether [`reference()`] may need the model for this type.
@@ -145,8 +153,8 @@ fn referred_property(type_name: &str) -> Option<&'static str> {
 /// Returns the identifier that a resource has after an update to these `properties`. It differs from the old `identifier` only for the few
 /// types in which an update may change a part of it.
 pub(crate) fn identifier_after_update(type_name: &str, identifier: String, properties: &Value) -> String {
-    let changing = facts(type_name).identifier.changing_identifier;
-    if changing.is_empty() {
+    let changeable_parts = facts(type_name).identifier.changing_identifier;
+    if changeable_parts.is_empty() {
         return identifier;
     }
     let schema = lookup(type_name).unwrap_or_default();
@@ -159,7 +167,7 @@ pub(crate) fn identifier_after_update(type_name: &str, identifier: String, prope
     // Only the last part can have the separator.
     let mut parts = Vec::new();
     for (name, part) in names.iter().zip(identifier.splitn(names.len(), '|')) {
-        if changing.contains(&name.top()) {
+        if changeable_parts.contains(&name.top()) {
             parts.push(scalar(&properties[name.top()]).unwrap_or_default());
         } else {
             parts.push(part.to_owned());

@@ -118,8 +118,9 @@ impl Shapes {
 
                     // `*` goes last, so that a member with the exact name wins.
                     members.sort_by_key(|(name, _)| *name == "*");
-                    let known = members.into_iter().find(|(name, _)| name == segment || *name == "*")?;
-                    Shape::parse(known.1)
+                    let name_and_shape =
+                        members.into_iter().find(|(name, _)| name == segment || *name == "*")?;
+                    Shape::parse(name_and_shape.1)
                 }
                 _ => return None,
             };
@@ -178,15 +179,15 @@ impl<'s> SchemaReader<'s> {
             let part = self.read(part, depth - 1);
             form = self.intersection(form, part, depth);
         }
-        for choice in ["oneOf", "anyOf"] {
-            let mut forms = list(node, choice).iter();
-            let Some(first) = forms.next() else { continue };
-            let mut either = self.read(first, depth - 1);
-            for other in forms {
+        for keyword in ["oneOf", "anyOf"] {
+            let mut alternatives = list(node, keyword).iter();
+            let Some(first) = alternatives.next() else { continue };
+            let mut any_alternative = self.read(first, depth - 1);
+            for other in alternatives {
                 let other = self.read(other, depth - 1);
-                either = self.union(either, other, depth);
+                any_alternative = self.union(any_alternative, other, depth);
             }
-            form = self.intersection(form, either, depth);
+            form = self.intersection(form, any_alternative, depth);
         }
         form
     }
@@ -194,8 +195,8 @@ impl<'s> SchemaReader<'s> {
     /// Reads the `type` of a node, without references and alternatives.
     fn read_types(&mut self, node: &'s Value, depth: usize) -> Form<'s> {
         let types: Vec<&str> = match node.get("type") {
-            Some(Value::String(one)) => vec![one],
-            Some(Value::Array(any)) => any.iter().filter_map(Value::as_str).collect(),
+            Some(Value::String(only_type)) => vec![only_type],
+            Some(Value::Array(allowed_types)) => allowed_types.iter().filter_map(Value::as_str).collect(),
             _ if node.get("items").is_some() => vec!["array"],
             _ => vec!["object"],
         };
@@ -225,12 +226,12 @@ impl<'s> SchemaReader<'s> {
         let mut members: Members<_> =
             named.map(|(name, node)| (name.clone(), self.read(node, depth - 1))).collect();
         let patterns = node.get("patternProperties").and_then(Value::as_object).into_iter().flatten();
-        let rest = node.get("additionalProperties").filter(|rest| rest.is_object());
+        let additional = node.get("additionalProperties").filter(|additional| additional.is_object());
         // All patterns of names are combined, because they nearly always have the same form.
-        let others: Vec<_> =
-            patterns.map(|(_, node)| node).chain(rest).map(|node| self.read(node, depth - 1)).collect();
-        if let Some(other) = others.into_iter().reduce(|a, b| self.union(a, b, depth)) {
-            members.insert("*".to_owned(), other);
+        let forms_of_unnamed: Vec<_> =
+            patterns.map(|(_, node)| node).chain(additional).map(|node| self.read(node, depth - 1)).collect();
+        if let Some(form_of_unnamed) = forms_of_unnamed.into_iter().reduce(|a, b| self.union(a, b, depth)) {
+            members.insert("*".to_owned(), form_of_unnamed);
         }
         if members.is_empty() { Form::Any } else { Form::Object(members) }
     }
@@ -379,22 +380,22 @@ impl<'s> Layout<'s> {
         self.remove_members_without_scalars();
         let classes = self.equivalence_classes();
 
-        // The objects are numbered anew, in the order in which the text refers to them. `order` has their old positions, and grows while it
-        // is worked off. `positions` has the new position of each class of equal objects.
-        let mut order: Vec<usize> = vec![0];
-        let mut positions: HashMap<usize, usize> = HashMap::new();
-        positions.extend(classes.first().map(|class| (*class, 0)));
+        // The objects are numbered anew, in the order in which the text refers to them. `old_positions` has their old positions, and grows
+        // while it is worked off. `new_position_by_class` has the new position of each class of equal objects.
+        let mut old_positions: Vec<usize> = vec![0];
+        let mut new_position_by_class: HashMap<usize, usize> = HashMap::new();
+        new_position_by_class.extend(classes.first().map(|class| (*class, 0)));
         let mut text = String::new();
         let mut next = 0;
-        while let Some(object) = order.get(next).and_then(|object| self.objects.get(*object)) {
+        while let Some(object) = old_positions.get(next).and_then(|object| self.objects.get(*object)) {
             if next > 0 {
                 text.push(';');
             }
             text.push_str(&write_object(object, &mut |position| {
                 let class = classes.get(position).copied().unwrap_or_default();
-                *positions.entry(class).or_insert_with(|| {
-                    order.push(position);
-                    order.len() - 1
+                *new_position_by_class.entry(class).or_insert_with(|| {
+                    old_positions.push(position);
+                    old_positions.len() - 1
                 })
             }));
             next += 1;
@@ -409,15 +410,15 @@ impl<'s> Layout<'s> {
         // The loop ends when no further object is found to contain scalars. Objects that only lead to each
         // other in a cycle contain none.
         loop {
-            let now: Vec<bool> = self
+            let after_this_round: Vec<bool> = self
                 .objects
                 .iter()
                 .map(|object| object.values().any(|numbered| contains_scalars(numbered, &has_scalars)))
                 .collect();
-            if now == has_scalars {
+            if after_this_round == has_scalars {
                 break;
             }
-            has_scalars = now;
+            has_scalars = after_this_round;
         }
         for object in &mut self.objects {
             for numbered in object.values_mut() {
@@ -444,21 +445,21 @@ impl<'s> Layout<'s> {
     /// refer to each other in a cycle.
     fn equivalence_classes(&self) -> Vec<usize> {
         let mut classes = vec![0; self.objects.len()];
-        let mut count = 1;
+        let mut previous_class_count = 1;
         loop {
-            let mut seen: HashMap<String, usize> = HashMap::new();
+            let mut class_by_text: HashMap<String, usize> = HashMap::new();
             let mut refined = Vec::with_capacity(classes.len());
             for object in &self.objects {
                 let text =
                     write_object(object, &mut |position| classes.get(position).copied().unwrap_or_default());
-                let fresh = seen.len();
-                refined.push(*seen.entry(text).or_insert(fresh));
+                let unused_class = class_by_text.len();
+                refined.push(*class_by_text.entry(text).or_insert(unused_class));
             }
             classes = refined;
-            if seen.len() <= count {
+            if class_by_text.len() <= previous_class_count {
                 return classes;
             }
-            count = seen.len();
+            previous_class_count = class_by_text.len();
         }
     }
 }
@@ -473,23 +474,23 @@ fn contains_scalars(numbered: &NumberedForm, has_scalars: &[bool]) -> bool {
     }
 }
 
-/// Writes the members of an object, `*` last. `position` returns the number to write for an object to which a member refers.
-fn write_object(object: &Members<NumberedForm>, position: &mut impl FnMut(usize) -> usize) -> String {
-    let (other, named): (Vec<_>, Vec<_>) = object.iter().partition(|(name, _)| *name == "*");
+/// Writes the members of an object, `*` last. `number_to_write` returns the number to write for an object to which a member refers.
+fn write_object(object: &Members<NumberedForm>, number_to_write: &mut impl FnMut(usize) -> usize) -> String {
+    let (wildcard, named): (Vec<_>, Vec<_>) = object.iter().partition(|(name, _)| *name == "*");
     let members: Vec<String> = named
         .into_iter()
-        .chain(other)
-        .map(|(name, numbered)| format!("{name}{}", write_shape(numbered, position)))
+        .chain(wildcard)
+        .map(|(name, numbered)| format!("{name}{}", write_shape(numbered, number_to_write)))
         .collect();
     members.join(",")
 }
 
-fn write_shape(numbered: &NumberedForm, position: &mut impl FnMut(usize) -> usize) -> String {
+fn write_shape(numbered: &NumberedForm, number_to_write: &mut impl FnMut(usize) -> usize) -> String {
     match numbered {
         NumberedForm::Open => "-".to_owned(),
         NumberedForm::Scalar(sign) => (*sign).to_owned(),
-        NumberedForm::List(items) => format!("[{}", write_shape(items, position)),
-        NumberedForm::Object(object) => format!(":{}", position(*object)),
+        NumberedForm::List(items) => format!("[{}", write_shape(items, number_to_write)),
+        NumberedForm::Object(object) => format!(":{}", number_to_write(*object)),
     }
 }
 

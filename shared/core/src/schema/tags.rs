@@ -44,9 +44,10 @@ impl Tagging {
     /// schema says otherwise. Some schemas declare tags but lack the property; such a type has none.
     pub(super) fn from_schema(schema: &Value) -> Option<Self> {
         let tagging = schema.get("tagging");
-        let flag =
+        let is_not_switched_off =
             |key: &str| tagging.and_then(|tagging| tagging.get(key)).and_then(Value::as_bool).unwrap_or(true);
-        if !flag("taggable") || schema.get("taggable").and_then(Value::as_bool) == Some(false) {
+        if !is_not_switched_off("taggable") || schema.get("taggable").and_then(Value::as_bool) == Some(false)
+        {
             return None;
         }
         let pointer = tagging.and_then(|tagging| tagging.get("tagProperty")).and_then(Value::as_str);
@@ -59,8 +60,8 @@ impl Tagging {
         Some(Self {
             property,
             shape,
-            on_create: flag("tagOnCreate"),
-            updatable: flag("tagUpdatable"),
+            on_create: is_not_switched_off("tagOnCreate"),
+            updatable: is_not_switched_off("tagUpdatable"),
             accepts_marks: true,
             most: MOST_TAGS,
         })
@@ -71,14 +72,14 @@ impl Tagging {
         let mut words = text.split(':');
         let property = PropertyPath::parse(words.next()?)?;
         let shape = words.next()?.parse().ok()?;
-        let rest: Vec<&str> = words.collect();
+        let flags_and_limit: Vec<&str> = words.collect();
         Some(Self {
             property,
             shape,
-            on_create: rest.contains(&"create"),
-            updatable: rest.contains(&"update"),
-            accepts_marks: !rest.contains(&"unmarked"),
-            most: rest.iter().find_map(|word| word.parse().ok()).unwrap_or(MOST_TAGS),
+            on_create: flags_and_limit.contains(&"create"),
+            updatable: flags_and_limit.contains(&"update"),
+            accepts_marks: !flags_and_limit.contains(&"unmarked"),
+            most: flags_and_limit.iter().find_map(|word| word.parse().ok()).unwrap_or(MOST_TAGS),
         })
     }
 }

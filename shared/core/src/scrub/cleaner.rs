@@ -116,7 +116,7 @@ pub(crate) struct Cleaner<'c> {
     /// Knows the plaintexts, and finds them in a text.
     redactor: &'c Redactor,
     /// The secrets whose values can no longer be read. Only the template shows where they are.
-    lost: &'c BTreeSet<Secret>,
+    unreadable_secrets: &'c BTreeSet<Secret>,
     /// Knows where the texts of the stack come from, and so decides whether a match is a leak or has to stay.
     evidence: &'c Evidence,
     pub findings: Vec<Finding>,
@@ -125,8 +125,12 @@ pub(crate) struct Cleaner<'c> {
 }
 
 impl<'c> Cleaner<'c> {
-    pub fn new(redactor: &'c Redactor, lost: &'c BTreeSet<Secret>, evidence: &'c Evidence) -> Self {
-        Self { redactor, lost, evidence, findings: Vec::new(), path: Vec::new() }
+    pub fn new(
+        redactor: &'c Redactor,
+        unreadable_secrets: &'c BTreeSet<Secret>,
+        evidence: &'c Evidence,
+    ) -> Self {
+        Self { redactor, unreadable_secrets, evidence, findings: Vec::new(), path: Vec::new() }
     }
 
     /// Goes one step further down in the document.
@@ -142,18 +146,22 @@ impl<'c> Cleaner<'c> {
     /// Runs `work` one level further down in the document.
     fn within<T>(&mut self, segment: &str, work: impl FnOnce(&mut Self) -> T) -> T {
         self.enter(segment);
-        let done = work(self);
+        let result = work(self);
         self.leave();
-        done
+        result
     }
 
-    /// Reports a digest that was computed from a plaintext, because a short secret could be guessed from it. `digest` is the hash
+    /// Reports a digest that was computed from a plaintext, because a short secret could be guessed from it. `hash_function` is the hash
     /// function. Returns the secret if the caller may replace the digest.
-    pub fn report_digest(&mut self, stored_digest: &str, digest: impl Fn(&str) -> String) -> Option<Secret> {
-        let plain = self.redactor.plaintext_with_digest(stored_digest, digest)?;
-        let found = self.redactor.find(plain).pop()?;
+    pub fn report_digest(
+        &mut self,
+        stored_digest: &str,
+        hash_function: impl Fn(&str) -> String,
+    ) -> Option<Secret> {
+        let plaintext = self.redactor.plaintext_with_digest(stored_digest, hash_function)?;
+        let found = self.redactor.find(plaintext).pop()?;
         let secret = self.secret_of(&found)?;
-        let stays = self.evidence.obstacle(&secret, plain, found.sensitivity);
+        let stays = self.evidence.obstacle(&secret, plaintext, found.sensitivity);
         self.add_finding(&secret, found.numbers, stays);
         stays.is_none().then_some(secret)
     }
@@ -197,18 +205,18 @@ impl<'c> Cleaner<'c> {
     /// Reports the plaintexts in a name whose whole entry can be dropped from the document. Returns `true` if the name has a
     /// leak. The findings then say that it was removed, so the caller has to drop the entry.
     pub(crate) fn report_dropped_name(&mut self, name: &str) -> bool {
-        let earlier_findings = self.findings.len();
+        let earlier_count = self.findings.len();
         self.report_name(name, Obstacle::Name);
 
         // The new findings with `Obstacle::Name` are the real leaks: the evidence had no other explanation for them.
         let mut has_leak = false;
-        for found in self
+        for new_finding in self
             .findings
             .iter_mut()
-            .skip(earlier_findings)
-            .filter(|found| found.stays == Some(Obstacle::Name))
+            .skip(earlier_count)
+            .filter(|new_finding| new_finding.stays == Some(Obstacle::Name))
         {
-            found.stays = None;
+            new_finding.stays = None;
             has_leak = true;
         }
         has_leak
@@ -253,16 +261,16 @@ impl<'c> Cleaner<'c> {
 
     /// Reports the plaintexts in a text, unless an earlier finding already says that their secret stays.
     fn report_remaining_in_text(&mut self, text: &str) {
-        let earlier_findings = self.findings.len();
+        let earlier_count = self.findings.len();
         self.report_name(text, Obstacle::Name);
 
         // Take the new findings out again, and put back only those that tell something new.
-        for found in self.findings.split_off(earlier_findings) {
+        for new_finding in self.findings.split_off(earlier_count) {
             let is_alike = |other: &Finding| {
-                other.secret == found.secret && other.is_by_chance() == found.is_by_chance()
+                other.secret == new_finding.secret && other.is_by_chance() == new_finding.is_by_chance()
             };
             if !self.findings.iter().any(|other| other.stays.is_some() && is_alike(other)) {
-                self.findings.push(found);
+                self.findings.push(new_finding);
             }
         }
     }
@@ -357,11 +365,11 @@ impl<'c> Cleaner<'c> {
     /// Splits a text into the parts from which the template has built it. A secret matches its reference or one of its
     /// plaintexts, and an unknown piece matches anything. Returns `None` if the text does not match.
     fn split_like_template<'t>(&self, text: &'t str, pieces: &[Piece]) -> Option<Vec<Part<'t>>> {
-        let Some((piece, others)) = pieces.split_first() else { return text.is_empty().then(Vec::new) };
+        let Some((piece, later_pieces)) = pieces.split_first() else { return text.is_empty().then(Vec::new) };
 
-        for (length, first) in self.candidates(text, piece) {
-            if let Some(mut parts) = self.split_like_template(text.get(length..)?, others) {
-                parts.insert(0, first);
+        for (length, first_part) in self.candidates(text, piece) {
+            if let Some(mut parts) = self.split_like_template(text.get(length..)?, later_pieces) {
+                parts.insert(0, first_part);
                 return Some(parts);
             }
         }
@@ -371,26 +379,26 @@ impl<'c> Cleaner<'c> {
     /// Returns the prefixes of `text` that one piece of the template may stand for, each with its length. Exact matches come
     /// first. If the piece can have any length, all prefixes follow, from the shortest to the longest.
     fn candidates<'t>(&self, text: &'t str, piece: &Piece) -> impl Iterator<Item = (usize, Part<'t>)> {
-        let beginning = |expected: &str| text.get(..expected.len()).filter(|start| *start == expected);
-        let mut exact = Vec::new();
+        let start_equal_to = |expected: &str| text.get(..expected.len()).filter(|start| *start == expected);
+        let mut exact_matches = Vec::new();
 
         // An unknown value may have any length, and so may a secret whose value is lost.
         let has_any_length = match piece {
             Piece::Plain(plain) => {
-                exact.extend(beginning(plain).map(|part| (part.len(), Part::Text(part))));
+                exact_matches.extend(start_equal_to(plain).map(|part| (part.len(), Part::Text(part))));
                 false
             }
             Piece::Secret(secret) => {
-                let as_reference = beginning(&secret.token).map(|part| (part, None));
+                let as_reference = start_equal_to(&secret.token).map(|part| (part, None));
                 let as_plaintext = self
                     .redactor
                     .plaintexts_at_start(text, secret)
                     .into_iter()
                     .map(|(part, number)| (part, Some(number)));
                 for (part, number) in as_reference.into_iter().chain(as_plaintext) {
-                    exact.push((part.len(), Part::Secret { secret: secret.clone(), part, number }));
+                    exact_matches.push((part.len(), Part::Secret { secret: secret.clone(), part, number }));
                 }
-                self.lost.contains(secret)
+                self.unreadable_secrets.contains(secret)
             }
             Piece::Unknown(_) => true,
         };
@@ -403,7 +411,7 @@ impl<'c> Cleaner<'c> {
                 _ => (end, Part::Text(part)),
             }
         });
-        exact.into_iter().chain(of_any_length)
+        exact_matches.into_iter().chain(of_any_length)
     }
 
     /// Puts a text together again, with the reference of each secret in the place of its part.
@@ -425,7 +433,7 @@ impl<'c> Cleaner<'c> {
 
     /// Searches a text for the values of secrets, and appends it to `out` with these replaced.
     fn replace_by_value(&mut self, text: &str, field: Field<'_>, out: &mut Text) {
-        let mut copied = 0;
+        let mut copied_until = 0;
         for found in self.redactor.find(text) {
             let Some(secret) = self.secret_of(&found) else { continue };
             let part = text.get(found.range.clone()).unwrap_or_default();
@@ -444,13 +452,13 @@ impl<'c> Cleaner<'c> {
                 continue;
             }
 
-            out.push(Piece::Plain(text.get(copied..found.range.start).unwrap_or_default().to_owned()));
+            out.push(Piece::Plain(text.get(copied_until..found.range.start).unwrap_or_default().to_owned()));
             // A reference stands for the plaintext as it is, and not for another form of it.
             let can_be_reference = found.exact && !matches!(field, Field::FromAws);
             out.push(if can_be_reference { Piece::Secret(secret) } else { Piece::Plain(MASK.to_owned()) });
-            copied = found.range.end;
+            copied_until = found.range.end;
         }
-        out.push(Piece::Plain(text.get(copied..).unwrap_or_default().to_owned()));
+        out.push(Piece::Plain(text.get(copied_until..).unwrap_or_default().to_owned()));
     }
 
     /// Returns the secret to which a plaintext belongs. If several secrets have it, it is the first one, and the next
@@ -461,9 +469,9 @@ impl<'c> Cleaner<'c> {
 
     /// Whether the current property, or a part of it, is fixed when the resource is created, or says how a secret is generated.
     fn is_create_only(&self, schema: &TypeSchema) -> bool {
-        let start =
+        let after_properties =
             self.path.iter().rposition(|segment| segment == "properties").map_or(0, |index| index + 1);
-        let path = PropertyPath::new(self.path.get(start..).unwrap_or_default().iter().cloned());
+        let path = PropertyPath::new(self.path.get(after_properties..).unwrap_or_default().iter().cloned());
         schema.is_create_only(&path)
             || schema.is_conditional_create_only(&path)
             || facts(&schema.type_name).update.generator == Some(path.top())

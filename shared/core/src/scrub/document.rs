@@ -32,16 +32,16 @@ const IDENTIFIER_KEYS: [&str; 14] = [
 ];
 
 /// Replaces the plaintexts in a document. Returns the findings, and the new document if anything was replaced.
-/// `lost` has the secrets whose values can no longer be read.
+/// `unreadable_secrets` has the secrets whose values can no longer be read.
 ///
 /// A document that is not JSON, such as the text of a plan, is one text.
 pub fn clean(
     body: &[u8],
     redactor: &Redactor,
-    lost: &BTreeSet<Secret>,
+    unreadable_secrets: &BTreeSet<Secret>,
     evidence: &Evidence,
 ) -> (Vec<Finding>, Option<Vec<u8>>) {
-    let mut cleaner = Cleaner::new(redactor, lost, evidence);
+    let mut cleaner = Cleaner::new(redactor, unreadable_secrets, evidence);
     let Ok(document) = serde_json::from_slice::<Value>(body) else {
         let text = String::from_utf8_lossy(body);
         let replaced = cleaned_text(&text, &mut cleaner);
@@ -54,8 +54,8 @@ pub fn clean(
         return (cleaner.findings, None);
     }
     // Documents of cdkd and of CDK are indented if they have more than one line.
-    let indented = body.contains(&b'\n');
-    let body = if indented { serde_json::to_vec_pretty(&replaced) } else { serde_json::to_vec(&replaced) };
+    let is_indented = body.contains(&b'\n');
+    let body = if is_indented { serde_json::to_vec_pretty(&replaced) } else { serde_json::to_vec(&replaced) };
     (cleaner.findings, body.ok())
 }
 

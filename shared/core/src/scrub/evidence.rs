@@ -8,7 +8,7 @@
 //! cdkd itself always writes references. A value in its own documents has therefore come from the app, from AWS or from the
 //! handler of a custom resource. Only a record that another tool has written can have leaked it.
 //!
-//! The scrub first fills it with [`Evidence::add_stack`] and [`Evidence::add_version`]. The cleaner then asks `obstacle` about
+//! The scrub first fills the evidence with [`Evidence::add_stack`] and [`Evidence::add_version`]. The cleaner then asks `obstacle` about
 //! each match.
 
 use std::collections::BTreeSet;
@@ -67,10 +67,10 @@ pub struct StackVerdicts {
 
 impl StackVerdicts {
     pub fn from_examined(examined: &[Examined]) -> Self {
-        let found = examined.iter().flat_map(|one| &one.secrets);
+        let found_secrets = examined.iter().flat_map(|result| &result.secrets);
         Self {
-            leaked: found.map(|secret| secret.reference.clone()).collect(),
-            settings: examined.iter().flat_map(|one| one.settings.iter().cloned()).collect(),
+            leaked: found_secrets.map(|secret| secret.reference.clone()).collect(),
+            settings: examined.iter().flat_map(|result| result.settings.iter().cloned()).collect(),
         }
     }
 }
@@ -88,16 +88,23 @@ impl Evidence {
         self.has_foreign_records
     }
 
-    /// Returns why a match has to stay, or `None` if it is a leak that can be removed. `part` is the text that matches `secret`.
+    /// Returns why a match has to stay, or `None` if it is a leak that can be removed. `matched_text` is the text that matches `secret`.
     ///
     /// `sensitivity` says what kind of value has matched: a `Credential`, a `Setting` that the app refers to, or a field of a JSON
     /// secret that the app does not refer to (`OtherSetting`, or `OtherRandomField` if it looks generated).
-    pub(super) fn obstacle(&self, secret: &Secret, part: &str, sensitivity: Sensitivity) -> Option<Obstacle> {
+    pub(super) fn obstacle(
+        &self,
+        secret: &Secret,
+        matched_text: &str,
+        sensitivity: Sensitivity,
+    ) -> Option<Obstacle> {
         if let Some(minted) = &secret.minted {
             // AWS or a handler has generated this secret. A handler's value cannot be read again, so it must not be masked while
             // a resource still uses it.
-            let is_needed = schema::is_custom(&minted.type_name) && self.computed.contains(part);
-            return (is_needed || self.deploy_inputs.contains(part)).then_some(Obstacle::InApp);
+            let is_used_by_resource =
+                schema::is_custom(&minted.type_name) && self.computed.contains(matched_text);
+            return (is_used_by_resource || self.deploy_inputs.contains(matched_text))
+                .then_some(Obstacle::InApp);
         }
 
         // The value is a setting in a JSON secret, and the app does not even refer to that field.
@@ -106,34 +113,37 @@ impl Evidence {
         }
 
         // The value is a public id, which somebody has copied into the secret.
-        if self.public_ids.contains(part)
-            || self.chosen_by_handlers.contains(part) && may_be_returned_id(secret, part)
+        if self.public_ids.contains(matched_text)
+            || self.chosen_by_handlers.contains(matched_text) && may_be_returned_id(secret, matched_text)
         {
             return Some(Obstacle::Chance);
         }
 
         // The resource that a run names may since have been deleted or moved, so only the search of the stacks knows its id.
         let has_leaked = self.in_stacks.leaked.contains(&secret.token);
-        if self.in_stacks.settings.contains(&secret.token) && !has_leaked && may_be_public(secret, part) {
+        if self.in_stacks.settings.contains(&secret.token)
+            && !has_leaked
+            && may_be_public(secret, matched_text)
+        {
             return Some(Obstacle::Chance);
         }
 
-        let is_from_other_tool = self.from_other_tools.contains(part) || has_leaked;
+        let is_from_other_tool_or_leaked = self.from_other_tools.contains(matched_text) || has_leaked;
         let is_credential = sensitivity == Sensitivity::Credential;
 
         // A setting or a plain word is a leak only if nothing else explains it.
-        if sensitivity == Sensitivity::Setting || is_common(part) {
-            let may_have_leaked = is_credential || is_from_other_tool && !is_common(part);
-            return (!may_have_leaked || self.explained.contains(part)).then_some(Obstacle::Chance);
+        if sensitivity == Sensitivity::Setting || is_common(matched_text) {
+            let may_have_leaked = is_credential || is_from_other_tool_or_leaked && !is_common(matched_text);
+            return (!may_have_leaked || self.explained.contains(matched_text)).then_some(Obstacle::Chance);
         }
 
         // An app that shows a field in an output treats it as a setting, unless the value has come from another stack.
-        let may_be_imported =
-            self.from_other_tools.contains(part) || self.references_in_outputs.contains(&secret.token);
-        if self.declared_outputs.contains(part)
-            && may_be_setting(secret, part)
+        let may_be_imported = self.from_other_tools.contains(matched_text)
+            || self.references_in_outputs.contains(&secret.token);
+        if self.declared_outputs.contains(matched_text)
+            && may_be_setting(secret, matched_text)
             && !may_be_imported
-            && !is_from_other_tool
+            && !is_from_other_tool_or_leaked
         {
             return Some(Obstacle::InOutput);
         }
@@ -144,23 +154,23 @@ impl Evidence {
 
         // The deployed app may need the value in plain text. That does not apply to an attribute that cdkd keeps in Secrets
         // Manager: it never changes, so its reference always means the same.
-        let is_computed = self.computed.contains(part) && !may_be_imported && !is_kept(secret);
-        let is_deployed = self.deploy_inputs.contains(part) || is_computed;
-        is_deployed.then_some(Obstacle::InApp)
+        let is_computed = self.computed.contains(matched_text) && !may_be_imported && !is_kept(secret);
+        let is_needed_by_app = self.deploy_inputs.contains(matched_text) || is_computed;
+        is_needed_by_app.then_some(Obstacle::InApp)
     }
 
     /// Adds the texts of one version of a stored document. Only records and revisions give evidence.
     pub fn add_version(&mut self, kind: &Kind, body: &[u8]) {
-        let document = || serde_json::from_slice::<Value>(body).unwrap_or_default();
+        let parse_body = || serde_json::from_slice::<Value>(body).unwrap_or_default();
         let record = match kind {
-            Kind::Revision(_) => return self.explained.add_all(&document()),
+            Kind::Revision(_) => return self.explained.add_all(&parse_body()),
             Kind::Record(key) => Record::parse(body, key).ok(),
             // Only other tools have written records in this location.
             Kind::OldRecord(_) => None,
             _ => return,
         };
 
-        let document = document();
+        let document = parse_body();
         // The first versions of cdkd wrote no checksum.
         let is_written_by_cdkd = |record: &Record| {
             record.is_intact() || record.deploy().is_some() && document["checksum"].is_null()
@@ -218,9 +228,9 @@ impl Evidence {
         self.add_input(&deployed);
 
         // Add what the deploy has computed from these templates.
-        let templates = deployed.to_string();
+        let templates_json = deployed.to_string();
         for (key, record) in &records {
-            self.add_used_attributes(record, &templates);
+            self.add_used_attributes(record, &templates_json);
 
             let outputs = Value::Object(record.outputs());
             self.references_in_outputs
@@ -239,16 +249,16 @@ impl Evidence {
     }
 
     /// Adds the attributes of custom resources that the templates use. They cannot be read again, and so must not be masked.
-    fn add_used_attributes(&mut self, record: &Record, templates: &str) {
+    fn add_used_attributes(&mut self, record: &Record, templates_json: &str) {
         for (id, state) in record.resource_states().filter(|(_, state)| schema::is_custom(state.type_name()))
         {
-            for (_, plain) in state.exposed_credentials() {
-                self.deploy_inputs.add(&plain);
+            for (_, credential) in state.exposed_credentials() {
+                self.deploy_inputs.add(&credential);
             }
             for (name, value) in state.attributes() {
-                // `templates` is compact JSON. An attribute is written as `["Id","Name"]` in `Fn::GetAtt`, or as `Id.Name`.
-                if templates.contains(&format!("{},\"{name}", json!(id)))
-                    || templates.contains(&format!("{id}.{name}"))
+                // `templates_json` is compact JSON. An attribute is written as `["Id","Name"]` in `Fn::GetAtt`, or as `Id.Name`.
+                if templates_json.contains(&format!("{},\"{name}", json!(id)))
+                    || templates_json.contains(&format!("{id}.{name}"))
                 {
                     self.add_input(&value);
                 }
@@ -299,9 +309,9 @@ fn add_chosen_by_handler(texts: &mut KnownTexts, state: &ResourceState) {
         return;
     }
 
-    let given = state.properties().to_string();
+    let properties_json = state.properties().to_string();
     let returned = state.stored_attributes().into_iter().flat_map(json::strings).chain([state.id().as_str()]);
-    returned.filter(|text| !given.contains(text)).for_each(|text| texts.add(text));
+    returned.filter(|text| !properties_json.contains(text)).for_each(|text| texts.add(text));
 }
 
 /// Adds the properties whose change would make any tool replace the resource, or generate a new secret.

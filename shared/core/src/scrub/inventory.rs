@@ -17,12 +17,12 @@ use crate::run::documents::progress::Progress;
 use crate::run::steps::finish::TIMELINE;
 use crate::timestamp::Timestamp;
 
-/// How many versions of objects one batch has at most, unless a single stack has more.
-const BATCH_OBJECTS: usize = 10_000;
+/// How many unsearched versions of objects one batch has at most, unless a single stack has more.
+const MAX_UNSEARCHED_PER_BATCH: usize = 10_000;
 /// How many bytes the objects of one batch have at most, unless a single stack has more.
-const BATCH_BYTES: u64 = 500_000_000;
+const MAX_BYTES_PER_BATCH: u64 = 500_000_000;
 /// How many versions one batch lists at most, with those that need not be read, unless a single stack has more.
-const BATCH_LISTED: usize = 50_000;
+const MAX_LISTED_PER_BATCH: usize = 50_000;
 
 /// One version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,12 +129,15 @@ impl Kind {
 pub fn objects_of_earlier_deploys<'k>(
     objects: impl Iterator<Item = (&'k str, Timestamp)> + Clone,
 ) -> BTreeSet<String> {
-    let is_in = |key: &str, folder: &str| {
+    let is_in_folder = |key: &str, folder: &str| {
         key.starts_with("cdkd-templates/") && key.rsplit('/').nth(1) == Some(folder)
     };
-    let newest = objects.clone().filter(|(key, _)| is_in(key, "revisions")).map(|(_, time)| time).max();
-    let earlier = objects
-        .filter(|(key, time)| is_in(key, "history") || is_in(key, "revisions") && Some(*time) < newest);
+    let time_of_newest_revision =
+        objects.clone().filter(|(key, _)| is_in_folder(key, "revisions")).map(|(_, time)| time).max();
+    let earlier = objects.filter(|(key, time)| {
+        is_in_folder(key, "history")
+            || is_in_folder(key, "revisions") && Some(*time) < time_of_newest_revision
+    });
     earlier.map(|(key, _)| key.to_owned()).collect()
 }
 
@@ -269,38 +272,40 @@ impl Inventory {
         let runs = self.runs.into_iter().map(|(run, RunObjects { stacks, objects })| {
             (Owner::Run { run, stacks: stacks.into_iter().collect() }, objects)
         });
-        let all = self.stacks.into_iter().map(|(key, objects)| (Owner::Stack(key), objects)).chain(runs);
+        let objects_by_owner =
+            self.stacks.into_iter().map(|(key, objects)| (Owner::Stack(key), objects)).chain(runs);
 
         let mut units = Vec::new();
-        let mut unchanged = 0;
-        for (owner, mut objects) in all.filter(|(owner, _)| selection.has(owner)) {
-            let last_result = match &owner {
+        let mut unchanged_stacks = 0;
+        for (owner, mut objects) in objects_by_owner.filter(|(owner, _)| selection.has(owner)) {
+            let clean_stack = match &owner {
                 Owner::Stack(key) => clean.get(&key.region).and_then(|clean| clean.stacks.get(&key.stack)),
                 Owner::Run { .. } => None,
             };
 
             let mut secrets = Vec::new();
             // Mark the objects that an earlier scrub has found clean as `known`.
-            if let Some(last_result) = last_result {
-                last_result.mark_known(&mut objects);
-                secrets.clone_from(&last_result.secrets);
+            if let Some(clean_stack) = clean_stack {
+                clean_stack.mark_known(&mut objects);
+                secrets.clone_from(&clean_stack.secrets);
             }
-            if last_result.is_some() || matches!(owner, Owner::Run { .. }) {
+            if clean_stack.is_some() || matches!(owner, Owner::Run { .. }) {
                 // Objects without a version are documents of runs. They never change, so their time tells whether they were
                 // examined.
-                let until = clean.values().map(|clean| clean.runs_until).max().unwrap_or_default();
+                let runs_examined_until =
+                    clean.values().map(|clean| clean.runs_until).max().unwrap_or_default();
                 for object in objects.iter_mut().filter(|object| object.version.is_none()) {
-                    object.known = object.modified < until;
+                    object.known = object.modified < runs_examined_until;
                 }
             }
 
             let rotated = secrets.iter().any(&is_rotated);
             if !rotated && objects.iter().all(|object| object.known) {
-                unchanged += usize::from(matches!(owner, Owner::Stack(_)));
+                unchanged_stacks += usize::from(matches!(owner, Owner::Stack(_)));
                 continue;
             }
             // A record can only be examined together with its template, so the current documents are read again even if they are
-            // known.
+            // known. Only those that describe earlier deploys stay `known`.
             let keys_of_earlier_deploys = objects_of_earlier_deploys(
                 objects
                     .iter()
@@ -312,7 +317,7 @@ impl Inventory {
             }
             units.push(Unit { owner, objects, secrets, rotated });
         }
-        (units, unchanged)
+        (units, unchanged_stacks)
     }
 }
 
@@ -321,28 +326,28 @@ pub fn batches(units: Vec<Unit>) -> Vec<Vec<Unit>> {
     let mut batches: Vec<Vec<Unit>> = Vec::new();
 
     // The totals of the last batch.
-    let mut objects = 0;
-    let mut bytes = 0;
-    let mut listed = 0;
+    let mut unsearched_in_batch = 0;
+    let mut bytes_in_batch = 0;
+    let mut listed_in_batch = 0;
 
     for unit in units {
-        let own_objects = unit.unsearched().count();
-        let own_bytes: u64 = unit.unsearched().map(|object| object.size).sum();
-        let own_listed = unit.objects.len();
+        let unsearched_in_unit = unit.unsearched().count();
+        let bytes_in_unit: u64 = unit.unsearched().map(|object| object.size).sum();
+        let listed_in_unit = unit.objects.len();
 
-        let fits = objects + own_objects <= BATCH_OBJECTS
-            && bytes + own_bytes <= BATCH_BYTES
-            && listed + own_listed <= BATCH_LISTED;
+        let fits = unsearched_in_batch + unsearched_in_unit <= MAX_UNSEARCHED_PER_BATCH
+            && bytes_in_batch + bytes_in_unit <= MAX_BYTES_PER_BATCH
+            && listed_in_batch + listed_in_unit <= MAX_LISTED_PER_BATCH;
         if fits && let Some(batch) = batches.last_mut() {
             batch.push(unit);
         } else {
             batches.push(vec![unit]);
-            (objects, bytes, listed) = (0, 0, 0);
+            (unsearched_in_batch, bytes_in_batch, listed_in_batch) = (0, 0, 0);
         }
 
-        objects += own_objects;
-        bytes += own_bytes;
-        listed += own_listed;
+        unsearched_in_batch += unsearched_in_unit;
+        bytes_in_batch += bytes_in_unit;
+        listed_in_batch += listed_in_unit;
     }
     batches
 }
@@ -499,10 +504,10 @@ mod tests {
             rotated: false,
         };
         let sizes = |units: Vec<Unit>| batches(units).iter().map(Vec::len).collect::<Vec<_>>();
-        let half = BATCH_OBJECTS / 2;
+        let half = MAX_UNSEARCHED_PER_BATCH / 2;
         assert_eq!(sizes(vec![unit(half, 1), unit(half, 1), unit(1, 1)]), [2, 1]);
         assert_eq!(sizes(vec![unit(1, 1), unit(3 * half, 1), unit(1, 1)]), [1, 1, 1]);
-        assert_eq!(sizes(vec![unit(1, BATCH_BYTES), unit(1, 1)]), [1, 1]);
+        assert_eq!(sizes(vec![unit(1, MAX_BYTES_PER_BATCH), unit(1, 1)]), [1, 1]);
         assert_eq!(sizes(Vec::new()), [0; 0]);
     }
 }

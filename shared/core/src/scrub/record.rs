@@ -33,7 +33,7 @@ use crate::state::ResourceState;
 use crate::value::{GeneratedSecret, MASK, Node, Secret};
 
 /// The fields that say which stack this is and in which version it was written. They are not cleaned.
-const STRUCTURE: [&str; 10] = [
+const STRUCTURAL_FIELDS: [&str; 10] = [
     "checksum",
     "version",
     "stackName",
@@ -48,7 +48,7 @@ const STRUCTURE: [&str; 10] = [
 ];
 
 /// The fields of a resource state that say what the resource is. They are not cleaned.
-const IDENTITY: [&str; 5] =
+const DESCRIPTIVE_FIELDS: [&str; 5] =
     ["resourceType", "dependencies", "deletionPolicy", "updateReplacePolicy", "provisionedBy"];
 
 /// Parses a record, to find out which secrets it may have.
@@ -79,18 +79,21 @@ pub fn has_custom_resources(body: &[u8]) -> bool {
 /// Returns the secrets that AWS or a handler has generated and that a record has in plain text (requirement S16), each with its plaintext.
 pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<String>)> {
     let mut found = Vec::new();
-    for value in resource_states(record) {
-        let attributes = value["resourceType"].as_str().map(schema::minted_secrets).unwrap_or_default();
+    for stored_state in resource_states(record) {
+        let secret_attributes =
+            stored_state["resourceType"].as_str().map(schema::minted_secrets).unwrap_or_default();
         // Only few types have such secrets, and parsing a resource state copies it.
-        if attributes.is_empty() && !value["resourceType"].as_str().is_some_and(schema::is_custom) {
+        if secret_attributes.is_empty()
+            && !stored_state["resourceType"].as_str().is_some_and(schema::is_custom)
+        {
             continue;
         }
 
-        let Some(state) = ResourceState::from_value(value) else { continue };
+        let Some(state) = ResourceState::from_value(stored_state) else { continue };
 
         // Attributes of a custom resource that are named like credentials.
         for (name, plain) in state.exposed_credentials() {
-            found.push((generated(state.type_name(), state.id(), &name), Zeroizing::new(plain)));
+            found.push((generated_attribute(state.type_name(), state.id(), &name), Zeroizing::new(plain)));
         }
 
         // A credential that is part of the physical id.
@@ -102,14 +105,14 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
         }
 
         // Attributes that AWS generates as secrets, unless they are already masked or replaced by a reference.
-        for attribute in attributes {
+        for attribute in secret_attributes {
             for field in ["attributes", "observedProperties"] {
-                let returned = schema::attribute(state.type_name(), &value[field], attribute);
+                let returned = schema::attribute(state.type_name(), &stored_state[field], attribute);
                 let Some(plain) = returned.and_then(Value::as_str) else { continue };
                 if plain.is_empty() || plain.contains(MASK) || !find_all(plain).is_empty() {
                     continue;
                 }
-                let secret = generated(state.type_name(), identifier, attribute);
+                let secret = generated_attribute(state.type_name(), identifier, attribute);
                 found.push((secret, Zeroizing::new(plain.to_owned())));
             }
         }
@@ -118,7 +121,7 @@ pub fn generated_secrets(record: &Map<String, Value>) -> Vec<(Secret, Zeroizing<
 }
 
 /// Describes a secret that is an attribute of a resource. No dynamic reference leads to it, so a mask takes its place.
-fn generated(type_name: &str, identifier: &str, attribute: &str) -> Secret {
+fn generated_attribute(type_name: &str, identifier: &str, attribute: &str) -> Secret {
     let minted = GeneratedSecret {
         type_name: type_name.to_owned(),
         identifier: concealed(type_name, identifier),
@@ -129,7 +132,7 @@ fn generated(type_name: &str, identifier: &str, attribute: &str) -> Secret {
 
 /// Returns the credential at the end of a resource's identifier. It is the first of the secrets that AWS generates for the type.
 fn credential_in(type_name: &str, identifier: &str) -> Secret {
-    generated(type_name, identifier, schema::minted_secrets(type_name).first().unwrap_or(&""))
+    generated_attribute(type_name, identifier, schema::minted_secrets(type_name).first().unwrap_or(&""))
 }
 
 /// Returns the references to secrets in a record, which the caller has to read. Each is in the account and region of the
@@ -152,11 +155,11 @@ pub fn references(record: &Map<String, Value>) -> BTreeSet<Secret> {
 /// Returns the stacks from which a stack reads, and so may have got secrets. `region` is that of the stack.
 pub fn producers(record: &Map<String, Value>, region: &Region) -> BTreeSet<RecordKey> {
     let lists = ["imports", "outputReads"].iter().filter_map(|name| record.get(*name)?.as_array());
-    let key = |read: &Value| {
+    let producer_of = |read: &Value| {
         let region = read["sourceRegion"].as_str().unwrap_or(region.as_str());
         RecordKey::parse(read["sourceStack"].as_str()?, region).ok()
     };
-    lists.flatten().filter_map(key).collect()
+    lists.flatten().filter_map(producer_of).collect()
 }
 
 fn resource_states(record: &Map<String, Value>) -> impl Iterator<Item = &Value> {
@@ -164,62 +167,63 @@ fn resource_states(record: &Map<String, Value>) -> impl Iterator<Item = &Value> 
     resources.chain(record.get("pendingDeletes").and_then(Value::as_array).into_iter().flatten())
 }
 
-/// Replaces the plaintexts in a record. `wanted` says where the template has which secret, and `lost` are the secrets of
+/// Replaces the plaintexts in a record. `in_template` says where the template has which secret, and `unreadable_secrets` are the secrets of
 /// which no value can be read.
 ///
 /// Returns the findings, and the new record if anything has changed.
 pub fn clean(
     record: &Map<String, Value>,
-    wanted: &Wanted,
+    in_template: &Wanted,
     redactor: &Redactor,
-    lost: &BTreeSet<Secret>,
+    unreadable_secrets: &BTreeSet<Secret>,
     evidence: &Evidence,
 ) -> (Vec<Finding>, Option<Map<String, Value>>) {
-    let mut walker = RecordCleaner { cleaner: Cleaner::new(redactor, lost, evidence), wanted };
+    let mut record_cleaner =
+        RecordCleaner { cleaner: Cleaner::new(redactor, unreadable_secrets, evidence), in_template };
     let mut cleaned = Map::new();
 
     // Some physical ids end with a credential. `conceal_all` removes it wherever such an id occurs, and calls back for each.
-    // Only the fields below report it: the notes just repeat the outputs.
-    let mut notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
-    for note in notes.values_mut() {
+    // The callback for the notes reports nothing, because they only repeat the outputs.
+    let mut output_notes = record.get("outputTexts").and_then(Value::as_object).cloned().unwrap_or_default();
+    for note in output_notes.values_mut() {
         conceal_all(note, &mut |_, _| {});
     }
 
     for (name, value) in record {
         let mut value = value.clone();
-        walker.within(name, |walker| {
+        record_cleaner.within(name, |record_cleaner| {
             conceal_all(&mut value, &mut |type_name, id| {
-                walker.cleaner.report_removed(&credential_in(type_name, id));
+                record_cleaner.cleaner.report_removed(&credential_in(type_name, id));
             });
         });
-        if !STRUCTURE.contains(&name.as_str()) && name != "outputTexts" {
-            value = walker.clean_field(name, &value, &mut notes);
+        if !STRUCTURAL_FIELDS.contains(&name.as_str()) && name != "outputTexts" {
+            value = record_cleaner.clean_field(name, &value, &mut output_notes);
         }
         cleaned.insert(name.clone(), value);
     }
 
-    if notes.is_empty() {
+    if output_notes.is_empty() {
         cleaned.shift_remove("outputTexts");
-    } else if record.get("outputTexts").and_then(Value::as_object) != Some(&notes) {
-        // A new field goes before the last one, as in every record.
-        let modified = cleaned.shift_remove("lastModified");
-        cleaned.insert("outputTexts".into(), Value::Object(notes));
-        cleaned.extend(modified.map(|time| ("lastModified".to_owned(), time)));
+    } else if record.get("outputTexts").and_then(Value::as_object) != Some(&output_notes) {
+        // `lastModified` is taken out and added again, so that it stays the last field, as in every record.
+        let last_modified = cleaned.shift_remove("lastModified");
+        cleaned.insert("outputTexts".into(), Value::Object(output_notes));
+        cleaned.extend(last_modified.map(|time| ("lastModified".to_owned(), time)));
     }
 
     // Report the plaintexts that remain in any field.
     for (name, value) in &cleaned {
-        walker.cleaner.report_remaining(&Node::Map([(name.clone(), lift(value, None))].into()));
+        record_cleaner.cleaner.report_remaining(&Node::Map([(name.clone(), lift(value, None))].into()));
     }
 
     let changed = cleaned != *record;
-    (walker.cleaner.findings, changed.then_some(cleaned))
+    (record_cleaner.cleaner.findings, changed.then_some(cleaned))
 }
 
 /// Knows the fields of a record, and gives each to the [`Cleaner`] with what the template says about it.
 struct RecordCleaner<'w> {
     cleaner: Cleaner<'w>,
-    wanted: &'w Wanted,
+    in_template: &'w Wanted,
 }
 
 impl RecordCleaner<'_> {
@@ -245,8 +249,11 @@ impl RecordCleaner<'_> {
     fn clean_resources(&mut self, states: &Map<String, Value>) -> Value {
         let mut cleaned = Map::new();
         for (address, state) in states {
-            let wanted = self.wanted.resources.get(address);
-            cleaned.insert(address.clone(), self.within(address, |this| this.clean_resource(state, wanted)));
+            let in_template = self.in_template.resources.get(address);
+            cleaned.insert(
+                address.clone(),
+                self.within(address, |this| this.clean_resource(state, in_template)),
+            );
         }
         Value::Object(cleaned)
     }
@@ -262,10 +269,10 @@ impl RecordCleaner<'_> {
     fn clean_outputs(&mut self, outputs: &Map<String, Value>, notes: &mut SecretNotes) -> Value {
         let mut cleaned = Map::new();
         for (key, value) in outputs {
-            let wanted = self.wanted.outputs.get(key);
+            let in_template = self.in_template.outputs.get(key);
             let value = self.within(key, |this| {
                 this.cleaner.report_output_key(key);
-                this.clean_output(value, wanted, key, notes)
+                this.clean_output(value, in_template, key, notes)
             });
             cleaned.insert(key.clone(), value);
         }
@@ -310,19 +317,19 @@ impl RecordCleaner<'_> {
     /// Does some work one step further down in the document. Findings get their path from these steps.
     fn within<T>(&mut self, segment: &str, work: impl FnOnce(&mut Self) -> T) -> T {
         self.cleaner.enter(segment);
-        let done = work(self);
+        let result = work(self);
         self.cleaner.leave();
-        done
+        result
     }
 
     /// Cleans a value that has no notes about its secrets.
-    fn clean_value(&mut self, value: &Value, wanted: Option<&Node>, field: Field<'_>) -> Value {
+    fn clean_value(&mut self, value: &Value, in_template: Option<&Node>, field: Field<'_>) -> Value {
         let node = match field {
             // What AWS returns has no references.
             Field::FromAws => Node::literal(value),
             _ => lift(value, None),
         };
-        let cleaned = self.cleaner.clean_node(node.clone(), wanted, field);
+        let cleaned = self.cleaner.clean_node(node.clone(), in_template, field);
         if cleaned == node { value.clone() } else { cleaned.preview() }
     }
 
@@ -330,27 +337,27 @@ impl RecordCleaner<'_> {
     fn clean_output(
         &mut self,
         value: &Value,
-        wanted: Option<&Node>,
+        in_template: Option<&Node>,
         key: &str,
         notes: &mut SecretNotes,
     ) -> Value {
         // `lift` takes notes by JSON pointer, and the empty pointer stands for the whole value.
         let note_of_output = notes.get(key).map(|note| json!({ "": note }));
         let node = lift(value, note_of_output.as_ref());
-        let cleaned = self.cleaner.clean_node(node.clone(), wanted, Field::Other);
+        let cleaned = self.cleaner.clean_node(node.clone(), in_template, Field::Other);
 
         if cleaned == node {
             return value.clone();
         }
         match crate::secrets::placeholders::note(&cleaned) {
-            Some(changed) => drop(notes.insert(key.to_owned(), changed)),
+            Some(new_note) => drop(notes.insert(key.to_owned(), new_note)),
             None => drop(notes.shift_remove(key)),
         }
         cleaned.preview()
     }
 
-    /// Cleans a resource state. `wanted` are the properties that the template has for it.
-    fn clean_resource(&mut self, value: &Value, wanted: Option<&IndexMap<String, Node>>) -> Value {
+    /// Cleans a resource state. `in_template` are the properties that the template has for it.
+    fn clean_resource(&mut self, value: &Value, in_template: Option<&IndexMap<String, Node>>) -> Value {
         let Some(fields) = value.as_object() else { return value.clone() };
         let mut state = fields.clone();
         let type_name = fields.get("resourceType").and_then(Value::as_str).unwrap_or_default();
@@ -364,23 +371,28 @@ impl RecordCleaner<'_> {
 
         // The properties come first: they say which secret AWS repeats.
         let notes = value["metadata"]["cdkd"].get("texts");
-        let sent = lift(fields.get("properties").unwrap_or(&Value::Null), notes);
-        let wanted = wanted.map(|wanted| Node::Map(wanted.clone()));
+        let recorded_properties = lift(fields.get("properties").unwrap_or(&Value::Null), notes);
+        let in_template = in_template.map(|in_template| Node::Map(in_template.clone()));
         let properties = self.within("properties", |this| {
-            this.cleaner.clean_node(sent.clone(), wanted.as_ref(), Field::Property(&schema))
+            this.cleaner.clean_node(
+                recorded_properties.clone(),
+                in_template.as_ref(),
+                Field::Property(&schema),
+            )
         });
 
         // If a property was cleaned, the notes about the secrets in the properties have to be renewed too.
-        if properties != sent
+        if properties != recorded_properties
             && let Ok((with_placeholders, placeholders)) = SecretPlaceholders::substitute(&properties)
         {
             state.insert("properties".into(), placeholders.stored(&with_placeholders));
             let notes = placeholders.notes(&with_placeholders);
             if value["metadata"]["cdkd"].get("texts").and_then(Value::as_object) != Some(&notes)
-                && let Some(mut noted) = ResourceState::from_value(&Value::Object(state.clone()))
+                && let Some(mut state_with_new_notes) =
+                    ResourceState::from_value(&Value::Object(state.clone()))
             {
-                noted.set_notes(notes);
-                if let Some(metadata) = noted.to_value().get("metadata") {
+                state_with_new_notes.set_notes(notes);
+                if let Some(metadata) = state_with_new_notes.to_value().get("metadata") {
                     state.insert("metadata".to_owned(), metadata.clone());
                 }
             }
@@ -388,32 +400,32 @@ impl RecordCleaner<'_> {
 
         // These are the properties of an update that has failed.
         let attempted =
-            state.get_mut("metadata").and_then(|own| own.pointer_mut("/cdkd/attempted/properties"));
+            state.get_mut("metadata").and_then(|metadata| metadata.pointer_mut("/cdkd/attempted/properties"));
         if let Some(properties) = attempted {
             *properties = self.within("attempted", |this| this.clean_value(properties, None, Field::Other));
         }
 
         // All other fields of the resource state follow.
         let is_written_by_cdkd = value["metadata"]["cdkd"].is_object();
-        for (name, value) in fields {
+        for (name, field_value) in fields {
             let is_handled =
-                name == "physicalId" || name == "properties" || IDENTITY.contains(&name.as_str());
+                name == "physicalId" || name == "properties" || DESCRIPTIVE_FIELDS.contains(&name.as_str());
             if is_handled {
                 continue;
             }
-            let cleaned = self.within(name, |this| match (name.as_str(), value) {
+            let cleaned = self.within(name, |this| match (name.as_str(), field_value) {
                 // These attributes are only masked. A reference in the attributes of a custom resource would be passed on as
                 // literal text. And where cdkd has written the entry, it has already masked what is not visible anyway.
                 ("attributes", _) if schema::is_custom(type_name) || is_written_by_cdkd => {
-                    this.clean_value(value, None, Field::FromAws)
+                    this.clean_value(field_value, None, Field::FromAws)
                 }
                 ("attributes" | "observedProperties", _) => {
-                    this.clean_value(value, Some(&properties), Field::FromAws)
+                    this.clean_value(field_value, Some(&properties), Field::FromAws)
                 }
                 ("metadata", Value::Object(metadata)) => this.clean_metadata(metadata),
-                _ => this.clean_value(value, None, Field::Other),
+                _ => this.clean_value(field_value, None, Field::Other),
             });
-            if cleaned == *value {
+            if cleaned == *field_value {
                 continue;
             }
 

@@ -27,7 +27,7 @@ use crate::timestamp::Timestamp;
 use crate::value::Secret;
 
 /// How many secrets and stacks the response of an execution lists. The report has all.
-const LISTED: usize = 20;
+const MAX_LISTED_IN_RESPONSE: usize = 20;
 
 /// The result of the scrub for one stack, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ pub struct FoundSecret {
 
 impl FoundSecret {
     /// Merges `since` and `rotated` from another finding of the same secret.
-    fn add_times(&mut self, other: &Self) {
+    fn merge_since_and_rotated(&mut self, other: &Self) {
         self.since = self.since.min(other.since);
         self.rotated = match (self.rotated, other.rotated) {
             (Some(own), Some(others)) => Some(own && others),
@@ -170,29 +170,28 @@ impl Examined {
         self.depends_on_app |= earlier.depends_on_app;
     }
 
-    /// Merges secrets into this result. If both have the same location, `count` combines their numbers of versions.
-    fn merge(&mut self, secrets: Vec<FoundSecret>, count: fn(usize, usize) -> usize) {
+    /// Merges secrets into this result. If both have the same location, `combine_versions` combines their numbers of versions.
+    fn merge(&mut self, secrets: Vec<FoundSecret>, combine_versions: fn(usize, usize) -> usize) {
         for secret in secrets {
-            let is_same = |entry: &&mut FoundSecret| {
-                entry.reference == secret.reference && entry.region == secret.region
+            let is_same = |known_secret: &&mut FoundSecret| {
+                known_secret.reference == secret.reference && known_secret.region == secret.region
             };
-            let Some(entry) = self.secrets.iter_mut().find(is_same) else {
+            let Some(known_secret) = self.secrets.iter_mut().find(is_same) else {
                 self.secrets.push(secret);
                 continue;
             };
 
-            entry.add_times(&secret);
+            known_secret.merge_since_and_rotated(&secret);
             for location in secret.locations {
-                match entry
-                    .locations
-                    .iter_mut()
-                    .find(|other| other.object == location.object && other.path == location.path)
-                {
-                    Some(other) => {
-                        other.versions = count(other.versions, location.versions);
-                        other.remedy = other.remedy.take().or(location.remedy);
+                match known_secret.locations.iter_mut().find(|known_location| {
+                    known_location.object == location.object && known_location.path == location.path
+                }) {
+                    Some(known_location) => {
+                        known_location.versions =
+                            combine_versions(known_location.versions, location.versions);
+                        known_location.remedy = known_location.remedy.take().or(location.remedy);
                     }
-                    None => entry.locations.push(location),
+                    None => known_secret.locations.push(location),
                 }
             }
         }
@@ -260,14 +259,15 @@ impl Findings {
                 });
 
             entry.since = entry.since.min(object.modified);
-            for newest in numbers.iter().filter_map(|number| is_newest(*number)) {
+            for is_current_value in numbers.iter().filter_map(|number| is_newest(*number)) {
                 // If any location has the current value, the secret still has to be rotated.
-                entry.rotated = Some(entry.rotated.unwrap_or(true) && !newest);
+                entry.rotated = Some(entry.rotated.unwrap_or(true) && !is_current_value);
             }
 
-            let same = |other: &&mut SecretLocation| other.object == object.key && other.path == *location;
+            let is_same_location =
+                |other: &&mut SecretLocation| other.object == object.key && other.path == *location;
             let remedy = stays.map(|obstacle: Obstacle| obstacle.remedy().to_owned());
-            match entry.locations.iter_mut().find(same) {
+            match entry.locations.iter_mut().find(is_same_location) {
                 Some(listed) => {
                     listed.versions += 1;
                     listed.remedy = listed.remedy.take().or(remedy);
@@ -337,7 +337,7 @@ impl Report {
             let entry = all
                 .entry((&secret.reference, &secret.region))
                 .or_insert_with(|| FoundSecret { locations: Vec::new(), ..secret.clone() });
-            entry.add_times(secret);
+            entry.merge_since_and_rotated(secret);
             entry.locations.extend(secret.locations.clone());
         }
         let mut all: Vec<FoundSecret> = all.into_values().collect();
@@ -376,17 +376,17 @@ impl Report {
         let mut needs: IndexMap<String, Vec<String>> = IndexMap::new();
         for examined in self.not_examined() {
             let Owner::Stack(key) = &examined.owner else { continue };
-            let reads: Vec<String> = examined.reads.iter().map(ToString::to_string).collect();
-            for read in &reads {
-                needs.entry(read.clone()).or_default();
+            let producers: Vec<String> = examined.reads.iter().map(ToString::to_string).collect();
+            for producer in &producers {
+                needs.entry(producer.clone()).or_default();
             }
-            needs.entry(key.to_string()).or_default().extend(reads);
+            needs.entry(key.to_string()).or_default().extend(producers);
         }
 
-        let waiting: BTreeSet<String> =
+        let not_examined_names: BTreeSet<String> =
             self.not_examined().iter().map(|examined| owner_name(&examined.owner)).collect();
         let order = dependencies_first(&needs).unwrap_or_else(|_| needs.keys().cloned().collect());
-        order.into_iter().filter(|stack| waiting.contains(stack)).collect()
+        order.into_iter().filter(|stack| not_examined_names.contains(stack)).collect()
     }
 
     /// Returns the number of secrets that were found.
@@ -427,14 +427,14 @@ impl Report {
         Some(report)
     }
 
-    /// Returns the response of the execution. `report` and `text` are the keys of the documents in the runs bucket.
+    /// Returns the response of the execution. `report_key` and `text_key` are the keys of the documents in the runs bucket.
     ///
     /// # Errors
     /// Returns `ScrubIncomplete` if a stack could not be examined (requirements S8, S12), and `PlaintextSecretsFound` if anything
-    /// was found and `fail` is true.
-    pub fn respond(&self, fail: bool, report: &str, text: &str) -> Result<Value> {
+    /// was found and `fails_if_found` is true.
+    pub fn respond(&self, fails_if_found: bool, report_key: &str, text_key: &str) -> Result<Value> {
         let secrets = self.secrets();
-        let listed = secrets.iter().take(LISTED).map(|secret| {
+        let listed = secrets.iter().take(MAX_LISTED_IN_RESPONSE).map(|secret| {
             json!({
                 "reference": secret.reference, "region": secret.region, "since": format_time(secret.since),
                 "rotated": secret.rotated, "places": secret.locations.len(),
@@ -442,13 +442,14 @@ impl Report {
         });
         let response = json!({
             "outcome": self.outcome(), "counts": self.counts(), "secrets": listed.collect::<Vec<_>>(),
-            "report": report, "text": text,
+            "report": report_key, "text": text_key,
         });
         let response = with_warnings(response, &first_items(&self.warnings));
 
         let not_examined = self.not_examined();
         if !not_examined.is_empty() {
-            let reasons: Vec<String> = not_examined.iter().map(|examined| explained(examined)).collect();
+            let reasons: Vec<String> =
+                not_examined.iter().map(|examined| name_with_reason(examined)).collect();
             let message = format!(
                 "{} could not be examined: {}",
                 several(not_examined.len(), "stack"),
@@ -459,18 +460,21 @@ impl Report {
             if order.len() > 1 {
                 error = error.hint(format!(
                     "resolve the cause, and scrub the stacks in this order: {}",
-                    abridged(&order, LISTED, ", ")
+                    abridged(&order, MAX_LISTED_IN_RESPONSE, ", ")
                 ));
             }
-            let stacks: Vec<String> =
-                not_examined.iter().take(LISTED).map(|examined| owner_name(&examined.owner)).collect();
+            let stacks: Vec<String> = not_examined
+                .iter()
+                .take(MAX_LISTED_IN_RESPONSE)
+                .map(|examined| owner_name(&examined.owner))
+                .collect();
             return Err(error
                 .detail("notExamined", stacks)
                 .detail("order", order)
                 .detail("answer", response));
         }
 
-        if fail && !secrets.is_empty() {
+        if fails_if_found && !secrets.is_empty() {
             let references: Vec<String> =
                 secrets.iter().map(|secret| format!("`{}`", secret.reference)).collect();
             let message = format!("{}: {}", Self::summary(secrets.len()), abridged(&references, 5, ", "));
@@ -478,7 +482,7 @@ impl Report {
                 .command_to_deliver()
                 .map(|command| format!(", and give the resources the new values with {command}"));
             return Err(Error::new(Code::PlaintextSecretsFound, message)
-                .hint(format!("rotate these secrets{}; the report `{text}` in the bucket `cdkd-runs-*` says where they were found", delivery_hint.unwrap_or_default()))
+                .hint(format!("rotate these secrets{}; the report `{text_key}` in the bucket `cdkd-runs-*` says where they were found", delivery_hint.unwrap_or_default()))
                 .detail("answer", response));
         }
         Ok(response)
@@ -497,11 +501,11 @@ impl Report {
     }
 
     /// Says how many secrets were found.
-    fn summary(secrets: usize) -> String {
+    fn summary(secret_count: usize) -> String {
         format!(
             "{} {} found in plain text",
-            several(secrets, "secret"),
-            if secrets == 1 { "was" } else { "were" }
+            several(secret_count, "secret"),
+            if secret_count == 1 { "was" } else { "were" }
         )
     }
 }
@@ -514,7 +518,7 @@ fn owner_name(owner: &Owner) -> String {
 }
 
 /// Returns the name of a stack or run that could not be examined, with the reason.
-fn explained(examined: &Examined) -> String {
+fn name_with_reason(examined: &Examined) -> String {
     let why = examined.error.as_ref().map_or("", |error| error.message.as_str());
     format!("{}: {why}", owner_name(&examined.owner))
 }

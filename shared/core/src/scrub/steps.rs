@@ -115,7 +115,7 @@ impl BacklogProgress {
     }
 }
 
-// Each document is stored under this name in the folder of the run.
+// Each document is stored under this name in the folder of the run. Its field `execution` says which run has written it.
 document!(SearchPlan, "scrub/plan.json", execution);
 
 document!(Batch, "scrub/batch", execution);

@@ -78,19 +78,19 @@ pub fn wanted(
     };
 
     // Without its parameters, nothing in the template can be evaluated.
-    let evaluated = template::bind(&template, &sources).and_then(|bound| {
-        let template = template.expand(&bound, &pseudo)?;
-        let conditions = template::conditions(&template, &bound, &pseudo)?;
-        Ok((bound, template, conditions))
+    let evaluated = template::bind(&template, &sources).and_then(|parameters_of_deploy| {
+        let template = template.expand(&parameters_of_deploy, &pseudo)?;
+        let conditions = template::conditions(&template, &parameters_of_deploy, &pseudo)?;
+        Ok((parameters_of_deploy, template, conditions))
     });
-    let Ok((bound, template, conditions)) = evaluated else {
-        return Ok(Wanted { warnings: vec![not_evaluated(key)], ..Wanted::default() });
+    let Ok((parameters_of_deploy, template, conditions)) = evaluated else {
+        return Ok(Wanted { warnings: vec![warning_not_evaluated(key)], ..Wanted::default() });
     };
 
     let scope = Scope {
         template: &template,
         pseudo: &pseudo,
-        parameters: &bound,
+        parameters: &parameters_of_deploy,
         conditions: &conditions,
         resources: &Recorded(record),
         imports: &NotRead,
@@ -102,10 +102,10 @@ pub fn wanted(
     for (id, resource) in &template.resources {
         let properties = resource.properties.as_object().into_iter().flatten();
         // One property that cannot be evaluated does not hide the others.
-        let known = properties.filter_map(|(name, value)| {
+        let evaluated_properties = properties.filter_map(|(name, value)| {
             Some((name.clone(), template::evaluate(value, &scope, &location).ok()?))
         });
-        wanted.resources.insert(id.to_string(), known.collect());
+        wanted.resources.insert(id.to_string(), evaluated_properties.collect());
     }
 
     (wanted.outputs, wanted.warnings) =
@@ -113,7 +113,7 @@ pub fn wanted(
     Ok(wanted)
 }
 
-fn not_evaluated(key: &RecordKey) -> String {
+fn warning_not_evaluated(key: &RecordKey) -> String {
     format!(
         "the template of {key} cannot be evaluated, so its state was searched only for the values of known secrets; \
          nothing has to be done"
@@ -131,9 +131,9 @@ fn evaluate_outputs(
 ) -> (BTreeMap<String, Node>, Vec<String>) {
     let mut values = BTreeMap::new();
     let mut ambiguous_keys = BTreeSet::new();
-    let mut exported: Vec<(String, &Output)> = Vec::new();
+    let mut outputs_by_export_name: Vec<(String, &Output)> = Vec::new();
     for (name, output) in &template.outputs {
-        let export = match &output.export_name {
+        let export_name = match &output.export_name {
             None => None,
             // A literal name is used as it is spelled.
             Some(Value::String(literal)) => Some(literal.clone()),
@@ -155,20 +155,20 @@ fn evaluate_outputs(
         }
 
         // An output is also published under its export name.
-        if let Some(export) = export.filter(|export| export != name) {
-            if template.outputs.contains_key(&export) {
-                ambiguous_keys.insert(export);
+        if let Some(export_name) = export_name.filter(|export_name| export_name != name) {
+            if template.outputs.contains_key(&export_name) {
+                ambiguous_keys.insert(export_name);
             } else {
-                exported.push((export, output));
+                outputs_by_export_name.push((export_name, output));
             }
         }
     }
 
     // Of two outputs with one export name, the later one is exported.
-    for (export, output) in exported {
+    for (export_name, output) in outputs_by_export_name {
         match evaluate(&output.value) {
-            Ok(value) => drop(values.insert(export, value)),
-            Err(_) => drop(values.remove(&export)),
+            Ok(value) => drop(values.insert(export_name, value)),
+            Err(_) => drop(values.remove(&export_name)),
         }
     }
 

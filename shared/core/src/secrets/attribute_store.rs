@@ -23,21 +23,21 @@ use crate::value::{GeneratedSecret, MASK, Node, Piece, Secret, Text};
 /// How the names of all attribute stores begin.
 pub const PREFIX: &str = "cdkd-attributes/";
 /// The bytes that a secret can have (AWS Secrets Manager User Guide, "AWS Secrets Manager quotas").
-const CAPACITY: usize = 65_536;
+const MAX_STORE_BYTES: usize = 65_536;
 
 /// The label of a field with a part of an attribute that may be a secret. The delimiters at which the attribute was split follow
 /// in hexadecimal, and the part contains none of them.
-const PART: &str = "part";
-/// Like [`PART`], for a part that is known to be a credential.
-const CREDENTIAL: &str = "credential";
+const PART_LABEL: &str = "part";
+/// Like [`PART_LABEL`], for a part that is known to be a credential.
+const CREDENTIAL_LABEL: &str = "credential";
 /// The label of a field that has a secret which a handler has repeated.
-const REPEATED: &str = "secret";
+const REPEATED_SECRET_LABEL: &str = "secret";
 /// The label of a field that has a whole response with `NoEcho`. It is followed by the client token of the call.
-const RESPONSE: &str = "response";
+const RESPONSE_LABEL: &str = "response";
 /// The delimiters at which templates usually split a value.
 const DELIMITERS: [&str; 6] = [",", ".", "/", ":", ";", "|"];
 /// The type of a [`GeneratedSecret`] that is another text in Base64.
-const BASE64: &str = "Fn::Base64";
+const BASE64_TYPE_NAME: &str = "Fn::Base64";
 
 /// Returns the name of a new store. A repeated try has to give the same `seed`.
 pub fn name(seed: &str) -> String {
@@ -76,18 +76,18 @@ pub(crate) fn may_have_delimiter(secret: &Secret, delimiter: &str) -> bool {
 
     // After its number, the key has the label and then the delimiters that the part is known not to contain.
     let mut key_parts = key.split('-').skip(1);
-    matches!(key_parts.next(), Some(PART | CREDENTIAL))
+    matches!(key_parts.next(), Some(PART_LABEL | CREDENTIAL_LABEL))
         && key_parts.all(|excluded| excluded != hex::encode(delimiter))
 }
 
 /// Whether a kept value is not known to be a credential, and is kept only as a precaution.
 pub fn is_kept_on_suspicion(secret: &Secret) -> bool {
-    store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(PART))
+    store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(PART_LABEL))
 }
 
 /// Whether a secret is an attribute that is known to be a credential.
 pub fn is_kept_credential(secret: &Secret) -> bool {
-    store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(CREDENTIAL))
+    store_and_key(&secret.token).is_some_and(|(_, key)| key.split('-').nth(1) == Some(CREDENTIAL_LABEL))
 }
 
 /// Returns the delimiters at which the kept parts of an attribute were split.
@@ -121,13 +121,14 @@ pub(crate) fn in_base64(text: &Text) -> Option<Secret> {
 
     // The text travels in the `identifier` of a generated secret with a made-up type. `text_to_encode` takes it out again.
     let identifier = Node::Text(text.clone()).to_document().to_string();
-    let minted = GeneratedSecret { type_name: BASE64.to_owned(), identifier, attribute: String::new() };
+    let minted =
+        GeneratedSecret { type_name: BASE64_TYPE_NAME.to_owned(), identifier, attribute: String::new() };
     Some(Secret { minted: Some(minted), ..Secret::own(MASK) })
 }
 
 /// Returns the text of a secret that `in_base64` has made.
 pub fn text_to_encode(secret: &Secret) -> Option<Text> {
-    let minted = secret.minted.as_ref().filter(|minted| minted.type_name == BASE64)?;
+    let minted = secret.minted.as_ref().filter(|minted| minted.type_name == BASE64_TYPE_NAME)?;
     Node::from_document(&minted.identifier.parse().ok()?).ok()?.scalar_text()
 }
 
@@ -173,7 +174,7 @@ impl AttributeStore {
         self.fields.shift_remove(&key);
         self.fields.insert(key.clone(), value.into());
 
-        while self.new_content().is_some_and(|content| content.len() > CAPACITY)
+        while self.new_content().is_some_and(|content| content.len() > MAX_STORE_BYTES)
             && let Some(oldest) = self.fields.keys().next().cloned()
         {
             self.fields.shift_remove(&oldest);
@@ -189,24 +190,25 @@ impl AttributeStore {
         delimiters: &BTreeSet<String>,
         is_visible: &dyn Fn(&str) -> bool,
     ) -> String {
-        self.keep_parts(text, PART, delimiters, is_visible)
+        self.keep_parts(text, PART_LABEL, delimiters, is_visible)
     }
 
     /// Like [`Self::conceal_parts`], for an attribute whose name says that it is a credential. A part such as a URL or `true`
     /// stays visible.
     pub(crate) fn conceal_credential(&mut self, text: &str, delimiters: &BTreeSet<String>) -> String {
-        self.keep_parts(text, CREDENTIAL, delimiters, &is_no_credential)
+        self.keep_parts(text, CREDENTIAL_LABEL, delimiters, &is_no_credential)
     }
 
     /// Keeps the data of a response with `NoEcho`, together with the execution that has got it.
     pub(crate) fn keep_response(&mut self, call: &str, execution: &str, data: &Value) {
-        self.keep(&Zeroizing::new(format!("{execution} {data}")), &format!("{RESPONSE}-{call}"));
+        self.keep(&Zeroizing::new(format!("{execution} {data}")), &format!("{RESPONSE_LABEL}-{call}"));
     }
 
     /// Returns the execution and the JSON of a response that was kept.
     pub fn response(&self, call: &str) -> Option<(&str, &str)> {
-        let label = format!("-{RESPONSE}-{call}");
-        self.fields.iter().rfind(|(key, _)| key.ends_with(&label))?.1.as_str()?.split_once(' ')
+        let key_ending = format!("-{RESPONSE_LABEL}-{call}");
+        // `keep_response` has put a space between the execution and the JSON.
+        self.fields.iter().rfind(|(key, _)| key.ends_with(&key_ending))?.1.as_str()?.split_once(' ')
     }
 
     /// Splits a text recursively, at the longest delimiter first, and keeps each part that is not visible anyway. Returns the
@@ -250,7 +252,7 @@ impl AttributeStore {
     /// Conceals the key of an object only if it contains a credential, because templates cannot look up a concealed key.
     fn conceal_key(&mut self, key: &str, redactor: &Redactor) -> String {
         let has_credential = redactor.find(key).iter().any(Found::may_be_credential);
-        if has_credential { self.keep(key, REPEATED) } else { key.to_owned() }
+        if has_credential { self.keep(key, REPEATED_SECRET_LABEL) } else { key.to_owned() }
     }
 
     /// Returns the data of a response with references in the place of the secrets that it repeats.
@@ -264,7 +266,7 @@ impl AttributeStore {
                 })
                 .collect(),
             Value::Number(number) if redactor.is_plaintext(&number.to_string()) => {
-                self.keep(&number.to_string(), REPEATED).into()
+                self.keep(&number.to_string(), REPEATED_SECRET_LABEL).into()
             }
             Value::String(text) => {
                 let mut concealed = text.clone();
@@ -273,7 +275,7 @@ impl AttributeStore {
                 for found in redactor.find(text).into_iter().rev() {
                     let part = text.get(found.range.clone()).unwrap_or_default();
                     let reference = if found.may_be_credential() {
-                        self.keep(part, REPEATED)
+                        self.keep(part, REPEATED_SECRET_LABEL)
                     } else {
                         self.conceal_setting(part)
                     };
@@ -311,7 +313,7 @@ mod tests {
             assert_ne!(store.keep(&format!("{number:04000}"), "secret"), reference);
             assert_eq!(store.keep("in use", "secret"), reference);
             let content = store.new_content().unwrap();
-            assert!(content.len() <= CAPACITY);
+            assert!(content.len() <= MAX_STORE_BYTES);
             store = AttributeStore::new(&name("seed"), &content);
         }
     }

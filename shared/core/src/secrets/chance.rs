@@ -114,9 +114,9 @@ pub(super) fn ends_in_credential(key: &str) -> bool {
     {
         words.pop();
     }
-    let is_last_word =
+    let is_credential_word =
         |last: &String| is_in_word_list(CREDENTIAL_WORDS, last) || last == "key" || last == "auth";
-    ends_in_credential_part(&words) || words.last().is_some_and(is_last_word)
+    ends_in_credential_part(&words) || words.last().is_some_and(is_credential_word)
 }
 
 /// Whether a key has a word for a credential that people choose themselves.
@@ -145,14 +145,14 @@ pub(super) fn names_resource(key: &str) -> bool {
 /// Whether a field such as `key` or `auth` has a credential. Such a field may also have the key of an S3 object or of a table
 /// item, so the value has to be long, and must not look like a path.
 fn is_passphrase(key: &str, value: &str) -> bool {
-    const SHORTEST: usize = 14;
+    const MIN_PASSPHRASE_LENGTH: usize = 14;
 
     let is_path = value.contains('/') && (value.contains('.') || value.starts_with("alias/"));
-    let is_key = match &words(key)[..] {
+    let may_name_passphrase = match &words(key)[..] {
         [.., kind, last] if last == "key" => !is_in_word_list("cache object partition range sort tag", kind),
         words => words.last().is_some_and(|last| last == "auth" || last == "key"),
     };
-    is_key && value.len() >= SHORTEST && !is_path
+    may_name_passphrase && value.len() >= MIN_PASSPHRASE_LENGTH && !is_path
 }
 
 /// Whether the value of a field looks like an id, and its key names no credential. If a custom resource returns such a value, the
@@ -182,7 +182,7 @@ pub(crate) fn names_credential(name: &str) -> bool {
     let words = words(name);
     let joined = words.concat();
 
-    let has_word = CREDENTIAL_PARTS.split(' ').any(|part| joined.contains(part))
+    let has_credential_word = CREDENTIAL_PARTS.split(' ').any(|part| joined.contains(part))
         || words.iter().any(|word| is_in_word_list(CREDENTIAL_WORDS, word));
     let describes_credential = words.last().is_some_and(|last| {
         is_in_word_list(DESCRIBING_WORDS, last)
@@ -190,7 +190,7 @@ pub(crate) fn names_credential(name: &str) -> bool {
     });
     // Such tokens are published in DNS.
     let is_public = joined.contains("dkimtoken") || joined == "verificationtoken";
-    has_word
+    has_credential_word
         && !describes_credential
         && !is_public
         && !is_in_word_list("clienttoken nexttoken servicetoken", &joined)
@@ -198,7 +198,7 @@ pub(crate) fn names_credential(name: &str) -> bool {
 
 /// Whether a text consists of words and numbers, such as a region, a version or a path.
 fn is_name(text: &str) -> bool {
-    const LONGEST: usize = 20;
+    const MAX_WORD_LENGTH: usize = 20;
     let is_word = |part: &str| {
         // A short code, such as a zone (`1a`), an instance family (`t4g`) or a number with its unit (`512mb`).
         let unit = part.trim_start_matches(|letter: char| letter.is_ascii_digit());
@@ -209,7 +209,7 @@ fn is_name(text: &str) -> bool {
 
         let letters = part.trim_end_matches(|letter: char| letter.is_ascii_digit());
         let has_few_digits = letters.is_empty() || part.len() - letters.len() <= 2;
-        part.len() <= LONGEST
+        part.len() <= MAX_WORD_LENGTH
             && has_few_digits
             && letters.chars().all(char::is_alphabetic)
             && !looks_generated(letters)
@@ -220,7 +220,7 @@ fn is_name(text: &str) -> bool {
 /// Whether a value only says where something is: an ARN, an id of EC2, a network, a host, or a URL without a password or a token.
 pub(crate) fn is_address(value: &str) -> bool {
     let (scheme, rest) = value.split_once("://").unwrap_or(("", value));
-    let is_switch = |option: &str| {
+    let is_simple_option = |option: &str| {
         option.split_once('=').is_some_and(|(_, value)| {
             value.len() <= 2 || ["disable", "false", "require", "true"].contains(&value)
         })
@@ -228,7 +228,7 @@ pub(crate) fn is_address(value: &str) -> bool {
 
     // A query that has only simple options, such as `?sslmode=require`, is ignored.
     let rest = match rest.split_once('?') {
-        Some((without_query, query)) if query.split('&').all(is_switch) => without_query,
+        Some((without_query, query)) if query.split('&').all(is_simple_option) => without_query,
         _ => rest,
     };
 
@@ -245,9 +245,11 @@ pub(crate) fn is_address(value: &str) -> bool {
     let has_host_characters = host
         .chars()
         .all(|letter| letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter));
-    let has_domain = host.rsplit_once('.').is_some_and(|(_, top)| {
-        "app aws cloud com dev internal io local net org tech".split(' ').any(|known| known == top)
-            || top.len() == 2 && top.chars().all(char::is_alphabetic)
+    let has_domain = host.rsplit_once('.').is_some_and(|(_, top_level_domain)| {
+        "app aws cloud com dev internal io local net org tech"
+            .split(' ')
+            .any(|known| known == top_level_domain)
+            || top_level_domain.len() == 2 && top_level_domain.chars().all(char::is_alphabetic)
     });
     let is_host = is_ip_address || has_host_characters && (has_domain || !scheme.is_empty());
 

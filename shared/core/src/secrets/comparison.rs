@@ -39,19 +39,19 @@ impl UndecidedValue {
         user_secrets.any(|secret| self.desired.secrets().all(|other| other.token != secret.token))
     }
 
-    /// Compares the live forms of both texts. `recorded` is `None` if its secrets cannot be read, and `in_aws` is the result of
+    /// Compares the live forms of both texts. `recorded_live` is `None` if its secrets cannot be read, and `in_aws` is the result of
     /// [`Self::find_in`].
     ///
     /// A secret may have been rotated since the last deploy, so the value in AWS takes precedence over the recorded reference.
-    pub fn compare(&self, recorded: Option<&str>, desired: &str, in_aws: &[&Value]) -> Comparison {
+    pub fn compare(&self, recorded_live: Option<&str>, desired_live: &str, in_aws: &[&Value]) -> Comparison {
         // The recorded text with a wildcard, or gap, for each secret. Without gaps, or if the desired value differs outside of
         // them, AWS need not be asked.
         let pattern = Pattern::new(&self.recorded.stored().unwrap_or_default());
-        let live_forms_are_equal = recorded == Some(desired);
+        let live_forms_are_equal = recorded_live == Some(desired_live);
         if pattern.gaps() == 0 {
             return if live_forms_are_equal { Comparison::Same } else { Comparison::Different };
         }
-        if !pattern.matches(desired) {
+        if !pattern.matches(desired_live) {
             return Comparison::Different;
         }
 
@@ -63,14 +63,15 @@ impl UndecidedValue {
         };
 
         // AWS still has the old value.
-        if !live_forms_are_equal && aws_has(&|text| Some(text) == recorded) {
+        if !live_forms_are_equal && aws_has(&|text| Some(text) == recorded_live) {
             return Comparison::Different;
         }
         // AWS returns some names in lower case, and some ids as ARNs.
         let is_respelled = |text: &str| {
-            text.eq_ignore_ascii_case(desired) || text.starts_with("arn:") && text.ends_with(desired)
+            text.eq_ignore_ascii_case(desired_live)
+                || text.starts_with("arn:") && text.ends_with(desired_live)
         };
-        if aws_has(&|text| text == desired || live_forms_are_equal && is_respelled(text)) {
+        if aws_has(&|text| text == desired_live || live_forms_are_equal && is_respelled(text)) {
             return Comparison::Same;
         }
 

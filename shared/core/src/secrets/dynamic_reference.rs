@@ -73,7 +73,7 @@ impl DynamicReference<'_> {
 /// Finds all dynamic references in a string, from left to right. The part after the service must not be empty
 /// or contain braces.
 pub fn find_all(text: &str) -> Vec<DynamicReference<'_>> {
-    if has_no_brace(text) {
+    if cannot_contain_reference(text) {
         return Vec::new();
     }
     text.match_indices(HEAD).filter_map(|(start, _)| token_at(text, start)).collect()
@@ -81,7 +81,7 @@ pub fn find_all(text: &str) -> Vec<DynamicReference<'_>> {
 
 /// Whether a string is too short for a dynamic reference or has no brace. This is a fast check that most
 /// strings of a template pass.
-fn has_no_brace(text: &str) -> bool {
+fn cannot_contain_reference(text: &str) -> bool {
     text.len() < HEAD.len() || !text.as_bytes().contains(&b'{')
 }
 
@@ -107,30 +107,30 @@ pub fn pieces(text: &str) -> Text {
     pieces_with(text, |token| Some(token.piece()))
 }
 
-/// Splits a string into pieces. `piece` returns the piece for a dynamic reference, or `None` if the reference
+/// Splits a string into pieces. `piece_for` returns the piece for a dynamic reference, or `None` if the reference
 /// is ordinary text.
-pub(crate) fn pieces_with(text: &str, piece: impl Fn(&DynamicReference<'_>) -> Option<Piece>) -> Text {
+pub(crate) fn pieces_with(text: &str, piece_for: impl Fn(&DynamicReference<'_>) -> Option<Piece>) -> Text {
     let tokens = find_all(text);
     if tokens.is_empty() {
         return Text::plain(text);
     }
     let mut out = Text::default();
-    let mut from = 0;
+    let mut copied_until = 0;
     for token in tokens {
-        if let Some(piece) = piece(&token) {
-            out.push(Piece::Plain(text.get(from..token.range.start).unwrap_or_default().to_owned()));
+        if let Some(piece) = piece_for(&token) {
+            out.push(Piece::Plain(text.get(copied_until..token.range.start).unwrap_or_default().to_owned()));
             out.push(piece);
-            from = token.range.end;
+            copied_until = token.range.end;
         }
     }
-    out.push(Piece::Plain(text.get(from..).unwrap_or_default().to_owned()));
+    out.push(Piece::Plain(text.get(copied_until..).unwrap_or_default().to_owned()));
     out
 }
 
 /// Returns the service of the first dynamic reference that begins in a string, even if it does not end there.
 /// CDK writes such references as an `Fn::Join` whose first element is `{{resolve:secretsmanager:`.
 pub fn begins(text: &str) -> Option<Service> {
-    if has_no_brace(text) {
+    if cannot_contain_reference(text) {
         return None;
     }
     text.match_indices(HEAD).find_map(|(start, _)| {

@@ -167,14 +167,14 @@ fn assigns_credential(text: &str) -> bool {
 
 /// Whether a text has letters, digits and a special character. Password rules ask for such a character, and names have none.
 fn looks_like_password(text: &str) -> bool {
-    const SHORTEST: usize = 8;
+    const MIN_PASSWORD_LENGTH: usize = 8;
 
     let is_regular_expression = text.starts_with('^') && text.ends_with('$');
     let is_mail_address = text.rsplit_once('@').is_some_and(|(_, host)| host.contains('.'));
-    let has_sign = text.contains(['!', '$', '^', '~', '&'])
+    let has_special_character = text.contains(['!', '$', '^', '~', '&'])
         || text.trim_start_matches(['#', '@']).contains(['#', '@']) && !is_mail_address;
-    text.len() >= SHORTEST
-        && has_sign
+    text.len() >= MIN_PASSWORD_LENGTH
+        && has_special_character
         && !is_regular_expression
         && text.contains(char::is_alphabetic)
         && text.contains(|letter: char| letter.is_ascii_digit())
@@ -182,10 +182,10 @@ fn looks_like_password(text: &str) -> bool {
 
 /// Whether a text has enough letters and digits that read as neither words nor numbers.
 fn looks_random(text: &str) -> bool {
-    const ENOUGH: usize = 12;
+    const MIN_UNREADABLE_CHARACTERS: usize = 12;
 
     let parts = text.split(|letter: char| !letter.is_ascii_alphanumeric());
-    parts.filter(|part| !is_readable(part)).map(str::len).sum::<usize>() >= ENOUGH
+    parts.filter(|part| !is_readable(part)).map(str::len).sum::<usize>() >= MIN_UNREADABLE_CHARACTERS
 }
 
 /// Whether a run of letters and digits is a short code, a number such as a date or an account, or mostly words.
@@ -195,21 +195,24 @@ fn is_readable(part: &str) -> bool {
 
     let word_pieces = word_pieces(part);
     let is_number = |piece: &str| piece.starts_with(|letter: char| letter.is_ascii_digit());
-    let numbers = word_pieces.iter().filter(|piece| is_number(piece)).count();
+    let count_of_numbers = word_pieces.iter().filter(|piece| is_number(piece)).count();
 
     let has_short_pieces = word_pieces.len() > 3 && part.len() < word_pieces.len() * 4;
     let is_one_long_word = part.len() > LONGEST_WORD && !part.contains(char::is_uppercase);
 
     // Count the characters in words and in a single number. They have to be three quarters of the part.
-    let mut readable = 0;
+    let mut readable_characters = 0;
     for piece in word_pieces {
-        let is_only_number = is_number(piece) && numbers == 1 && piece.len() <= LONGEST_NUMBER;
-        if is_only_number || is_word(piece) {
-            readable += piece.len();
+        let is_the_only_number = is_number(piece) && count_of_numbers == 1 && piece.len() <= LONGEST_NUMBER;
+        if is_the_only_number || is_word(piece) {
+            readable_characters += piece.len();
         }
     }
     part.len() <= LONGEST_CODE
-        || numbers <= 2 && !has_short_pieces && !is_one_long_word && readable * 4 >= part.len() * 3
+        || count_of_numbers <= 2
+            && !has_short_pieces
+            && !is_one_long_word
+            && readable_characters * 4 >= part.len() * 3
 }
 
 /// Splits a text such as `OrderAPIs2` between letters and digits, and before a capital that follows a small letter.
@@ -227,8 +230,10 @@ fn is_word(piece: &str) -> bool {
 
     let is_vowel = |letter: char| "aeiouy".contains(letter.to_ascii_lowercase());
     // An abbreviation may stand before a whole word, as in `APIGateway`.
-    let after_capitals = piece.trim_start_matches(|letter: char| letter.is_ascii_uppercase()).len();
-    let has_odd_capitals = piece.len() - after_capitals > 1 && (1..=3).contains(&after_capitals);
+    let length_after_capitals = piece.trim_start_matches(|letter: char| letter.is_ascii_uppercase()).len();
+    // Several capitals before only one to three other characters, as in `XKq`, are no such abbreviation.
+    let has_odd_capitals =
+        piece.len() - length_after_capitals > 1 && (1..=3).contains(&length_after_capitals);
 
     (3..=LONGEST_WORD).contains(&piece.len())
         && !has_odd_capitals

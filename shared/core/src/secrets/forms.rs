@@ -14,10 +14,10 @@ use zeroize::Zeroizing;
 
 /// The length up to which a plaintext is considered short. Short plaintexts occur in many texts by chance, so
 /// one is recognized only if it is the whole text.
-const SHORT: usize = 3;
+const MAX_SHORT_LENGTH: usize = 3;
 /// The length from which another form of a plaintext is recognized inside of a word. Shorter ones are recognized only
 /// as whole words: `admin` is not taken for a part of `AdministratorAccess`.
-const DISTINCT: usize = 8;
+const MIN_DISTINCTIVE_LENGTH: usize = 8;
 
 /// A text in which plaintexts are searched.
 pub(super) struct Haystack<'t> {
@@ -78,11 +78,12 @@ impl<'t> Haystack<'t> {
 /// The forms of one plaintext.
 pub(super) struct Forms {
     plain: Zeroizing<String>,
-    /// Empty for a short plaintext (see [`SHORT`]).
+    /// Empty for a short plaintext (see [`MAX_SHORT_LENGTH`]).
     spellings: Vec<Form>,
     /// How many characters the plaintext has.
     length: usize,
-    /// How many bytes its first [`DISTINCT`] characters have, if more follow. The search for a cut-off plaintext starts from these.
+    /// How many bytes its first [`MIN_DISTINCTIVE_LENGTH`] characters have, if more follow. The search for a cut-off plaintext starts from
+    /// these.
     head_bytes: Option<usize>,
 }
 
@@ -116,7 +117,7 @@ impl Form {
     /// Creates a form that AWS has derived from the plaintext.
     fn derived(text: impl Into<String>) -> Self {
         let form = Self::exact(text);
-        Self { whole_word: form.text.chars().count() < DISTINCT, ..form }
+        Self { whole_word: form.text.chars().count() < MIN_DISTINCTIVE_LENGTH, ..form }
     }
 
     fn ignoring_case(text: &str) -> Self {
@@ -137,15 +138,15 @@ impl Form {
             let end = start + self.text.len();
             let before = haystack.text.get(..start).and_then(|before| before.chars().next_back());
             let after = haystack.text.get(end..).and_then(|after| after.chars().next());
-            let is_word = |letter: Option<char>| letter.is_some_and(char::is_alphanumeric);
-            if self.whole_word && (is_word(before) || is_word(after)) {
+            let is_letter_or_digit = |letter: Option<char>| letter.is_some_and(char::is_alphanumeric);
+            if self.whole_word && (is_letter_or_digit(before) || is_letter_or_digit(after)) {
                 continue;
             }
 
             // Widen the match by the Base64 characters that share bits with the plaintext.
             let is_base64 = |letter: &char| letter.is_ascii_alphanumeric() || "+/-_".contains(*letter);
-            let extra_length = |wanted: bool, letter: Option<char>| {
-                usize::from(wanted && letter.as_ref().is_some_and(is_base64))
+            let extra_length = |overhangs: bool, letter: Option<char>| {
+                usize::from(overhangs && letter.as_ref().is_some_and(is_base64))
             };
             found.push(
                 start - extra_length(self.overhang.left, before)
@@ -158,19 +159,19 @@ impl Form {
 impl Forms {
     pub fn new(plain: &str) -> Self {
         let length = plain.chars().count();
-        let head_bytes = plain.char_indices().nth(DISTINCT).map(|(position, _)| position);
+        let head_bytes = plain.char_indices().nth(MIN_DISTINCTIVE_LENGTH).map(|(position, _)| position);
 
         let mut forms = Vec::new();
-        if length > SHORT {
+        if length > MAX_SHORT_LENGTH {
             forms.push(Form::exact(plain));
             let trimmed = plain.trim_end();
-            if trimmed != plain && trimmed.chars().count() > SHORT {
+            if trimmed != plain && trimmed.chars().count() > MAX_SHORT_LENGTH {
                 forms.push(Form::exact(trimmed));
             }
             if plain.bytes().any(|byte| byte.is_ascii_alphabetic()) {
                 forms.push(Form::ignoring_case(trimmed));
             }
-            // In a form (WHATWG URL Standard), a plus sign stands for a space.
+            // In the data of an HTML form (WHATWG URL Standard), a plus sign stands for a space.
             if trimmed.contains(' ') {
                 forms.push(Form::exact(trimmed.replace(' ', "+")));
             }
@@ -199,7 +200,7 @@ impl Forms {
         }
         if let Some(unescaped) = haystack.unescaped.get_or_init(|| Unescaped::parse(haystack.text)) {
             unescaped.find(&self.plain, &mut found);
-            // A form may have both escapes and plus signs.
+            // The data of an HTML form may have both escapes and plus signs.
             if self.plain.contains(' ') {
                 unescaped.find(&Zeroizing::new(self.plain.replace(' ', "+")), &mut found);
             }
@@ -215,17 +216,18 @@ impl Forms {
 
         for start in occurrences(text, head) {
             let rest = text.get(start..).unwrap_or_default();
-            let mut count = 0;
-            let mut bytes = 0;
+            let mut matching_characters = 0;
+            let mut matching_bytes = 0;
             for (character, _) in rest.chars().zip(self.plain.chars()).take_while(|(a, b)| a == b) {
-                count += 1;
-                bytes += character.len_utf8();
+                matching_characters += 1;
+                matching_bytes += character.len_utf8();
             }
 
-            let after = text.get(start + bytes..).unwrap_or_default();
-            let is_cut_off = count > DISTINCT && (after.starts_with("...") || after.starts_with('…'));
-            if count * 2 >= self.length || is_cut_off {
-                found.push(start..start + bytes);
+            let after = text.get(start + matching_bytes..).unwrap_or_default();
+            let ends_in_ellipsis = matching_characters > MIN_DISTINCTIVE_LENGTH
+                && (after.starts_with("...") || after.starts_with('…'));
+            if matching_characters * 2 >= self.length || ends_in_ellipsis {
+                found.push(start..start + matching_bytes);
             }
         }
     }

@@ -75,6 +75,7 @@ impl SecretPlaceholders {
         let mut out = String::new();
         for piece in text.pieces() {
             match piece {
+                // `OPEN` is escaped as a placeholder with `=` in place of a number, which `restore_text` turns back into `OPEN`.
                 Piece::Plain(plain) => out.push_str(&plain.replace(OPEN, &format!("{OPEN}={CLOSE}"))),
                 Piece::Secret(secret) => {
                     let number = self.0.iter().position(|known| known == secret).unwrap_or_else(|| {
@@ -184,8 +185,8 @@ pub fn lift(stored: &Value, notes: Option<&Value>) -> Node {
 pub(crate) fn lift_part(part: &Value, notes: Option<&Value>) -> Node {
     match part {
         Value::String(text) => {
-            let all = notes.and_then(Value::as_object).into_iter().flatten();
-            lift_text(text, all.map(|(_, note)| note))
+            let all_notes = notes.and_then(Value::as_object).into_iter().flatten();
+            lift_text(text, all_notes.map(|(_, note)| note))
         }
         Value::Array(items) => Node::List(items.iter().map(|item| lift_part(item, notes)).collect()),
         Value::Object(map) => {

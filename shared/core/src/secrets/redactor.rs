@@ -200,6 +200,7 @@ impl Redactor {
             }
             for (secret, value) in fields(secret, plain) {
                 searched.push(SearchedValue {
+                    // `fields` has already left out the connection fields.
                     is_connection_field: false,
                     ..SearchedValue::new(secret, &value, number)
                 });
@@ -214,14 +215,16 @@ impl Redactor {
     pub fn for_scrub(secrets: &[KnownSecret<'_>], referred_to: &BTreeSet<Secret>) -> Self {
         let mut redactor = Self::new(secrets.iter().copied());
 
-        for known in &mut redactor.secrets {
+        for searched in &mut redactor.secrets {
             // Only the fields that are listed in `secrets` themselves are classified again. Those that `new` has split off from a
             // whole secret keep their sensitivity.
-            let has_own_entry = secrets.get(known.number).is_some_and(|given| *given.secret == known.secret);
-            if let Some(key) = json_key_of(&known.secret).filter(|_| has_own_entry && !is_kept(&known.secret))
+            let has_own_entry =
+                secrets.get(searched.number).is_some_and(|given| *given.secret == searched.secret);
+            if let Some(key) =
+                json_key_of(&searched.secret).filter(|_| has_own_entry && !is_kept(&searched.secret))
             {
-                known.sensitivity =
-                    sensitivity_of_field(key, known.forms.plain(), referred_to.contains(&known.secret));
+                searched.sensitivity =
+                    sensitivity_of_field(key, searched.forms.plain(), referred_to.contains(&searched.secret));
             }
         }
         redactor
@@ -234,15 +237,16 @@ impl Redactor {
 
         // A resource that reads secrets itself may return any of them. Only clear credentials are masked then.
         if flow.reads_secrets {
-            let others = secrets.iter().copied().filter(|known| !is_given(known) && !is_kept(known.secret));
-            let others = Self::new(others).secrets.into_iter();
-            redactor.secrets.extend(others.filter(|known| {
-                let plain = known.forms.plain();
-                let is_shown = flow.shown.contains(plain) && may_be_setting(&known.secret, plain);
-                known.sensitivity == Sensitivity::Credential
+            let not_given =
+                secrets.iter().copied().filter(|known| !is_given(known) && !is_kept(known.secret));
+            let not_given = Self::new(not_given).secrets.into_iter();
+            redactor.secrets.extend(not_given.filter(|searched| {
+                let plain = searched.forms.plain();
+                let is_shown = flow.shown.contains(plain) && may_be_setting(&searched.secret, plain);
+                searched.sensitivity == Sensitivity::Credential
                     && !is_common(plain)
                     && !is_shown
-                    && !may_be_returned_id(&known.secret, plain)
+                    && !may_be_returned_id(&searched.secret, plain)
             }));
         }
         Self { visible: Some(flow.visible.clone()), ..redactor }
@@ -333,47 +337,51 @@ impl Redactor {
 
     /// Returns the plaintexts of `secret` with which `text` begins, each with its number.
     pub(crate) fn plaintexts_at_start<'t>(&self, text: &'t str, secret: &Secret) -> Vec<(&'t str, usize)> {
-        let own = self.secrets.iter().filter(|known| known.secret == *secret);
-        let starts = own
-            .filter(|&known| text.starts_with(known.forms.plain()))
-            .map(|known| Some((text.get(..known.forms.plain().len())?, known.number)));
+        let values_of_secret = self.secrets.iter().filter(|searched| searched.secret == *secret);
+        let starts = values_of_secret
+            .filter(|&searched| text.starts_with(searched.forms.plain()))
+            .map(|searched| Some((text.get(..searched.forms.plain().len())?, searched.number)));
         starts.flatten().collect()
     }
 
     /// Returns the plaintext that has this digest.
     pub(crate) fn plaintext_with_digest(
         &self,
-        wanted: &str,
-        digest: impl Fn(&str) -> String,
+        wanted_digest: &str,
+        hash_function: impl Fn(&str) -> String,
     ) -> Option<&str> {
-        self.secrets.iter().map(|known| known.forms.plain()).find(|plain| digest(plain) == wanted)
+        self.secrets
+            .iter()
+            .map(|searched| searched.forms.plain())
+            .find(|plain| hash_function(plain) == wanted_digest)
     }
 
     /// Returns the secret with this number. The search is from the end, because a whole secret follows its fields.
     pub(crate) fn secret_by_number(&self, number: usize) -> Option<&Secret> {
-        self.secrets.iter().rfind(|known| known.number == number).map(|known| &known.secret)
+        self.secrets.iter().rfind(|searched| searched.number == number).map(|searched| &searched.secret)
     }
 
     /// Whether a text consists of these pieces, each secret being one of its plaintexts.
     fn is_live_form(&self, text: &str, pieces: &[Piece]) -> bool {
-        let Some((first, others)) = pieces.split_first() else { return text.is_empty() };
+        let Some((first, later_pieces)) = pieces.split_first() else { return text.is_empty() };
         let matches_after =
-            |part: &str| text.strip_prefix(part).is_some_and(|rest| self.is_live_form(rest, others));
+            |part: &str| text.strip_prefix(part).is_some_and(|rest| self.is_live_form(rest, later_pieces));
         match first {
             Piece::Plain(plain) => matches_after(plain),
-            Piece::Secret(secret) => {
-                self.secrets.iter().any(|known| known.secret == *secret && matches_after(known.forms.plain()))
-            }
+            Piece::Secret(secret) => self
+                .secrets
+                .iter()
+                .any(|searched| searched.secret == *secret && matches_after(searched.forms.plain())),
             Piece::Unknown(_) => false,
         }
     }
 
     /// Finds the plaintexts in a text, in any form in which AWS repeats them (requirement S22). Overlapping matches are joined.
     pub(crate) fn find(&self, text: &str) -> Vec<Found<'_>> {
-        let within = Haystack::new(text);
+        let haystack = Haystack::new(text);
         let mut matches: Vec<(Range<usize>, &SearchedValue)> = Vec::new();
-        for known in self.secrets.iter().filter(|known| !known.is_connection_field) {
-            matches.extend(known.forms.find(&within).into_iter().map(|range| (range, known)));
+        for searched in self.secrets.iter().filter(|searched| !searched.is_connection_field) {
+            matches.extend(searched.forms.find(&haystack).into_iter().map(|range| (range, searched)));
         }
         matches.retain(|(range, _)| !self.is_harmless(text, range));
         matches.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
@@ -381,12 +389,12 @@ impl Redactor {
         // The matches are sorted by start, the longest first. Each round takes one match, and joins all that overlap with it.
         let mut joined = Vec::new();
         let mut next = 0;
-        while let Some((range, known)) = matches.get(next) {
+        while let Some((range, searched)) = matches.get(next) {
             let mut end = range.end;
             // The secret of the joined match, as long as there is only one.
-            let mut owner = Some(&known.secret);
-            let mut numbers = vec![known.number];
-            let mut sensitivity = known.sensitivity_at(text, range);
+            let mut sole_secret = Some(&searched.secret);
+            let mut numbers = vec![searched.number];
+            let mut sensitivity = searched.sensitivity_at(text, range);
             next += 1;
 
             while let Some((other_range, other)) = matches.get(next).filter(|(later, _)| later.start < end) {
@@ -397,22 +405,22 @@ impl Redactor {
                     sensitivity = sensitivity.max(other.sensitivity_at(text, other_range));
                 }
 
-                if !is_inside && owner != Some(&other.secret) {
-                    owner = None;
+                if !is_inside && sole_secret != Some(&other.secret) {
+                    sole_secret = None;
                 }
                 if !is_inside && !numbers.contains(&other.number) {
                     numbers.push(other.number);
                 }
                 if other_range.end > end {
-                    owner = None;
+                    sole_secret = None;
                     end = other_range.end;
                 }
                 next += 1;
             }
 
             let range = range.start..end;
-            let exact = text.get(range.clone()) == Some(known.forms.plain());
-            joined.push(Found { range, secret: owner, exact, sensitivity, numbers });
+            let exact = text.get(range.clone()) == Some(searched.forms.plain());
+            joined.push(Found { range, secret: sole_secret, exact, sensitivity, numbers });
         }
         joined
     }
@@ -424,16 +432,16 @@ impl Redactor {
             return None;
         }
         let mut out = String::with_capacity(text.len());
-        let mut copied = 0;
+        let mut copied_until = 0;
         for Found { range, secret, .. } in found {
-            out.push_str(text.get(copied..range.start).unwrap_or_default());
+            out.push_str(text.get(copied_until..range.start).unwrap_or_default());
             out.push_str(match secret {
                 Some(secret) if replacement == Replacement::Reference => secret.token.as_str(),
                 _ => MASK,
             });
-            copied = range.end;
+            copied_until = range.end;
         }
-        out.push_str(text.get(copied..).unwrap_or_default());
+        out.push_str(text.get(copied_until..).unwrap_or_default());
         Some(out)
     }
 }
@@ -466,8 +474,10 @@ fn json_key_of(secret: &Secret) -> Option<&str> {
 /// alone (requirement S22).
 fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
     let tokens = find_all(&secret.token);
-    let whole = tokens.first().and_then(|token| parse(token).ok());
-    let Some(Reference::SecretsManager { id, key: None, stage, version }) = whole else { return Vec::new() };
+    let reference_to_whole = tokens.first().and_then(|token| parse(token).ok());
+    let Some(Reference::SecretsManager { id, key: None, stage, version }) = reference_to_whole else {
+        return Vec::new();
+    };
     let Ok(Value::Object(document)) = serde_json::from_str(plain) else { return Vec::new() };
     let with_reference = |(key, value): (String, Value)| {
         let text = Zeroizing::new(match value {
@@ -484,15 +494,17 @@ fn fields(secret: &Secret, plain: &str) -> Vec<(Secret, Zeroizing<String>)> {
     document.into_iter().filter_map(with_reference).collect()
 }
 
-/// Given a reference to one field of a JSON secret, returns the fields of that secret that are not plain words. `whole` is the
+/// Given a reference to one field of a JSON secret, returns the fields of that secret that are not plain words. `whole_plaintext` is the
 /// text of the whole secret.
-pub fn fields_beside(field: &Secret, whole: &str) -> Vec<(Secret, Zeroizing<String>)> {
+pub fn fields_beside(field: &Secret, whole_plaintext: &str) -> Vec<(Secret, Zeroizing<String>)> {
     let tokens = find_all(&field.token);
     let reference = tokens.first().and_then(|token| parse(token).ok()).filter(|_| !is_kept(field));
     let Some(Reference::SecretsManager { id, key: Some(_), .. }) = reference else { return Vec::new() };
 
-    let mut found =
-        fields(&Secret { token: format!("{{{{resolve:secretsmanager:{id}{TAIL}"), ..field.clone() }, whole);
+    let mut found = fields(
+        &Secret { token: format!("{{{{resolve:secretsmanager:{id}{TAIL}"), ..field.clone() },
+        whole_plaintext,
+    );
     found.retain(|(_, plain)| !is_common(plain));
     found
 }
@@ -501,7 +513,11 @@ pub fn fields_beside(field: &Secret, whole: &str) -> Vec<(Secret, Zeroizing<Stri
 ///
 /// AWS may add and reorder elements, so this is the element with the same name. If the elements have no
 /// names, it is the element at the same index.
-pub(crate) fn find_counterpart<'n>(item: &Value, index: usize, wanted: &'n [Node]) -> Option<&'n Node> {
+pub(crate) fn find_counterpart<'n>(
+    item: &Value,
+    index: usize,
+    desired_items: &'n [Node],
+) -> Option<&'n Node> {
     // Whether a desired element has the same name as `item`, or `None` if it has no name.
     let has_same_name = |node: &&Node| {
         let Node::Map(map) = node else { return None };
@@ -515,9 +531,9 @@ pub(crate) fn find_counterpart<'n>(item: &Value, index: usize, wanted: &'n [Node
     };
 
     // `Some(None)`: there is an element at this index, and it has no name.
-    match wanted.get(index).map(|node| has_same_name(&node)) {
-        Some(None) => wanted.get(index),
-        _ => wanted.iter().find(|node| has_same_name(node) == Some(true)),
+    match desired_items.get(index).map(|node| has_same_name(&node)) {
+        Some(None) => desired_items.get(index),
+        _ => desired_items.iter().find(|node| has_same_name(node) == Some(true)),
     }
 }
 

@@ -55,11 +55,11 @@ impl<'t> Reference<'t> {
             Service::SecretsManager => {
                 let (id, rest) = split_id(reference);
                 let mut fields = (!rest.is_empty()).then(|| rest.split(':')).into_iter().flatten();
-                let mut field = || fields.next().map(str::trim).filter(|field| !field.is_empty());
-                let kind = field();
-                let key = field();
-                let stage = field();
-                let version = field();
+                let mut next_field = || fields.next().map(str::trim).filter(|field| !field.is_empty());
+                let kind = next_field();
+                let key = next_field();
+                let stage = next_field();
+                let version = next_field();
 
                 if id.is_empty() {
                     return invalid("does not name a secret");
@@ -107,8 +107,9 @@ impl<'t> Reference<'t> {
 
 /// Splits off the id of a secret. It may be an ARN, which contains colons itself.
 fn split_id(reference: &str) -> (&str, &str) {
-    let colons = if reference.starts_with("arn:") { 7 } else { 1 };
-    match reference.match_indices(':').nth(colons - 1) {
+    // The ARN of a secret has seven parts: `arn:partition:secretsmanager:region:account:secret:name`.
+    let parts_of_id = if reference.starts_with("arn:") { 7 } else { 1 };
+    match reference.match_indices(':').nth(parts_of_id - 1) {
         Some((at, _)) => {
             (reference.get(..at).unwrap_or_default(), reference.get(at + 1..).unwrap_or_default())
         }

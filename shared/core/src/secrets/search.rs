@@ -64,17 +64,17 @@ impl SecretSearch {
         self.is_in_layers(content.as_ref(), MAX_LAYERS)
     }
 
-    fn is_in_layers(&self, content: &[u8], layers: usize) -> bool {
+    fn is_in_layers(&self, content: &[u8], layers_left: usize) -> bool {
         if self.forms.iter().any(|form| memmem::find(content, form.as_bytes()).is_some()) {
             return true;
         }
-        if layers == 0 {
+        if layers_left == 0 {
             return false;
         }
 
         // Each kind of escape is removed by itself, because the secret may contain what looks like another kind.
         let mut decoded = ESCAPINGS.iter().filter_map(|escaping| escaping.remove_from(content));
-        decoded.any(|inner| self.is_in_layers(&inner, layers - 1))
+        decoded.any(|inner| self.is_in_layers(&inner, layers_left - 1))
     }
 }
 
@@ -121,13 +121,14 @@ fn decode_backslash(escape: &[u8], decoded: &mut Vec<u8>) -> Option<usize> {
 
 /// Decodes `\uXXXX`, or the two of these that a character above U+FFFF needs.
 fn decode_code_units(escape: &[u8], decoded: &mut Vec<u8>) -> Option<usize> {
-    const LENGTH: usize = r"\uXXXX".len();
+    const ESCAPE_LENGTH: usize = r"\uXXXX".len();
 
-    let units = escape.chunks_exact(LENGTH).take(2).map_while(|unit| hexadecimal(unit.strip_prefix(b"\\u")?));
+    let units =
+        escape.chunks_exact(ESCAPE_LENGTH).take(2).map_while(|unit| hexadecimal(unit.strip_prefix(b"\\u")?));
     let character = char::decode_utf16(units).next()?.ok()?;
 
     decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-    Some(character.len_utf16() * LENGTH)
+    Some(character.len_utf16() * ESCAPE_LENGTH)
 }
 
 fn decode_percent(escape: &[u8], decoded: &mut Vec<u8>) -> Option<usize> {

@@ -80,7 +80,7 @@ pub(crate) fn build_with_options(
     let dependencies = tree.dependencies()?;
     let needs = nested::graph(tree, &dependencies);
     let order = dependencies_first(&needs)?;
-    let weights = weights(&needs, &order, |id| {
+    let weight_by_id = weights(&needs, &order, |id| {
         tree.resource(id).map_or(1, |(_, resource)| typical_seconds(&resource.type_name))
     });
 
@@ -113,27 +113,27 @@ pub(crate) fn build_with_options(
             continue;
         }
 
-        let dependencies = dependencies.get(id).map(Vec::as_slice).unwrap_or_default();
+        let own_dependencies = dependencies.get(id).map(Vec::as_slice).unwrap_or_default();
 
         // A nested stack has a step if anything in it has one.
         let step = if tree.stack(&id.nested_stack()).is_ok() {
             planner.plan_nested_stack(
                 id,
                 resource,
-                dependencies,
+                own_dependencies,
                 applies.iter().any(|step| step.id.is_inside(id)),
             )
         } else {
-            planner.plan_resource(id, resource, dependencies, &applies)
+            planner.plan_resource(id, resource, own_dependencies, &applies)
         };
 
         match step {
             Ok(Some(mut step)) => {
-                step.weight = weights.get(id).copied().unwrap_or(1);
+                step.weight = weight_by_id.get(id).copied().unwrap_or(1);
                 step.needs = needs.get(id).cloned().unwrap_or_default();
 
-                // Later resources are evaluated with the result of this step. The cell says how likely the inputs of the step
-                // are to change.
+                // Later resources are evaluated with the result of this step. `likelihood` says how likely the inputs of the
+                // step are to change.
                 let likelihood = planned_values.likelihood_of_used_values.get();
                 planned_values.add_step(&step, likelihood);
                 if let Some(likelihood) = likelihood {
@@ -194,15 +194,16 @@ pub(crate) fn build_with_options(
 
 /// Lets each step wait only for other steps. A resource without a step exists already.
 fn wait_only_for_steps(steps: &mut [Step], graph: &IndexMap<ResourceAddress, Vec<ResourceAddress>>) {
-    let ids: HashSet<ResourceAddress> = steps.iter().map(|step| step.id.clone()).collect();
+    let ids_of_steps: HashSet<ResourceAddress> = steps.iter().map(|step| step.id.clone()).collect();
 
     for step in steps {
         // The handler of a custom resource may call another function whose code changes, so it waits for indirect dependencies too.
         if step.provisioner.has_hidden_dependencies() {
-            let all = reachable(step.needs.clone(), |need| graph.get(need).cloned().unwrap_or_default());
-            step.needs = all.into_iter().collect();
+            let transitive_needs =
+                reachable(step.needs.clone(), |need| graph.get(need).cloned().unwrap_or_default());
+            step.needs = transitive_needs.into_iter().collect();
         }
-        step.needs.retain(|need| ids.contains(need));
+        step.needs.retain(|need| ids_of_steps.contains(need));
     }
 }
 
@@ -297,8 +298,8 @@ impl Planner<'_> {
         let schema = &*schema_of(type_name)?;
         let state_of_same_type = self.record.view(address).filter(|state| state.type_name() == type_name);
         let provider = choose(Subject::Planned { type_name, properties, state: state_of_same_type });
-        // The cell is reset here. The evaluation of the properties sets it if they use a value that an earlier step may change, and
-        // `build_with_options` reads it after this function has returned.
+        // The likelihood is reset here. The evaluation of the properties sets it if they use a value that an earlier step may change,
+        // and `build_with_options` reads it after this function has returned.
         self.planned_values.likelihood_of_used_values.set(None);
         let desired = self.desired_properties(address, schema)?;
 
@@ -315,16 +316,16 @@ impl Planner<'_> {
         let tags = self.tree.tags(&address.stack(), self.value_sources())?;
         let state = self.record.view(address);
         let with_unread_attributes = self.properties_with_unread_attributes(&desired);
-        let is_certain = desired.unknown().is_none();
+        let are_all_values_known = desired.unknown().is_none();
 
         // `in_recorded_form` turns unknown parts into plain text, so keep a copy that still tells them apart.
-        let with_unknowns = (!is_certain).then(|| desired.clone());
+        let desired_with_unknowns = (!are_all_values_known).then(|| desired.clone());
         // The record may keep the properties of an update to which the handler of a custom resource has not responded, so that they
         // are set back. A rollback ignores them: it often follows a cancellation at once, while the handler is still working. The
         // next deploy sets them back instead.
-        let rolled_back =
+        let without_unanswered_update =
             self.rollback_resources.and(state).and_then(ResourceState::without_unanswered_update);
-        let before = rolled_back
+        let before = without_unanswered_update
             .as_ref()
             .or(state)
             .map_or(Cow::Owned(Value::Null), |state| comparable(state, &desired));
@@ -339,26 +340,27 @@ impl Planner<'_> {
 
         // The record has a mask (`***`) in place of some secrets. The plan assumes that such a value is the same, and the update
         // compares it.
-        let mut undecided = masked::undecided_pointers(&before, &desired);
-        if let Some(desired) = &with_unknowns {
-            undecided
-                .retain(|pointer| desired.pointer(pointer).is_some_and(|value| value.unknown().is_none()));
+        let mut undecided_pointers = masked::undecided_pointers(&before, &desired);
+        if let Some(unflattened) = &desired_with_unknowns {
+            undecided_pointers.retain(|pointer| {
+                unflattened.pointer(pointer).is_some_and(|value| value.unknown().is_none())
+            });
         }
-        let assumed_before =
-            (!undecided.is_empty()).then(|| masked::assume_same(&before, &desired, &undecided));
+        let assumed_before = (!undecided_pointers.is_empty())
+            .then(|| masked::assume_same(&before, &desired, &undecided_pointers));
 
         // `as_stored` compares with the record as it is, and `change` treats the masked values as unchanged.
         let as_stored = PropertyChange { provider, schema, before: &before, desired: &desired };
         let change = PropertyChange { before: assumed_before.as_ref().unwrap_or(&before), ..as_stored };
 
-        if let Some(earlier) = self.earlier_resource_to_restore(address, change, is_certain)? {
+        if let Some(earlier) = self.earlier_resource_to_restore(address, change, are_all_values_known)? {
             return self.rollback_step(address, resource, provider, desired, earlier).map(Some);
         }
 
         // The plan points out a resource that changes only because its assets have moved to another bucket or repository.
         let repoints = state.is_some()
-            && self.tree.assets().repointed(&before).is_some_and(|moved| {
-                PropertyChange { before: &moved, ..change }.required() == RequiredChange::Same
+            && self.tree.assets().repointed(&before).is_some_and(|with_moved_assets| {
+                PropertyChange { before: &with_moved_assets, ..change }.required() == RequiredChange::Same
             });
 
         // `--recreate` replaces an unchanged resource. So does a change of a resource that it is a snapshot of (see `freshness`).
@@ -401,10 +403,10 @@ impl Planner<'_> {
         let may_replace = match state {
             Some(state) if is_in_place => {
                 // A masked value may turn out to differ, but that never allows the replacement of a stateful resource.
-                let by_masked_value =
+                let may_replace_by_masked_value =
                     assumed_before.is_some() && !holds_data(type_name) && as_stored.may_replace(state);
 
-                if may_be_outdated || by_masked_value || change.may_replace(state) {
+                if may_be_outdated || may_replace_by_masked_value || change.may_replace(state) {
                     true
                 } else {
                     uses_changing_value && self.may_replace_if_inputs_change(address, state, change, &tags)
@@ -416,8 +418,8 @@ impl Planner<'_> {
         let action = Action { provider, operation, why };
         let mut step = self.new_step(address, resource, action, desired, self.record.resource(address))?;
         if may_replace && let Some(old) = &step.before {
-            let given = resource.update_replace_policy;
-            step.policy = Some(replacement_policy(given, old, &resource.type_name));
+            let policy_in_template = resource.update_replace_policy;
+            step.policy = Some(replacement_policy(policy_in_template, old, &resource.type_name));
         }
         Ok(Some(Step { repoints, may_replace, ..step }))
     }
@@ -470,17 +472,17 @@ impl Planner<'_> {
     }
 
     /// In a rollback, returns the earlier resource that the logical id gets back, if that resource exists and fits the template.
-    /// `is_certain` says that all desired values are known.
+    /// `are_all_values_known` says that all desired values are known.
     fn earlier_resource_to_restore(
         &self,
         address: &ResourceAddress,
         change: PropertyChange<'_>,
-        is_certain: bool,
+        are_all_values_known: bool,
     ) -> Result<Option<&ResourceState>> {
         let Some(rollback_resources) = self.rollback_resources else { return Ok(None) };
 
         // A resource without data can be created anew instead.
-        let refusal = |error: Error| {
+        let refuse_if_it_holds_data = |error: Error| {
             if holds_data(&change.schema.type_name) { Err(error) } else { Ok(None) }
         };
 
@@ -490,46 +492,46 @@ impl Planner<'_> {
             // rollback must not replace that resource.
             if let Some(current) = self.record.view(address)
                 && rollback_resources.had_at(address, current)
-                && is_certain
+                && are_all_values_known
                 && let RequiredChange::Replace { because } =
                     (PropertyChange { before: current.properties(), ..change }).required()
             {
-                return refusal(no_longer_fits(current, &because));
+                return refuse_if_it_holds_data(no_longer_fits(current, &because));
             }
             return Ok(None);
         };
 
-        let state = earlier.state();
-        if state.type_name() != change.schema.type_name {
+        let earlier_state = earlier.state();
+        if earlier_state.type_name() != change.schema.type_name {
             return Ok(None);
         }
         if !earlier.can_return() {
-            return refusal(cannot_return(state));
+            return refuse_if_it_holds_data(cannot_return(earlier_state));
         }
 
         // For some earlier resources, cdkd knows only the id. The deploy finds out whether they fit.
         if !earlier.has_properties() {
-            return Ok(Some(state));
+            return Ok(Some(earlier_state));
         }
 
         // The resource fits if an update can bring it to the template.
         let RequiredChange::Replace { because } =
-            (PropertyChange { before: state.properties(), ..change }).required()
+            (PropertyChange { before: earlier_state.properties(), ..change }).required()
         else {
-            return Ok(Some(state));
+            return Ok(Some(earlier_state));
         };
 
         // The resource does not fit. The rollback may go on without it if the app does not need its data and it stays in AWS.
-        if is_certain {
+        if are_all_values_known {
             return if earlier.is_dispensable() {
                 Ok(None)
             } else {
-                refusal(no_longer_fits(state, &because))
+                refuse_if_it_holds_data(no_longer_fits(earlier_state, &because))
             };
         }
 
         // It may fit once all values are known.
-        if holds_data(state.type_name()) {
+        if holds_data(earlier_state.type_name()) {
             let otherwise = if earlier.is_dispensable() {
                 "the app gets a new resource, and the old one stays in AWS"
             } else {
@@ -539,11 +541,11 @@ impl Planner<'_> {
                 "`{address}` used `{}` in an earlier deploy. That resource and its data are reused only \
                  if {} has the same value as then. The value is known only during the deploy. If it \
                  differs, {otherwise}. No action is needed now",
-                state.id(),
+                earlier_state.id(),
                 because.join(", ")
             ));
         }
-        Ok(Some(state))
+        Ok(Some(earlier_state))
     }
 
     /// Plans the step in which an earlier resource takes the place of the one that a logical id has now, if it has any.
@@ -635,14 +637,14 @@ impl Planner<'_> {
         // Types that cdkd creates through their services have no such limit.
         if provider.patches_live_model() && !direct_calls::knows(&resource.type_name) {
             let schema = &*schema_of(&resource.type_name)?;
-            let length = match (&state, operation) {
+            let length_of_request_document = match (&state, operation) {
                 (_, Operation::Create | Operation::Replace) => desired.to_string().chars().count(),
                 (Some(state), Operation::Update) => {
                     Value::from(patch(schema, state.properties(), &desired)).to_string().chars().count()
                 }
                 _ => 0,
             };
-            check_length(&resource.type_name, length)?;
+            check_length(&resource.type_name, length_of_request_document)?;
         }
 
         let policy = match &state {

@@ -63,9 +63,9 @@ impl Planned {
     #[must_use]
     pub fn at_turn(mut self, prepared: PreparedStack, now: Timestamp) -> Self {
         // An export is not withdrawn before the clean-up if other stacks of the run still import it.
-        let kept: BTreeSet<&ExportName> = prepared.held.iter().collect();
+        let held_exports: BTreeSet<&ExportName> = prepared.held.iter().collect();
         for part in self.parts.values_mut() {
-            part.difference.withdrawn.retain(|withdrawal| !kept.contains(&withdrawal.name));
+            part.difference.withdrawn.retain(|withdrawal| !held_exports.contains(&withdrawal.name));
 
             for withdrawal in &mut part.difference.withdrawn {
                 // Another stack of the run has this export already, so it need not stay for its importers.
@@ -80,6 +80,7 @@ impl Planned {
         coordination.follows_permissions = prepared.follows_permissions;
         coordination.awaits_dependents = prepared.awaits_dependents;
         coordination.offers = prepared.offers;
+        // Only a stack that may create resources before its turn needs to know when the turn began.
         coordination.turn_started_at = prepared.early.is_some().then_some(now);
 
         self.plan.warnings.extend(prepared.warnings);

@@ -38,22 +38,22 @@ impl UnchangedStacks {
     /// the changed stacks that it has to wait for: those that it needs directly or through unchanged ones.
     pub fn bypass(&self, levels: &[Vec<StackOfLevel>]) -> BTreeMap<RecordKey, BTreeSet<String>> {
         let mut needs_of_unchanged = BTreeMap::<String, BTreeSet<String>>::new();
-        let mut new_needs = BTreeMap::new();
+        let mut needs_past_unchanged = BTreeMap::new();
         // Producers come first, so `needs_of_unchanged` already has every unchanged stack that this one needs.
         for stack in levels.iter().flatten() {
             let key = RecordKey::new(stack.stack.clone(), stack.region.clone());
-            let changed_needs = |need: &String| {
+            let changed_stacks_behind = |need: &String| {
                 needs_of_unchanged.get(need).cloned().unwrap_or_else(|| [need.clone()].into())
             };
 
-            let needs: BTreeSet<String> = stack.needs.iter().flat_map(changed_needs).collect();
+            let needs: BTreeSet<String> = stack.needs.iter().flat_map(changed_stacks_behind).collect();
             if self.result_for(&key).is_some() {
                 needs_of_unchanged.insert(id_in_run(&key), needs);
             } else if stack.needs.iter().any(|need| needs_of_unchanged.contains_key(need)) {
-                new_needs.insert(key, needs);
+                needs_past_unchanged.insert(key, needs);
             }
         }
-        new_needs
+        needs_past_unchanged
     }
 }
 
@@ -85,9 +85,9 @@ pub fn idle_commit(stack: &UnplannedStack, planned: &Planned) -> Result<Option<(
 
     // The real commit is tried on a copy of the records, so that this check cannot disagree with it. `extract` gives each record its
     // own resources back from `stack.record`, which has those of all nested stacks.
-    let stored =
+    let records_by_path =
         stack.records().map(|(path, record)| (path.to_owned(), extract(&stack.record, path, record.clone())));
-    let mut records = StackRecords::new(stack.key(), stored.collect());
+    let mut records = StackRecords::new(stack.key(), records_by_path.collect());
     let is_cleaned_up = true;
     let rewrites_all = false;
     let has_leftovers = commit(&mut records, plan, &evaluation, is_cleaned_up);

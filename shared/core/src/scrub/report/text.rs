@@ -5,7 +5,7 @@
 
 use indexmap::{IndexMap, IndexSet};
 
-use super::{FoundSecret, Outcome, Report, SECRET_IN_UPLOAD, SecretLocation, explained};
+use super::{FoundSecret, Outcome, Report, SECRET_IN_UPLOAD, SecretLocation, name_with_reason};
 use crate::references::abridged;
 use crate::scrub::inventory::Owner;
 use crate::text::{format_time, several, wrap};
@@ -70,10 +70,10 @@ impl Report {
         );
         out.push('\n');
         wrap(&mut out, 0, &self.totals());
-        let uploads =
+        let uploads_with_secret =
             self.all_warnings().iter().filter(|warning| warning.starts_with(SECRET_IN_UPLOAD)).count();
-        if uploads > 0 {
-            wrap(&mut out, 0, &format!("Uploads that still have a secret: {uploads}."));
+        if uploads_with_secret > 0 {
+            wrap(&mut out, 0, &format!("Uploads that still have a secret: {uploads_with_secret}."));
         }
         out
     }
@@ -136,7 +136,7 @@ impl Report {
         out.push('\n');
         wrap(out, 0, &format!("{} could not be examined:", several(not_examined.len(), "stack")));
         for examined in not_examined {
-            wrap(out, 2, &explained(examined));
+            wrap(out, 2, &name_with_reason(examined));
         }
         let order = self.retry_order();
         if order.len() > 1 {

@@ -122,6 +122,7 @@ fn plan_import(
     check_importable(step, account, &plan.key.region, physical_id)
         .map_err(|error| error.location(&location))?;
 
+    // A resource with parts is a policy; see `check_importable`.
     if step.provisioner.has_parts() {
         plan.warnings.push(format!(
             "after the import, the next deploy overwrites the policy of `{address}`, and a rollback does \

@@ -19,7 +19,7 @@ use crate::template::ChangeLikelihood;
 use crate::value::{MASK, Node, strictly_equal};
 
 /// The endings of attributes that say where a resource is, or what it is called.
-const LOCATORS: &[&str] = &[
+const LOCATOR_ENDINGS: &[&str] = &[
     "ARN",
     "Address",
     "Arn",
@@ -37,7 +37,7 @@ const LOCATORS: &[&str] = &[
     "Zone",
 ];
 /// Words in the names of attributes that may change with any update.
-const VOLATILE: &[&str] = &["Current", "Latest", "Public", "Version"];
+const VOLATILE_WORDS: &[&str] = &["Current", "Latest", "Public", "Version"];
 
 /// The attributes of a VPC that are ids although their names do not say so. They never change while the VPC exists.
 const DEFAULTS_OF_VPC: &[&str] = &["DefaultNetworkAcl", "DefaultSecurityGroup"];
@@ -88,14 +88,14 @@ impl Update {
     /// Predicts what `Fn::GetAtt` returns for an attribute after the update.
     pub fn attribute(&self, state: &ResourceState, name: &str) -> Outlook {
         let type_name = state.type_name();
-        let before = state.properties();
-        let value =
+        let recorded_properties = state.properties();
+        let recorded_value =
             state.stored_attributes().and_then(|attributes| schema::attribute(type_name, attributes, name));
-        let text = value.and_then(json::scalar).unwrap_or_default();
+        let recorded_text = recorded_value.and_then(json::scalar).unwrap_or_default();
 
         if is_table_stream(type_name, name) {
             let keeps_stream =
-                value.is_some() && !self.changed.iter().any(|property| decides_stream(property));
+                recorded_value.is_some() && !self.changed.iter().any(|property| decides_stream(property));
             return Outlook::MayChange(if keeps_stream {
                 self.input_likelihood()
             } else {
@@ -105,7 +105,7 @@ impl Update {
 
         // Any update may renew the response of a custom resource, or a version.
         let is_version = facts(type_name).attributes.versions.contains(&name);
-        let is_changing_arn = self.changes_arn && text.starts_with("arn:");
+        let is_changing_arn = self.changes_arn && recorded_text.starts_with("arn:");
         if schema::is_custom(type_name) || is_version || is_changing_arn {
             return Outlook::MayChange(self.renewal_likelihood());
         }
@@ -116,14 +116,14 @@ impl Update {
         }
 
         // The attribute repeats a property of the same name.
-        if let Some(property) = before.get(name)
-            && value.is_none_or(|value| strictly_equal(value, property))
+        if let Some(property) = recorded_properties.get(name)
+            && recorded_value.is_none_or(|recorded_value| strictly_equal(recorded_value, property))
         {
             return self.repeated_property(name);
         }
 
         // An address or a name is expected to stay, unless it is built from a property that changes.
-        if is_locator(name) && !self.changes_source_of(name, &text, before) {
+        if is_locator(name) && !self.changes_source_of(name, &recorded_text, recorded_properties) {
             return Outlook::MayChange(ChangeLikelihood::Unexpected);
         }
         Outlook::MayChange(self.renewal_likelihood())
@@ -145,14 +145,14 @@ impl Update {
     }
 
     /// Whether the update changes a property from which an attribute seems to be built, as `Endpoint.Port` is from `Port`.
-    fn changes_source_of(&self, attribute: &str, value: &str, before: &Value) -> bool {
+    fn changes_source_of(&self, attribute: &str, attribute_text: &str, before: &Value) -> bool {
         for property in &self.changed {
             if last_segment(attribute).ends_with(property.as_str()) {
                 return true;
             }
 
-            let Some(old) = json::scalar(&before[property]) else { continue };
-            if value.split([':', '/', '.']).any(|part| part == old) {
+            let Some(old_property_text) = json::scalar(&before[property]) else { continue };
+            if attribute_text.split([':', '/', '.']).any(|part| part == old_property_text) {
                 return true;
             }
         }
@@ -190,7 +190,9 @@ impl Creation {
         let name = match self.desired.get(property) {
             // The template sets no name, so the resource gets its former generated name again.
             None => former_names.get(self.type_name.as_str())?,
-            Some(given) => former_names.get(GIVEN_NAME).filter(|former| *former == given)?,
+            Some(name_in_template) => {
+                former_names.get(GIVEN_NAME).filter(|former| *former == name_in_template)?
+            }
         };
         let name = name.as_str()?;
 
@@ -207,15 +209,16 @@ impl Creation {
         let may_differ = schema::is_custom(&self.type_name)
             || schema.primary_identifier.contains(&path)
             || schema.name.as_ref().is_some_and(|naming| naming.property == name)
-            || VOLATILE.iter().any(|word| name.contains(word));
+            || VOLATILE_WORDS.iter().any(|word| name.contains(word));
         (!may_differ).then(|| Node::literal(value))
     }
 }
 
 /// Whether a desired value is a scalar that contains neither a secret nor an unknown part, which is written in parentheses.
 fn is_plain(desired: &Value) -> bool {
-    json::scalar(desired)
-        .is_some_and(|text| !["(", "{{resolve:", MASK].iter().any(|mark| text.contains(mark)))
+    json::scalar(desired).is_some_and(|text| {
+        !["(", "{{resolve:", MASK].iter().any(|sign_of_hidden_part| text.contains(sign_of_hidden_part))
+    })
 }
 
 /// Whether an update changes a part of the ARN, such as the path of a user or the name of a repository.
@@ -257,8 +260,8 @@ fn is_identity(type_name: &ResourceType, attribute: &str) -> bool {
 
 /// Whether the name of an attribute suggests a stable address or name, such as `Endpoint.Address`.
 fn is_locator(attribute: &str) -> bool {
-    let is_volatile = VOLATILE.iter().any(|word| attribute.contains(word));
-    !is_volatile && LOCATORS.iter().any(|ending| last_segment(attribute).ends_with(ending))
+    let is_volatile = VOLATILE_WORDS.iter().any(|word| attribute.contains(word));
+    !is_volatile && LOCATOR_ENDINGS.iter().any(|ending| last_segment(attribute).ends_with(ending))
 }
 
 fn last_segment(attribute: &str) -> &str {

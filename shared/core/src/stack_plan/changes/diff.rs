@@ -57,8 +57,8 @@ pub fn comparable<'r>(state: &'r ResourceState, desired: &Node) -> Cow<'r, Value
 
         // A failed update may have set a property or not, so the next one sends it in any case.
         for (name, attempted) in state.attempted() {
-            let known = if attempted.is_null() { properties.get(name) } else { Some(attempted) };
-            let mut value = known.cloned().unwrap_or_default();
+            let possibly_in_aws = if attempted.is_null() { properties.get(name) } else { Some(attempted) };
+            let mut value = possibly_in_aws.cloned().unwrap_or_default();
             force_difference(&mut value);
             properties.insert(name.to_owned(), value);
         }
@@ -76,9 +76,9 @@ pub(crate) fn take_spelling(
     let Some(spelling) = facts(type_name).identity.spelling else { return };
     let name = spelling.property;
     let desired = desired();
-    let [old, new] = [&before[name], &desired[name]]
+    let [old_normalized, new_normalized] = [&before[name], &desired[name]]
         .map(|value| (spelling.normalized)(value.as_str().unwrap_or_default()));
-    if old == new
+    if old_normalized == new_normalized
         && before[name] != desired[name]
         && let Some(properties) = before.to_mut().as_object_mut()
     {
@@ -144,8 +144,10 @@ fn has_other_secret(before: Option<&Node>, desired: &Node) -> bool {
         (Some(Node::Text(before)), Node::Text(desired)) => {
             // A mask without a note comes from another tool. Nobody can tell which secret it was, so it
             // is taken to be the same.
-            before.secrets().zip(desired.secrets()).any(|(known, secret)| {
-                known.minted.is_some() && secret.minted.is_some() && known.minted != secret.minted
+            before.secrets().zip(desired.secrets()).any(|(recorded_secret, desired_secret)| {
+                recorded_secret.minted.is_some()
+                    && desired_secret.minted.is_some()
+                    && recorded_secret.minted != desired_secret.minted
             })
         }
         (Some(Node::List(before)), Node::List(desired)) => {
@@ -164,23 +166,23 @@ fn has_other_secret(before: Option<&Node>, desired: &Node) -> bool {
 /// model does not contain them (requirement P5). For the same reason, the patch has no `remove` for a write-only property. If AWS
 /// would keep the value of a removed property, the patch sets its default instead, where [`reset`] knows one.
 pub fn patch(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<Value> {
-    let changed = changed(&schema.type_name, before, desired);
-    if changed.is_empty() {
+    let changed_names = changed(&schema.type_name, before, desired);
+    if changed_names.is_empty() {
         return Vec::new();
     }
 
-    let nothing = Map::new();
-    let desired_properties = desired.as_object().unwrap_or(&nothing);
+    let no_properties = Map::new();
+    let desired_properties = desired.as_object().unwrap_or(&no_properties);
     let mut operations = Vec::new();
     for (name, value) in desired_properties {
-        if changed.contains(name) || is_sent_with_every_patch(schema, name, desired) {
+        if changed_names.contains(name) || is_sent_with_every_patch(schema, name, desired) {
             let value = updatable(schema, name, value);
             operations.push(json!({ "op": "add", "path": pointer(name), "value": value }));
         }
     }
 
     let defaults = fixed_defaults(&schema.type_name, desired);
-    for removed in changed.iter().filter(|name| !desired_properties.contains_key(*name)) {
+    for removed in changed_names.iter().filter(|name| !desired_properties.contains_key(*name)) {
         let fixed_default = defaults.get(removed).cloned().map(Reset::To);
         if let Some(Reset::To(default)) = fixed_default.or_else(|| reset(&schema.type_name, removed, desired))
         {
@@ -283,28 +285,32 @@ pub fn updatable(schema: &TypeSchema, name: &str, value: &Value) -> Value {
 
 /// Handles types whose definition has several forms, such as the text or the S3 location of a state machine. The live model
 /// always has the text. If the patch changes another form, the text is removed or set to that of the template.
-fn send_whole_definition(type_name: &ResourceType, wanted: &Map<String, Value>, operations: &mut Vec<Value>) {
-    let Some((prefix, as_text)) = facts(type_name).request.definition else { return };
+fn send_whole_definition(
+    type_name: &ResourceType,
+    desired_properties: &Map<String, Value>,
+    operations: &mut Vec<Value>,
+) {
+    let Some((prefix, text_property)) = facts(type_name).request.definition else { return };
 
-    // The names of all forms begin with `prefix`, and `as_text` is the form that the live model has. `patched` returns the name of
+    // The names of all forms begin with `prefix`, and `text_property` is the form that the live model has. `patched` returns the name of
     // the property that an operation changes.
-    let names: Vec<String> = operations.iter().filter_map(patched).collect();
-    let changes_definition = names.iter().any(|name| name.starts_with(prefix));
-    let changes_text = names.iter().any(|name| name == as_text);
+    let patched_names: Vec<String> = operations.iter().filter_map(patched).collect();
+    let changes_definition = patched_names.iter().any(|name| name.starts_with(prefix));
+    let changes_text = patched_names.iter().any(|name| name == text_property);
     if !changes_definition || changes_text {
         return;
     }
 
-    operations.push(match wanted.get(as_text) {
-        Some(text) => json!({ "op": "add", "path": pointer(as_text), "value": text }),
-        None => json!({ "op": "remove", "path": pointer(as_text) }),
+    operations.push(match desired_properties.get(text_property) {
+        Some(text) => json!({ "op": "add", "path": pointer(text_property), "value": text }),
+        None => json!({ "op": "remove", "path": pointer(text_property) }),
     });
 }
 
 /// Whether a patch can only be [completed](complete_patch) with the model that AWS has.
 pub fn depends_on_model(schema: &TypeSchema, patch: &[Value]) -> bool {
-    let names: Vec<String> = patch.iter().filter_map(patched).collect();
-    let is_patched = |path: &PropertyPath| names.iter().any(|name| name == path.top());
+    let patched_names: Vec<String> = patch.iter().filter_map(patched).collect();
+    let is_patched = |path: &PropertyPath| patched_names.iter().any(|name| name == path.top());
     let is_required = |path: &PropertyPath| schema.required.iter().any(|name| name == path.top());
 
     patch.iter().any(|operation| operation["op"] == "remove")
@@ -373,10 +379,12 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
             continue;
         }
 
-        let mut wanted = items_of(&operation["value"]).to_vec();
-        let own = own_items(state, &name, &wanted);
+        let mut items_to_send = items_of(&operation["value"]).to_vec();
+        let items_of_this_resource = own_items(state, &name, &items_to_send);
         let mut items_of_others = items_of(&live[&name]).to_vec();
-        items_of_others.retain(|item| !own.iter().any(|known| is_same_item(type_name, item, known)));
+        items_of_others.retain(|item| {
+            !items_of_this_resource.iter().any(|own_item| is_same_item(type_name, item, own_item))
+        });
 
         if live[&name] == MASK || items_of_others.iter().any(|item| item.to_string().contains(MASK)) {
             let message = format!(
@@ -391,29 +399,30 @@ pub fn keep_items_of_others(state: &ResourceState, live: &Value, patch: &mut [Va
         }
 
         if !items_of_others.is_empty() {
-            wanted.extend(items_of_others);
-            *operation = json!({ "op": "add", "path": pointer(&name), "value": wanted });
+            items_to_send.extend(items_of_others);
+            *operation = json!({ "op": "add", "path": pointer(&name), "value": items_to_send });
         }
     }
     Ok(())
 }
 
 /// Returns the items of a shared list that the resource itself has deployed, has tried to deploy, or wants now.
-fn own_items(state: &ResourceState, list: &str, wanted: &[Value]) -> Vec<Value> {
-    let mut items = items_of(&state.properties()[list]).to_vec();
+fn own_items(state: &ResourceState, list_name: &str, desired_items: &[Value]) -> Vec<Value> {
+    let mut items = items_of(&state.properties()[list_name]).to_vec();
     for (property, attempted) in state.attempted() {
-        if property == list {
+        if property == list_name {
             items.extend_from_slice(items_of(attempted));
         }
     }
 
     // The first outbound rules of a template take the place of the default rules.
-    let are_outbound_rules = facts(state.type_name()).has_traffic_rules() && list == direct_calls::EGRESS;
-    if are_outbound_rules && items.is_empty() && !wanted.is_empty() {
+    let are_outbound_rules =
+        facts(state.type_name()).has_traffic_rules() && list_name == direct_calls::EGRESS;
+    if are_outbound_rules && items.is_empty() && !desired_items.is_empty() {
         items.extend(direct_calls::rules_of_new_group());
     }
 
-    items.extend_from_slice(wanted);
+    items.extend_from_slice(desired_items);
     items
 }
 

@@ -81,21 +81,21 @@ impl Pins<'_> {
         subject_id: &ResourceAddress,
         subject: &ResourceState,
     ) -> bool {
-        self.needs.iter().any(|(other, needs)| {
+        self.needs.iter().any(|(other_address, needs)| {
             let has_same_type = self
                 .tree
-                .resource(other)
+                .resource(other_address)
                 .is_some_and(|(_, resource)| resource.type_name == state.type_name());
-            if other == address || !has_same_type || !is_wanted_in(self.tree, other) {
+            if other_address == address || !has_same_type || !is_wanted_in(self.tree, other_address) {
                 return false;
             }
 
             // A deployed snapshot names its subject by physical id. For a new one, only the dependencies tell.
-            match self.record.view(other) {
+            match self.record.view(other_address) {
                 Some(deployed) => names(deployed.properties(), subject.id()),
                 // A parameter may pass the subject on to a nested stack, and then no dependency names it. So the snapshot is
                 // taken to be of `subject`, unless it depends on another resource of that type.
-                None if other.stack() != subject_id.stack() => !self.includes_type_of(needs, subject),
+                None if other_address.stack() != subject_id.stack() => !self.includes_type_of(needs, subject),
                 None => needs.iter().any(|need| need == subject_id),
             }
         })

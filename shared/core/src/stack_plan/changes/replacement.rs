@@ -157,8 +157,8 @@ pub fn check_identity(
     desired: &Value,
     because: &[String],
 ) -> Result<()> {
-    let fixed = fixed_identity(schema, state.properties(), desired);
-    if fixed.is_empty() {
+    let fixed_properties = fixed_identity(schema, state.properties(), desired);
+    if fixed_properties.is_empty() {
         return Ok(());
     }
     Err(Error::new(
@@ -168,16 +168,16 @@ pub fn check_identity(
              created while the old resource exists",
             schema.type_name,
             because.join(", "),
-            fixed.join(" and "),
+            fixed_properties.join(" and "),
         ),
     )
     .hint(format!(
         "change {} as well, or take it out of the template so that cdkd names the resource",
-        fixed.join(" or ")
+        fixed_properties.join(" or ")
     ))
     .detail("type", &schema.type_name)
     .detail("because", because.to_vec())
-    .detail("fixed", fixed))
+    .detail("fixed", fixed_properties))
 }
 
 /// Returns the properties with a fixed name or identifier that a replacement would share with the old
@@ -208,8 +208,8 @@ pub(crate) fn fixed_identity(schema: &TypeSchema, before: &Value, desired: &Valu
 
 /// Whether a resource gets another parent, as when a service moves to another cluster. Its name is unique only within the parent.
 fn changes_parent(schema: &TypeSchema, before: &Value, desired: &Value) -> bool {
-    let known_parents = facts(&schema.type_name).identity.name_scope;
-    if known_parents.iter().any(|name| PropertyPath::new([*name]).differs(before, desired)) {
+    let parent_properties = facts(&schema.type_name).identity.name_scope;
+    if parent_properties.iter().any(|name| PropertyPath::new([*name]).differs(before, desired)) {
         return true;
     }
 
@@ -237,33 +237,33 @@ fn keeps_value(path: &PropertyPath, before: &Value, desired: &Value) -> bool {
     }
 }
 
-/// Returns what happens to the old resource of a replacement. `given` is the `UpdateReplacePolicy` in the template. Without it,
-/// the recorded one applies, or else CloudFormation's default.
+/// Returns what happens to the old resource of a replacement. `policy_in_template` is the `UpdateReplacePolicy` in the template. Without
+/// it, the recorded one applies, or else CloudFormation's default.
 ///
-/// If the type changes, `given` was written for another kind of resource, so the old resource's `DeletionPolicy` applies.
+/// If the type changes, `policy_in_template` was written for another kind of resource, so the old resource's `DeletionPolicy` applies.
 /// CloudFormation refuses such a change altogether.
 pub(crate) fn replacement_policy(
-    given: Option<DeletionPolicy>,
+    policy_in_template: Option<DeletionPolicy>,
     old: &ResourceState,
     new_type: &ResourceType,
 ) -> DeletionPolicy {
     if old.type_name() != new_type {
         return policy_of(old);
     }
-    deletion_policy(given.or(old.update_replace_policy()), old.type_name(), old.properties())
+    deletion_policy(policy_in_template.or(old.update_replace_policy()), old.type_name(), old.properties())
 }
 
-/// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot coexist. `given`
+/// Whether the old resource of a replacement is deleted before the new one is created, because the two cannot coexist. `policy_in_template`
 /// is the `UpdateReplacePolicy` in the template. If that policy retains the old resource, it is never deleted, and AWS may
 /// refuse the new one.
 pub(crate) fn is_deleted_first(
-    given: Option<DeletionPolicy>,
+    policy_in_template: Option<DeletionPolicy>,
     old: &ResourceState,
     new_type: &ResourceType,
 ) -> bool {
     old.type_name() == new_type
         && schema::lookup(new_type).is_some_and(|schema| schema.delete_then_create)
-        && is_deleting(replacement_policy(given, old, new_type), new_type)
+        && is_deleting(replacement_policy(policy_in_template, old, new_type), new_type)
 }
 
 #[cfg(test)]

@@ -28,11 +28,11 @@ use crate::state::{Change, Record, ResourceState};
 /// Recorded instead of the source digest if the snapshot includes a part that the deploy is about to delete.
 const WITH_LEFTOVERS: &str = "withLeftovers";
 /// Recorded instead of the code digest if cdkd has not created the snapshot.
-const UNKNOWN: &str = "unknown";
+const UNKNOWN_CODE: &str = "unknown";
 /// The length of the hash that CDK appends to the logical id of a snapshot.
-const CDK_HASH: usize = 32;
+const CDK_HASH_LENGTH: usize = 32;
 /// The length of the hash that SAM appends. One of [`SAM_KINDS`] comes before it.
-const SAM_HASH: usize = 10;
+const SAM_HASH_LENGTH: usize = 10;
 const SAM_KINDS: [&str; 2] = ["Version", "Deployment"];
 /// Recorded instead of the source digest if a source was just imported, and does not have the recorded properties yet.
 const AS_IMPORTED: &str = "imported";
@@ -66,22 +66,22 @@ pub(crate) fn has_sources(type_name: &ResourceType) -> bool {
 /// Whether a resource is a snapshot whose logical id ends with a hash of CDK or SAM. Such a snapshot is always meant to show the
 /// current state of its sources, but the hash misses changes that come through references. Others may be [pinned](super::pins).
 pub(crate) fn has_hashed_id(address: &ResourceAddress, type_name: &ResourceType) -> bool {
-    let name = address.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
-    let hash = &address[name.len()..];
+    let id_without_hash = address.trim_end_matches(|letter| matches!(letter, '0'..='9' | 'a'..='f'));
+    let hash = &address[id_without_hash.len()..];
     // Ten decimal digits are more likely to be a date.
-    let is_of_sam = hash.len() == SAM_HASH
-        && SAM_KINDS.iter().any(|kind| name.ends_with(kind))
+    let is_of_sam = hash.len() == SAM_HASH_LENGTH
+        && SAM_KINDS.iter().any(|kind| id_without_hash.ends_with(kind))
         && hash.contains(char::is_alphabetic);
-    has_sources(type_name) && (hash.len() >= CDK_HASH || is_of_sam)
+    has_sources(type_name) && (hash.len() >= CDK_HASH_LENGTH || is_of_sam)
 }
 
 /// Returns the ids of the snapshots on record that show an earlier state of their sources.
 pub fn outdated(record: &Record) -> impl Iterator<Item = &ResourceAddress> {
     let is_outdated = |state: &ResourceState| {
-        let Some(captured) = state.cdkd_metadata().source_digest.get() else { return false };
+        let Some(captured_digest) = state.cdkd_metadata().source_digest.get() else { return false };
         let needs = state.dependency_list();
-        let current = Capture::for_snapshot(state, &needs).and_then(|capture| capture.digest(record));
-        current.is_some_and(|current| current != *captured)
+        let current_digest = Capture::for_snapshot(state, &needs).and_then(|capture| capture.digest(record));
+        current_digest.is_some_and(|current_digest| current_digest != *captured_digest)
     };
     record.resource_states().filter(move |(_, state)| is_outdated(state)).map(|(id, _)| id)
 }
@@ -130,17 +130,18 @@ pub fn follows_code(address: &ResourceAddress, state: &ResourceState) -> bool {
 pub fn marked_for_renewal(state: &ResourceState, record: &Record) -> ResourceState {
     // Once the digest of the sources is gone, the record no longer tells which code a version has.
     let needs = state.dependency_list();
-    let completed = Capture::for_snapshot(state, &needs).and_then(|capture| capture.completed(state, record));
+    let with_all_digests =
+        Capture::for_snapshot(state, &needs).and_then(|capture| capture.completed(state, record));
 
-    let mut state = completed.unwrap_or_else(|| state.clone());
-    state.change_cdkd_metadata(|own| own.source_digest.set(Some(WITH_OLD_SECRET.to_owned())));
+    let mut state = with_all_digests.unwrap_or_else(|| state.clone());
+    state.change_cdkd_metadata(|metadata| metadata.source_digest.set(Some(WITH_OLD_SECRET.to_owned())));
     state
 }
 
 /// Whether a snapshot says what it has captured. One that cdkd has adopted, or that an earlier version of cdkd has made, does not.
 pub(crate) fn knows_sources(state: &ResourceState) -> bool {
     !state.cdkd_metadata().source_digest.is_absent()
-        && state.cdkd_metadata().code_digest.as_str() != Some(UNKNOWN)
+        && state.cdkd_metadata().code_digest.as_str() != Some(UNKNOWN_CODE)
 }
 
 /// Whether a snapshot has captured a part, such as a method of an API, that the deploy was about to delete.
@@ -167,8 +168,9 @@ impl<'c> Capture<'c> {
     /// Whether a resource state is a part of what is captured, as a method is of its API.
     fn is_part(&self, state: &ResourceState) -> bool {
         // `facts.parent` is the property in which both the snapshot and its parts name the subject, such as the id of the API.
-        let has_parent = |name: &str| state.properties()[name] == self.properties[name];
-        self.facts.sources.contains(&state.type_name().as_str()) && self.facts.parent.is_some_and(has_parent)
+        let has_same_parent = |name: &str| state.properties()[name] == self.properties[name];
+        self.facts.sources.contains(&state.type_name().as_str())
+            && self.facts.parent.is_some_and(has_same_parent)
     }
 
     /// Returns the resources of a record that are captured.
@@ -252,11 +254,11 @@ impl<'c> Capture<'c> {
 
     /// Compares the code that the snapshot `state` has captured with the code that its subject has after `steps`.
     pub(crate) fn code_change(&self, state: &ResourceState, record: &Record, steps: &[Step]) -> CodeChange {
-        let Some(planned) = self.code_digest(record, steps) else { return CodeChange::Same };
-        let completed = self.completed(state, record);
-        match completed.as_ref().unwrap_or(state).cdkd_metadata().code_digest.as_str() {
-            None | Some(UNKNOWN) => CodeChange::Unknown,
-            Some(captured) if captured == planned => CodeChange::Same,
+        let Some(planned_digest) = self.code_digest(record, steps) else { return CodeChange::Same };
+        let with_all_digests = self.completed(state, record);
+        match with_all_digests.as_ref().unwrap_or(state).cdkd_metadata().code_digest.as_str() {
+            None | Some(UNKNOWN_CODE) => CodeChange::Unknown,
+            Some(captured) if captured == planned_digest => CodeChange::Same,
             Some(_) => CodeChange::Differs,
         }
     }
@@ -264,22 +266,24 @@ impl<'c> Capture<'c> {
     /// Adds the missing digests to the state of a snapshot, as far as the record still allows to compute them. Returns `None` if
     /// there is nothing to add.
     pub fn completed(&self, state: &ResourceState, record: &Record) -> Option<ResourceState> {
-        let current = self.digest(record)?;
+        let current_digest = self.digest(record)?;
 
         // Without a source digest, cdkd cannot know which code the snapshot has. If the sources are unchanged, the snapshot has
         // their present code.
-        let code = match state.cdkd_metadata().source_digest.get() {
-            None => UNKNOWN.to_owned(),
-            Some(captured) if *captured == current && state.cdkd_metadata().code_digest.is_absent() => {
+        let code_digest_to_record = match state.cdkd_metadata().source_digest.get() {
+            None => UNKNOWN_CODE.to_owned(),
+            Some(captured)
+                if *captured == current_digest && state.cdkd_metadata().code_digest.is_absent() =>
+            {
                 self.code_digest(record, &[])?
             }
             Some(_) => return None,
         };
         let captured_digest_to_keep = self.captured_digest(state, record);
         let mut state = state.clone();
-        state.change_cdkd_metadata(|own| {
-            own.source_digest.set(captured_digest_to_keep);
-            own.code_digest.set(Some(code));
+        state.change_cdkd_metadata(|metadata| {
+            metadata.source_digest.set(captured_digest_to_keep);
+            metadata.code_digest.set(Some(code_digest_to_record));
         });
         Some(state)
     }
@@ -327,9 +331,9 @@ impl<'c> Capture<'c> {
         record: &Record,
         is_wanted: &dyn Fn(&ResourceAddress) -> bool,
     ) {
-        state.change_cdkd_metadata(|own| {
-            own.source_digest.set(self.digest_to_record(record, is_wanted));
-            own.code_digest.set(self.code_digest(record, &[]));
+        state.change_cdkd_metadata(|metadata| {
+            metadata.source_digest.set(self.digest_to_record(record, is_wanted));
+            metadata.code_digest.set(self.code_digest(record, &[]));
         });
     }
 
@@ -353,7 +357,7 @@ impl<'c> Capture<'c> {
         steps: &[Step],
     ) -> Option<Freshness> {
         let sources = self.sources(record);
-        let (first, _) = sources.first()?;
+        let (first_source, _) = sources.first()?;
 
         let mut freshness = Freshness::Current;
         for step in steps {
@@ -371,7 +375,7 @@ impl<'c> Capture<'c> {
 
         // An earlier deploy may have changed a source without recreating the snapshot.
         if !self.is_current(state, record) {
-            return Some(Freshness::Outdated((*first).to_owned()));
+            return Some(Freshness::Outdated((*first_source).to_owned()));
         }
         Some(freshness)
     }
