@@ -20,9 +20,9 @@ pub(crate) fn is_usable_early(type_name: &ResourceType) -> bool {
 /// Whether a resource of the type `dependent` can use one of the type `needed` on which AWS still works.
 pub fn can_use_early(dependent: &ResourceType, needed: &ResourceType) -> bool {
     // The facts list the types that can use this one early. A type that only stores names can use any such resource early.
-    let others = facts(needed).timing.usable_early_by;
-    others.is_some_and(|others| {
-        others.contains(&dependent.as_str()) || facts(dependent).timing.only_stores_names
+    let early_user_types = facts(needed).timing.usable_early_by;
+    early_user_types.is_some_and(|early_user_types| {
+        early_user_types.contains(&dependent.as_str()) || facts(dependent).timing.only_stores_names
     })
 }
 
@@ -35,18 +35,21 @@ pub(crate) fn early_needs(
     applies: &[Step],
     depends_on: impl Fn(&ResourceAddress) -> Vec<ResourceAddress>,
 ) -> Vec<Needs> {
-    let steps: HashMap<&ResourceAddress, &Step> = applies.iter().map(|step| (&step.id, step)).collect();
+    let steps_by_id: HashMap<&ResourceAddress, &Step> = applies.iter().map(|step| (&step.id, step)).collect();
     // For each step, the resources that AWS may still work on when the step is done.
-    let mut unfinished: HashMap<&ResourceAddress, BTreeSet<&ResourceAddress>> = HashMap::new();
+    let mut unfinished_after_step: HashMap<&ResourceAddress, BTreeSet<&ResourceAddress>> = HashMap::new();
     let mut needs_of_steps = Vec::new();
     for step in applies {
         let in_depends_on: HashSet<ResourceAddress> = depends_on(&step.id).into_iter().collect();
-        let has_callers = has_callers(step);
+        let serves_live_requests = serves_live_requests(step);
         let referred_to = step.needs.iter().filter(|need| !in_depends_on.contains(*need));
-        let reads_new_queue = reads_new_queue(step, referred_to.filter_map(|need| steps.get(need).copied()));
+        let reads_new_queue =
+            reads_new_queue(step, referred_to.filter_map(|need| steps_by_id.get(need).copied()));
         let may_use_early = |address: &ResourceAddress| {
-            !has_callers
-                && steps.get(address).is_some_and(|needed| can_use_early(&step.type_name, &needed.type_name))
+            !serves_live_requests
+                && steps_by_id
+                    .get(address)
+                    .is_some_and(|needed| can_use_early(&step.type_name, &needed.type_name))
                 && !in_depends_on.contains(address)
         };
 
@@ -64,7 +67,7 @@ pub(crate) fn early_needs(
             }
 
             // The dependency may itself have started before its own dependencies were done.
-            for indirect_need in unfinished.get(need).into_iter().flatten() {
+            for indirect_need in unfinished_after_step.get(need).into_iter().flatten() {
                 if may_use_early(indirect_need) || reads_new_queue {
                     not_awaited.insert(*indirect_need);
                 } else {
@@ -77,7 +80,7 @@ pub(crate) fn early_needs(
         not_awaited.retain(|address| !done.contains(address));
         usable.retain(|address| !done.contains(address));
 
-        unfinished.insert(&step.id, not_awaited);
+        unfinished_after_step.insert(&step.id, not_awaited);
         needs_of_steps.push(Needs {
             done: done.into_iter().cloned().collect(),
             usable: usable.into_iter().cloned().collect(),
@@ -88,7 +91,7 @@ pub(crate) fn early_needs(
 
 /// Whether the resource of a step passes live requests on to its targets as soon as the step ends. The targets then have to be
 /// done first, or the requests would fail.
-fn has_callers(step: &Step) -> bool {
+fn serves_live_requests(step: &Step) -> bool {
     let facts = facts(&step.type_name);
     let takes_stage = facts.update.served_stage.is_some() && step.desired.get("StageName").is_some();
     takes_stage || step.operation != Operation::Create && facts.timing.passes_on_requests
@@ -112,12 +115,12 @@ pub(crate) fn stabilize_later(
     exported: &BTreeSet<&LogicalId>,
 ) -> BTreeSet<ResourceAddress> {
     let awaited: HashSet<&ResourceAddress> = needs.iter().flat_map(|needs| &needs.done).collect();
-    let ids = applies.iter().filter(|step| {
+    let unawaited_steps = applies.iter().filter(|step| {
         facts(&step.type_name).timing.stabilizes_later
             && !awaited.contains(&step.id)
             && !exported.iter().any(|logical_id| step.address == logical_id.as_str())
     });
-    ids.map(|step| step.address.clone()).collect()
+    unawaited_steps.map(|step| step.address.clone()).collect()
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ impl ResourceIdentity {
         let is_plain = |value: &String| !value.contains(MASK) && !value.contains("{{resolve:");
 
         // This is `None` if any identifying property is missing or hidden.
-        let values: Option<Vec<String>> = facts
+        let identifying_values: Option<Vec<String>> = facts
             .identity
             .identified_by
             .iter()
@@ -59,9 +59,9 @@ impl ResourceIdentity {
             .collect();
 
         // Some types are identified by their properties. All others are identified by their physical id.
-        let mut name = values
-            .filter(|values| !values.is_empty())
-            .map(|values| values.join("|"))
+        let mut name = identifying_values
+            .filter(|identifying_values| !identifying_values.is_empty())
+            .map(|identifying_values| identifying_values.join("|"))
             .or(identifier.cloned().map(String::from))?;
 
         // Some identifiers lack the parent within which they are unique, such as the group of a schedule.
@@ -109,14 +109,17 @@ pub(crate) fn physical_resources(address: &ResourceAddress, state: &ResourceStat
     let mut resources = Vec::new();
     for (type_name, identifier) in provider::identifiers(state) {
         // Handlers may give several custom resources the same physical id, and delete each of them.
-        let name = if schema::is_custom(&type_name) {
+        let distinct_identifier = if schema::is_custom(&type_name) {
             format!("{address}|{identifier}")
         } else {
             identifier.to_string()
         };
 
-        let identity =
-            ResourceIdentity::from_properties(&type_name, Some(PhysicalId::borrowed(&name)), properties);
+        let identity = ResourceIdentity::from_properties(
+            &type_name,
+            Some(PhysicalId::borrowed(&distinct_identifier)),
+            properties,
+        );
         if let Some(identity) = identity {
             resources.push(PhysicalResource { identity, type_name, identifier });
         }
@@ -155,14 +158,14 @@ pub fn described(type_name: &ResourceType, properties: &Value) -> Vec<Described>
 
 /// Returns the attachments that are declared as list items in these `properties` of a resource, such as the `Policies` of a role.
 pub(crate) fn embedded(state: &ResourceState, properties: &Value) -> Vec<Described> {
-    let Some(embedded) = &facts(state.type_name()).identity.embedded else { return Vec::new() };
-    let items = properties[embedded.list].as_array().into_iter().flatten().filter(|item| item.is_object());
+    let Some(embedding) = &facts(state.type_name()).identity.embedded else { return Vec::new() };
+    let items = properties[embedding.list].as_array().into_iter().flatten().filter(|item| item.is_object());
     let describe = |item: &Value| {
         let mut item = item.clone();
 
         // With the name of its parent, the item has the properties of the equivalent separate resource.
-        item[embedded.parent] = json!(state.id());
-        Described::from_properties(&embedded.type_name.into(), item)
+        item[embedding.parent] = json!(state.id());
+        Described::from_properties(&embedding.type_name.into(), item)
     };
     items.filter_map(describe).collect()
 }
@@ -173,8 +176,8 @@ pub fn identities(address: &ResourceAddress, state: &ResourceState) -> BTreeSet<
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
     let embedded_items =
         [state.properties(), &attempted].into_iter().flat_map(|properties| embedded(state, properties));
-    let direct = physical_resources(address, state).into_iter().map(|physical| physical.identity);
-    direct.chain(embedded_items.map(|item| item.identity)).collect()
+    let own_identities = physical_resources(address, state).into_iter().map(|physical| physical.identity);
+    own_identities.chain(embedded_items.map(|item| item.identity)).collect()
 }
 
 /// Whether a text in some properties is a physical id, or an ARN that ends with it.
@@ -184,7 +187,7 @@ pub fn names(properties: &Value, physical_id: &PhysicalId) -> bool {
         Value::Array(items) => items.iter().any(|item| names(item, physical_id)),
         Value::String(text) => text
             .strip_suffix(physical_id.as_str())
-            .is_some_and(|before| before.is_empty() || before.ends_with([':', '/'])),
+            .is_some_and(|prefix| prefix.is_empty() || prefix.ends_with([':', '/'])),
         _ => false,
     }
 }

@@ -24,27 +24,29 @@ use crate::value::{MASK, Node, Piece, Secret};
 /// Returns the names of the recorded properties that CloudFormation could not resolve to their real values. Such a property has a
 /// mask, a dynamic reference into another account or region, or a text that only looks like a reference.
 ///
-/// In old records, a mask looks like asterisks that the app has written. They are taken as literal text if `app`, the properties
-/// from the template, has asterisks too.
-pub fn properties_with_placeholders(state: &ResourceState, app: &Value) -> Vec<String> {
+/// In old records, a mask looks like asterisks that the app has written. They are taken as literal text if `template_properties`,
+/// the properties from the template, has asterisks too.
+pub fn properties_with_placeholders(state: &ResourceState, template_properties: &Value) -> Vec<String> {
     let Node::Map(properties) = state.lifted() else { return Vec::new() };
 
     let mut names = Vec::new();
     for (name, value) in properties {
-        if has_placeholder(&value, app) {
+        if has_placeholder(&value, template_properties) {
             names.push(name);
         }
     }
     names
 }
 
-fn has_placeholder(node: &Node, app: &Value) -> bool {
+fn has_placeholder(node: &Node, template_properties: &Value) -> bool {
     match node {
-        Node::Map(members) => members.values().any(|member| has_placeholder(member, app)),
-        Node::List(items) => items.iter().any(|item| has_placeholder(item, app)),
+        Node::Map(members) => members.values().any(|member| has_placeholder(member, template_properties)),
+        Node::List(items) => items.iter().any(|item| has_placeholder(item, template_properties)),
         Node::Text(text) => text.pieces().iter().any(|piece| match piece {
             Piece::Plain(plain) => {
-                plain.contains(HEAD) || plain.contains(MASK) && !strings(app).any(|own| own.contains(MASK))
+                plain.contains(HEAD)
+                    || plain.contains(MASK)
+                        && !strings(template_properties).any(|template_text| template_text.contains(MASK))
             }
             Piece::Secret(secret) => secret.token.contains(MASK) || *secret != Secret::own(&secret.token),
             Piece::Unknown(_) => true,
@@ -75,6 +77,7 @@ pub(crate) fn before_update(
 
     // The update has to set drifted properties again, and those that a failed update has tried to set. CloudFormation does so
     // only if the template of the import differs from the desired one, so the import gets the live value.
+    // The flag beside each name becomes `was_attempted`.
     let drifted = state.changed_by_hand().map(|name| (name, false));
     for (name, was_attempted) in drifted.chain(state.attempted().map(|(name, _)| (name, true))) {
         // The template changes this property anyway.
@@ -92,8 +95,8 @@ pub(crate) fn before_update(
         // A property that is marked as drifted may still be intact, for example after a failed delete. If AWS has the desired
         // value, the import needs no other one.
         let may_differ = was_attempted || desired.get(name).is_none() || unconfirmed.contains(name);
-        let is_empty = is_nothing(&live[name]) && is_nothing(&desired[name]);
-        if !may_differ || is_empty || loosely_equal(&live[name], &desired[name]) {
+        let are_both_empty = is_nothing(&live[name]) && is_nothing(&desired[name]);
+        if !may_differ || are_both_empty || loosely_equal(&live[name], &desired[name]) {
             continue;
         }
         if !was_attempted && replacing_paths(schema).any(|path| path.top() == name) {
@@ -126,29 +129,29 @@ pub(crate) fn before_update(
     Ok(import)
 }
 
-/// Returns the properties with which a resource is imported before its delete. `options` names the properties that the delete
+/// Returns the properties with which a resource is imported before its delete. `needed_by_delete` names the properties that the delete
 /// needs. The values have to match AWS here too, because the delete may fail and leave the resource.
 pub(crate) fn before_delete(
     schema: &TypeSchema,
     state: &ResourceState,
-    options: &[String],
+    needed_by_delete: &[String],
     live: &Value,
 ) -> Result<Value, String> {
     let mut import = LiveModel::new(schema, state, live, ForeignTexts::OnlySettings).properties();
-    let mut placeholders = properties_with_placeholders(state, &Value::Null);
+    let mut unresolvable_properties = properties_with_placeholders(state, &Value::Null);
 
     // An import resolves dynamic references, and fails if a secret is gone by now. So optional write-only secrets are left out. A
     // resource handler does not change a password that it does not get.
     for path in &schema.write_only {
         let name = path.top().to_owned();
-        let is_needed = schema.required.contains(&name) || options.contains(&name);
+        let is_needed = schema.required.contains(&name) || needed_by_delete.contains(&name);
         if !is_needed && path.first(&import.properties).is_some_and(has_hidden_text) {
             path.remove(&mut import.properties);
         }
     }
-    placeholders.retain(|name| has_hidden_text(&import.properties[name]));
+    unresolvable_properties.retain(|name| has_hidden_text(&import.properties[name]));
 
-    check_matches_aws(state, &import, &placeholders)?;
+    check_matches_aws(state, &import, &unresolvable_properties)?;
     Ok(import.properties)
 }
 

@@ -30,8 +30,8 @@ pub(super) fn graph(
         let mut needs = needs.clone();
 
         // A resource needs everything that the nested stacks around it need.
-        for path in id.ancestors() {
-            needs.extend(within_stack.get(&path).into_iter().flatten().cloned());
+        for enclosing_stack in id.ancestors() {
+            needs.extend(within_stack.get(&enclosing_stack).into_iter().flatten().cloned());
         }
 
         // A nested stack needs all resources in it.
@@ -142,8 +142,8 @@ pub(super) enum ReplacedResources {
     LeftOut,
 }
 
-/// Returns, for each delete step, the steps that have to wait for it. `gone` has the address and the state of the resource by the
-/// id of each step.
+/// Returns, for each delete step, the steps that have to wait for it. `resources_to_delete` has the address and the state of the
+/// resource by the id of each step.
 ///
 /// A resource is deleted before its dependencies, and before the nested stacks that contain it. A dependency on a nested stack
 /// stands for all resources in it, and each of these resources shares the dependencies of the nested stack.
@@ -152,11 +152,11 @@ pub(super) enum ReplacedResources {
 /// round.
 pub(super) fn before_delete(
     record: &Record,
-    gone: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
+    resources_to_delete: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
     replaced: ReplacedResources,
 ) -> IndexMap<ResourceAddress, Vec<ResourceAddress>> {
     let add_dependency = |dependency: ResourceAddress, deleted_later: &mut Vec<ResourceAddress>| {
-        for (step_id, (address, _)) in gone {
+        for (step_id, (address, _)) in resources_to_delete {
             if address.is_inside(&dependency)
                 || replaced == ReplacedResources::Included && address == dependency
             {
@@ -166,46 +166,46 @@ pub(super) fn before_delete(
         deleted_later.push(dependency);
     };
 
-    let mut order = IndexMap::new();
-    for (step_id, (address, state)) in gone {
+    let mut waiting_steps = IndexMap::new();
+    for (step_id, (address, state)) in resources_to_delete {
         let mut deleted_later = Vec::new();
         for dependency in state.dependency_list() {
             add_dependency(dependency, &mut deleted_later);
         }
 
-        for stack in address.ancestors() {
-            deleted_later.push(stack.clone());
+        for enclosing_stack in address.ancestors() {
+            deleted_later.push(enclosing_stack.clone());
             let dependencies =
-                record.resource(&stack).map(|state| state.dependency_list()).unwrap_or_default();
+                record.resource(&enclosing_stack).map(|state| state.dependency_list()).unwrap_or_default();
             for dependency in dependencies {
                 add_dependency(dependency, &mut deleted_later);
             }
         }
 
         deleted_later.retain(|other| other != step_id);
-        order.insert(step_id.clone(), deleted_later);
+        waiting_steps.insert(step_id.clone(), deleted_later);
     }
-    order
+    waiting_steps
 }
 
 /// Creates the `AWS::StackId` of a new nested stack, in the form that CloudFormation uses. `seed` is the ARN
 /// of the execution, so the id stays the same within a run. A nested stack that another run creates again
 /// gets another id, and its resources get new names with it.
 pub fn new_stack_id(key: &RecordKey, account: &Account, parent_stack_id: &str, seed: &str) -> String {
-    let parts = format!("{parent_stack_id}\0{}\0{seed}\0", key.stack.as_str());
-    let digits = Digest::compute(parts.as_bytes()).to_string();
+    let hash_input = format!("{parent_stack_id}\0{}\0{seed}\0", key.stack.as_str());
+    let digits = Digest::compute(hash_input.as_bytes()).to_string();
     // This is the form of a UUID of version 8, whose digits can be chosen freely (RFC 9562).
-    let group = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
+    let digit_group = |from: usize, to: usize| digits.get(from..to).unwrap_or_default();
     format!(
         "arn:{}:cloudformation:{}:{account}:stack/{}/{}-{}-8{}-8{}-{}",
         key.region.partition().name,
         key.region,
         key.stack.flattened(),
-        group(0, 8),
-        group(8, 12),
-        group(12, 15),
-        group(15, 18),
-        group(18, 30),
+        digit_group(0, 8),
+        digit_group(8, 12),
+        digit_group(12, 15),
+        digit_group(15, 18),
+        digit_group(18, 30),
     )
 }
 

@@ -43,19 +43,20 @@ impl Taint {
     /// Tells whether a pending delete is tainted, which means a resource that a failed create may have left in AWS.
     /// Returns `None` for any other pending delete, such as the old resource of a replacement.
     pub fn from_state(state: &ResourceState) -> Option<Self> {
-        let recorded = &state.cdkd_metadata().remnant;
-        if let Some(taint) = recorded.get() {
+        // The record stores the taint in the field `remnant`.
+        let recorded_taint = &state.cdkd_metadata().remnant;
+        if let Some(taint) = recorded_taint.get() {
             return Some(*taint);
         }
 
         // A value that this version cannot read proves nothing.
-        let is_unreadable = !recorded.is_absent();
+        let is_unreadable = !recorded_taint.is_absent();
         if is_unreadable || has_legacy_taint(state) { Some(Self::Unproven) } else { None }
     }
 
     /// Records that a resource is tainted. The app has never used it, so it is deleted whatever its `DeletionPolicy` says.
     pub fn note(self, state: &mut ResourceState) {
-        state.change_cdkd_metadata(|own| own.remnant.set(Some(self)));
+        state.change_cdkd_metadata(|metadata| metadata.remnant.set(Some(self)));
         state.set_deletion_policy(Some(DeletionPolicy::Delete));
     }
 }

@@ -20,18 +20,18 @@ struct Problem {
     hint: &'static str,
 }
 
-const MASKED: Problem = Problem {
+const MASKED_PROPERTIES: Problem = Problem {
     reason: "saved `***` instead of the secret values in its properties",
     hint: "find the properties with `***` in that tool's state of the stack, and set them by dynamic \
      references to secrets. Then deploy once with that tool, and adopt the stack again",
 };
 
-const UNFINISHED: Problem = Problem {
+const UNFINISHED_CHANGE: Problem = Problem {
     reason: "has not finished its last change of it",
     hint: "deploy the stack once more with that tool, and adopt it again",
 };
 
-const UNVERIFIED: Problem = Problem {
+const UNVERIFIED_PROPERTIES: Problem = Problem {
     reason: "stored properties for it that may differ from those in AWS",
     hint: "update the resource once with that tool, and adopt the stack again",
 };
@@ -50,20 +50,20 @@ const INVALID_STACK_ID: Problem = Problem {
 
 /// The fields of a resource that prevent an adoption.
 const BLOCKING_RESOURCE_FIELDS: [(&str, Problem); 6] = [
-    ("noEchoLeaves", MASKED),
-    ("noEchoAttributeNames", MASKED),
-    ("maskedPropertyFingerprints", MASKED),
-    ("unsettledProperties", UNFINISHED),
-    ("unsettledItems", UNFINISHED),
-    ("observedBaselineRefused", UNVERIFIED),
+    ("noEchoLeaves", MASKED_PROPERTIES),
+    ("noEchoAttributeNames", MASKED_PROPERTIES),
+    ("maskedPropertyFingerprints", MASKED_PROPERTIES),
+    ("unsettledProperties", UNFINISHED_CHANGE),
+    ("unsettledItems", UNFINISHED_CHANGE),
+    ("observedBaselineRefused", UNVERIFIED_PROPERTIES),
 ];
 /// The fields of a stack that prevent an adoption.
 const BLOCKING_STACK_FIELDS: [(&str, Problem); 2] =
-    [("supersededResources", UNFINISHED), ("pendingMovesOut", UNFINISHED)];
+    [("supersededResources", UNFINISHED_CHANGE), ("pendingMovesOut", UNFINISHED_CHANGE)];
 
 /// The fields that are dropped, because only one of the npm tool and cdkd keeps them up to date.
-const STALE_IN_RESOURCES: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
-const STALE_IN_STACKS: [&str; 8] = [
+const STALE_RESOURCE_FIELDS: [&str; 3] = ["referenceProvenance", "nameGeneration", "nameGenerationHigh"];
+const STALE_STACK_FIELDS: [&str; 8] = [
     "holds",
     "checksum",
     "conditionVerdicts",
@@ -75,7 +75,7 @@ const STALE_IN_STACKS: [&str; 8] = [
 ];
 
 /// The last version in which every output can be imported.
-const WITHOUT_EXPORT_NAMES: u64 = 8;
+const LAST_VERSION_WITHOUT_EXPORT_NAMES: u64 = 8;
 
 /// Whether a record has to be converted before a run can change it.
 pub fn is_needed(record: &Record) -> bool {
@@ -98,10 +98,11 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
         ..Deploy::default()
     };
 
-    document["version"] = json!(if record.says_exports() { CURRENT_VERSION } else { WITHOUT_EXPORT_NAMES });
-    remove(&mut document, &STALE_IN_STACKS);
+    document["version"] =
+        json!(if record.says_exports() { CURRENT_VERSION } else { LAST_VERSION_WITHOUT_EXPORT_NAMES });
+    remove_fields(&mut document, &STALE_STACK_FIELDS);
     for state in document["resources"].as_object_mut().into_iter().flat_map(|states| states.values_mut()) {
-        remove(state, &STALE_IN_RESOURCES);
+        remove_fields(state, &STALE_RESOURCE_FIELDS);
     }
 
     let mut converted = Record::parse(document.to_string().as_bytes(), key)?;
@@ -111,7 +112,7 @@ pub fn convert(account: &Account, key: &RecordKey, record: &Record) -> Result<Re
     Ok(converted)
 }
 
-fn remove(object: &mut Value, names: &[&str]) {
+fn remove_fields(object: &mut Value, names: &[&str]) {
     if let Some(fields) = object.as_object_mut() {
         fields.retain(|name, _| !names.contains(&name.as_str()));
     }
@@ -133,13 +134,13 @@ fn obstacle(location: &str, field: &str, Problem { reason, hint }: Problem) -> E
     .detail("field", field)
 }
 
-/// Returns an error for each field in `table` that is set in `object`.
-fn blocking_fields(location: &str, object: &Value, table: &[(&str, Problem)]) -> Vec<Error> {
-    let unset = [json!(null), json!(false), json!([]), json!({})];
+/// Returns an error for each field in `problems_by_field` that is set in `object`.
+fn blocking_fields(location: &str, object: &Value, problems_by_field: &[(&str, Problem)]) -> Vec<Error> {
+    let unset_values = [json!(null), json!(false), json!([]), json!({})];
 
     let mut errors = Vec::new();
-    for &(field, problem) in table {
-        if !unset.contains(&object[field]) {
+    for &(field, problem) in problems_by_field {
+        if !unset_values.contains(&object[field]) {
             errors.push(obstacle(location, field, problem));
         }
     }
@@ -154,12 +155,12 @@ fn obstacles(key: &RecordKey, document: &Value) -> Vec<Error> {
     }
 
     // Consumers would look for a secret without an ARN in the region of this stack, even if it is in another region.
-    let is_from_elsewhere = |(reference, origin): (&String, &Value)| {
+    let is_named_secret_of_other_region = |(reference, origin): (&String, &Value)| {
         !reference.contains(":arn:")
             && origin["region"].as_str().is_some_and(|region| region != key.region.as_str())
     };
     for (output, references) in fields(&document["outputReferenceProvenance"]) {
-        if fields(references).any(is_from_elsewhere) {
+        if fields(references).any(is_named_secret_of_other_region) {
             let location = format!("the output `{output}` of {key}");
             errors.push(obstacle(&location, "outputReferenceProvenance", SECRET_OF_OTHER_REGION));
         }

@@ -101,10 +101,10 @@ impl Lock {
     /// # Errors
     /// Returns `InvalidState` for a lock that cannot be read, because someone may hold it.
     pub fn parse(body: &[u8], key: &RecordKey) -> Result<Self> {
-        let repair =
+        let repair_hint =
             format!("if nothing is deploying the stack, remove the lock with {}", NextCommand::unlock(key));
         let mut lock: Self =
-            format::read(body).map_err(|why| why.into_error(&format!("the lock of {key}"), &repair))?;
+            format::read(body).map_err(|why| why.into_error(&format!("the lock of {key}"), &repair_hint))?;
         lock.unknown.shift_remove("formatVersion");
         Ok(lock)
     }
@@ -180,7 +180,7 @@ impl Lock {
                 NextCommand::unlock(key)
             ),
         };
-        let renewal = if self.execution().is_some() {
+        let renewal_note = if self.execution().is_some() {
             "; the lock is renewed while that execution runs, and is now valid"
         } else {
             ""
@@ -188,7 +188,7 @@ impl Lock {
         Error::new(
             Code::StackLocked,
             format!(
-                "{key} is locked by `{owner}` ({}) since {}{renewal} until {}",
+                "{key} is locked by `{owner}` ({}) since {}{renewal_note} until {}",
                 self.operation().unwrap_or("no operation named"),
                 format_time(since),
                 format_time(self.expires_at()),
@@ -209,29 +209,29 @@ pub(crate) fn is_given_up(lock: &Lock, liveness: Liveness, now: Timestamp) -> bo
     liveness == Liveness::Unknown && lock.has_expired(now)
 }
 
-/// Decides what to do about a lock. `asked` is the execution that Step Functions was last asked about, with the
+/// Decides what to do about a lock. `last_answer` is the execution that Step Functions was last asked about, with the
 /// response. It is ignored if another execution has taken over the lock in the meantime.
 ///
 /// The expiry of a lock matters only if the status of its owner is unknown. A run may
 /// wait for hours, for other stacks or for a slow resource (requirements L12, L15).
 pub fn decide(
-    current: Option<&Lock>,
+    current_lock: Option<&Lock>,
     owner: &LockOwner,
     key: &RecordKey,
     now: Timestamp,
-    asked: Option<(&str, Liveness)>,
+    last_answer: Option<(&str, Liveness)>,
 ) -> Decision {
-    let Some(lock) = current else { return Decision::Create };
+    let Some(lock) = current_lock else { return Decision::Create };
     if lock.execution() == Some(owner.execution.as_str()) {
         return match lock.nonce() {
             Some(nonce) => Decision::Ours { nonce: nonce.to_owned() },
             None => Decision::TakeOver,
         };
     }
-    let liveness = match (lock.execution(), asked) {
+    let liveness = match (lock.execution(), last_answer) {
         // Another tool holds the lock, so there is no execution to ask about.
         (None, _) => Liveness::Unknown,
-        (Some(execution), Some((asked, liveness))) if asked == execution => liveness,
+        (Some(execution), Some((asked_execution, liveness))) if asked_execution == execution => liveness,
         (Some(execution), _) => return Decision::Ask { execution: execution.to_owned() },
     };
     if liveness == Liveness::Ended || is_given_up(lock, liveness, now) {

@@ -85,12 +85,12 @@ impl ResourceState {
     }
 
     pub fn add_former_outputs(&mut self, outputs: ReadValues) {
-        let mut all = self.former_outputs();
+        let mut merged_outputs = self.former_outputs();
         for (id, digests) in outputs {
-            all.entry(id).or_default().extend(digests);
+            merged_outputs.entry(id).or_default().extend(digests);
         }
         self.change_cdkd_metadata(|metadata| {
-            metadata.former_outputs.set((!all.is_empty()).then(|| all.into()));
+            metadata.former_outputs.set((!merged_outputs.is_empty()).then(|| merged_outputs.into()));
         });
     }
 
@@ -114,8 +114,12 @@ impl ResourceState {
     #[must_use]
     pub fn arrived(mut self, from: &ResourceLocation, to: &ResourceLocation) -> Self {
         // After several renames without a deploy, the deployed template still has the first name.
-        let original = self.arrival().map(|arrival| arrival.from).filter(|original| original != to);
-        self.set_arrival(Some(Arrival { from: original.unwrap_or_else(|| from.clone()), published: false }));
+        let first_location =
+            self.arrival().map(|arrival| arrival.from).filter(|first_location| first_location != to);
+        self.set_arrival(Some(Arrival {
+            from: first_location.unwrap_or_else(|| from.clone()),
+            published: false,
+        }));
         self.restore_policy();
         self.cancel_departure();
         if from.stack != to.stack {
@@ -155,8 +159,9 @@ impl Record {
 
     /// Returns the stacks at the other end of this stack's unfinished moves.
     pub fn move_partners(&self) -> Vec<StackName> {
-        let arrivals = self.arrived_resources().filter_map(|id| Some(self.view(id)?.arrival()?.from.stack));
-        self.departures().into_iter().map(|(_, to)| to.stack).chain(arrivals).collect()
+        let source_stacks =
+            self.arrived_resources().filter_map(|id| Some(self.view(id)?.arrival()?.from.stack));
+        self.departures().into_iter().map(|(_, to)| to.stack).chain(source_stacks).collect()
     }
 
     pub fn has_unfinished_moves(&self) -> bool {
@@ -165,7 +170,7 @@ impl Record {
 
     /// Whether the resource has left this stack, and the record still has its departure.
     pub fn has_departure_of(&self, state: &ResourceState) -> bool {
-        self.departures().iter().any(|(left, _)| left.state.has_same_id(state))
+        self.departures().iter().any(|(departed, _)| departed.state.has_same_id(state))
     }
 
     /// Whether the resource belongs to this stack. A pending delete belongs to it too, unless the resource has moved away.

@@ -307,9 +307,9 @@ impl Record {
         Self::parse_up_to(NEWEST_KNOWN_VERSION, body, key)
     }
 
-    fn parse_up_to(newest: u64, body: &[u8], key: &RecordKey) -> Result<Self> {
+    fn parse_up_to(newest_version: u64, body: &[u8], key: &RecordKey) -> Result<Self> {
         if let Ok(record) = serde_json::from_slice::<Self>(body)
-            && (1..=newest).contains(&record.version)
+            && (1..=newest_version).contains(&record.version)
             && record.resources.get().is_some()
             && !record.deploy.is_unreadable()
         {
@@ -317,7 +317,7 @@ impl Record {
         }
 
         // The rest finds out what is wrong. The version comes first, because a newer record may have another form.
-        let invalid = |problem: String| {
+        let damaged_error = |problem: String| {
             Error::new(Code::InvalidState, format!("the state file of {key} is damaged: it {problem}"))
                 .hint(format!(
                     "{} restores the last version that cdkd wrote, if the state bucket still has it",
@@ -328,14 +328,16 @@ impl Record {
         };
 
         let document: Value = serde_json::from_slice(body).map_err(|error| {
-            invalid(format!("is not JSON (line {}, column {})", error.line(), error.column()))
+            damaged_error(format!("is not JSON (line {}, column {})", error.line(), error.column()))
         })?;
-        let Value::Object(document) = document else { return Err(invalid("is not a JSON object".into())) };
+        let Value::Object(document) = document else {
+            return Err(damaged_error("is not a JSON object".into()));
+        };
 
-        let version = document.get("version").ok_or_else(|| invalid("has no `version`".into()))?;
+        let version = document.get("version").ok_or_else(|| damaged_error("has no `version`".into()))?;
         let version =
-            version.as_u64().ok_or_else(|| invalid("has a `version` that is not a number".into()))?;
-        if version > newest {
+            version.as_u64().ok_or_else(|| damaged_error("has a `version` that is not a number".into()))?;
+        if version > newest_version {
             let hint = if version > NEWEST_KNOWN_VERSION {
                 format!(
                     "a newer tool has deployed this stack; upgrade cdkd with {}, and try again",
@@ -350,7 +352,7 @@ impl Record {
             };
             let message = format!(
                 "the state file of {key} has version {version}, and this installation reads only up to \
-                 {newest}; nothing was changed"
+                 {newest_version}; nothing was changed"
             );
             return Err(Error::new(Code::UnsupportedStateVersion, message)
                 .hint(hint)
@@ -359,40 +361,43 @@ impl Record {
                 .detail("version", version));
         }
         if version == 0 {
-            return Err(invalid("has version 0, which never existed".into()));
+            return Err(damaged_error("has version 0, which never existed".into()));
         }
 
         for field in ["resources", "outputs", "withdrawing", "deploy"] {
             if document.get(field).is_some_and(|value| !value.is_object() && !value.is_null()) {
-                return Err(invalid(format!("has a `{field}` that is no object")));
+                return Err(damaged_error(format!("has a `{field}` that is no object")));
             }
         }
         for field in ["imports", "outputReads", "cfnImports", "exportNames", "claims", "pendingDeletes"] {
             if document.get(field).is_some_and(|value| !value.is_array() && !value.is_null()) {
-                return Err(invalid(format!("has a `{field}` that is not a list")));
+                return Err(damaged_error(format!("has a `{field}` that is not a list")));
             }
         }
 
         // Every tool writes this field, even for an empty stack. Without it, a deploy would create a twin of each resource.
         let Some(Value::Object(resources)) = document.get("resources") else {
-            return Err(invalid("has no `resources`".into()));
+            return Err(damaged_error("has no `resources`".into()));
         };
         for (logical_id, state) in resources {
             if !state["physicalId"].is_string() || !state["resourceType"].is_string() {
-                return Err(invalid(format!("has a resource `{logical_id}` without physical id or type")));
+                return Err(damaged_error(format!(
+                    "has a resource `{logical_id}` without physical id or type"
+                )));
             }
         }
 
         // A field that occurs twice has its last value in `document`.
-        convert(&Value::Object(document)).ok_or_else(|| invalid("has a field of the wrong type".into()))
+        convert(&Value::Object(document)).ok_or_else(|| damaged_error("has a field of the wrong type".into()))
     }
 
     /// Extracts only the resource states from a record that a newer tool has written, if they still have the known form. The result
     /// shows what that stack owns, and must never be stored.
     pub fn resources_of_newer(body: &[u8], key: &RecordKey) -> Option<Self> {
-        let newer: Value = serde_json::from_slice(body).ok()?;
-        let states = json!({ "version": CURRENT_VERSION, "resources": newer["resources"].as_object()? });
-        Self::parse(states.to_string().as_bytes(), key).ok()
+        let newer_document: Value = serde_json::from_slice(body).ok()?;
+        let reduced_document =
+            json!({ "version": CURRENT_VERSION, "resources": newer_document["resources"].as_object()? });
+        Self::parse(reduced_document.to_string().as_bytes(), key).ok()
     }
 
     /// Returns the document as it is stored: JSON that is indented by two spaces.
@@ -423,13 +428,13 @@ impl Record {
 
     /// Raises the version to the current one. Returns the old version if it was lower.
     pub fn migrate(&mut self, key: &RecordKey) -> Option<u64> {
-        let from = self.version();
-        if from == CURRENT_VERSION {
+        let old_version = self.version();
+        if old_version == CURRENT_VERSION {
             return None;
         }
         self.version = CURRENT_VERSION;
         self.locate(key);
-        Some(from)
+        Some(old_version)
     }
 
     /// Adds the region to a record of version 1 that does not name it. Its key did not contain the region
@@ -489,15 +494,15 @@ impl Record {
     /// A record does not say which keys are output names. So an export is left out if its name is not a valid output name, or if an
     /// output has the same value.
     pub fn outputs_of_template(&self) -> Map<String, Value> {
-        let all = self.outputs();
+        let outputs_and_exports = self.outputs();
         let exports = self.exported_names();
         let is_export = |name: &str| exports.iter().any(|export| export == name);
 
         let mut outputs = Map::new();
-        for (name, value) in &all {
+        for (name, value) in &outputs_and_exports {
             if is_export(name) {
                 let is_output_name = name.chars().all(|letter| letter.is_ascii_alphanumeric());
-                let is_duplicate = all
+                let is_duplicate = outputs_and_exports
                     .iter()
                     .any(|(other, other_value)| !is_export(other) && strictly_equal(other_value, value));
                 if !is_output_name || is_duplicate {
@@ -586,17 +591,17 @@ impl Record {
     /// Whether both records have the same content, apart from the order of keys and the last write (requirement E6).
     pub fn says_the_same(&self, other: &Record) -> bool {
         // Most records are equal or differ in a resource. Both cases are detected without serializing the whole record.
-        let has_resource = |(id, state): (&ResourceAddress, &ResourceState)| {
-            other
-                .view(id)
-                .is_some_and(|other| other == state || strictly_equal(&other.to_value(), &state.to_value()))
+        let other_has_resource = |(id, state): (&ResourceAddress, &ResourceState)| {
+            other.view(id).is_some_and(|other_state| {
+                other_state == state || strictly_equal(&other_state.to_value(), &state.to_value())
+            })
         };
 
         if self == other {
             return true;
         }
         self.len() == other.len()
-            && self.resource_states().all(has_resource)
+            && self.resource_states().all(other_has_resource)
             && strictly_equal(&self.content(), &other.content())
     }
 

@@ -238,8 +238,9 @@ impl Record {
     /// Writes a list of reads. Only [`crate::references::imports`] may call this, because it decides which
     /// entries stay.
     pub(crate) fn set_raw_reads<E: Entry>(&mut self, list: Vec<Value>) {
-        let entry = |raw: Value| convert(&raw).map_or_else(|| Field::Other(Box::new(raw)), Field::Known);
-        E::list_mut(self).set((!list.is_empty()).then(|| list.into_iter().map(entry).collect()));
+        let parse_entry =
+            |raw: Value| convert(&raw).map_or_else(|| Field::Other(Box::new(raw)), Field::Known);
+        E::list_mut(self).set((!list.is_empty()).then(|| list.into_iter().map(parse_entry).collect()));
     }
 
     /// Returns the digests of the values that the stack has read from outputs.

@@ -56,8 +56,9 @@ impl ResourceState {
     /// Returns the responses of custom resource handlers whose secrets the properties use. A [response](Self::response) is
     /// identified by the call that returned it.
     pub fn used_responses(&self) -> BTreeSet<String> {
-        let of_handlers = self.generated_secrets().into_iter().filter(|secret| is_custom(&secret.type_name));
-        of_handlers.map(|secret| secret.identifier).collect()
+        let handler_secrets =
+            self.generated_secrets().into_iter().filter(|secret| is_custom(&secret.type_name));
+        handler_secrets.map(|secret| secret.identifier).collect()
     }
 
     /// Redirects the secrets in the properties from the `earlier` response of a handler to its `present` response. Both are given by
@@ -78,11 +79,15 @@ impl ResourceState {
         let present = present.attributes();
         let mut properties = self.properties().clone();
 
-        for (name, old) in earlier.attributes() {
-            if let Some(old) = old.as_str().filter(|old| attribute_store::named_in(old).is_some())
-                && let Some(Value::String(new)) = present.get(&name)
+        for (name, old_reference) in earlier.attributes() {
+            if let Some(old_reference) = old_reference
+                .as_str()
+                .filter(|old_reference| attribute_store::named_in(old_reference).is_some())
+                && let Some(Value::String(new_reference)) = present.get(&name)
             {
-                json::edit_strings(&mut properties, &mut |text| *text = text.replace(old, new));
+                json::edit_strings(&mut properties, &mut |text| {
+                    *text = text.replace(old_reference, new_reference)
+                });
             }
         }
         self.set_properties(properties);
@@ -125,9 +130,9 @@ impl ResourceState {
         let Ok((marked, placeholders)) = SecretPlaceholders::substitute(&properties) else { return };
         self.set_marked(&marked, &placeholders);
 
-        let all = [self.respelled_by(nonce), pointers.to_vec()].concat();
+        let all_pointers = [self.respelled_by(nonce), pointers.to_vec()].concat();
         self.change_cdkd_metadata(|metadata| {
-            metadata.respelled.set_items(all);
+            metadata.respelled.set_items(all_pointers);
             metadata.respelled_by.set(Some(nonce.to_owned()));
         });
     }
@@ -159,17 +164,17 @@ impl ResourceState {
             let text = earlier.properties().pointer(pointer).and_then(json::scalar);
             text.is_some_and(|text| !text.contains(MASK) && !text.contains(HEAD))
         };
-        let (plain, hidden): (Vec<String>, Vec<String>) =
+        let (plain_pointers, hidden_pointers): (Vec<String>, Vec<String>) =
             self.respelled_by(nonce).into_iter().partition(was_plain);
-        if plain.is_empty() || !self.is_same_resource(earlier) {
+        if plain_pointers.is_empty() || !self.is_same_resource(earlier) {
             return None;
         }
 
         let mut state = self.clone();
-        state.respell(&earlier.lifted(), &plain, nonce);
+        state.respell(&earlier.lifted(), &plain_pointers, nonce);
         state.change_cdkd_metadata(|metadata| {
-            metadata.respelled_by.set((!hidden.is_empty()).then(|| nonce.to_owned()));
-            metadata.respelled.set_items(hidden);
+            metadata.respelled_by.set((!hidden_pointers.is_empty()).then(|| nonce.to_owned()));
+            metadata.respelled.set_items(hidden_pointers);
         });
         Some(state)
     }

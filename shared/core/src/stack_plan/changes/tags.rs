@@ -54,23 +54,29 @@ pub fn is_marked(schema: &TypeSchema, model: &Value, token: &str) -> bool {
 /// Returns the value of a tag in the model of a resource.
 pub fn tag<'m>(schema: &TypeSchema, model: &'m Value, key: &str) -> Option<&'m str> {
     let tags = tag_entries(schema.tagging.as_ref()?.property.first(model)?);
-    let (_, found) = tags.into_iter().find(|(known, _)| *known == key)?;
-    found.get("Value").unwrap_or(found).as_str()
+    let (_, item_or_value) = tags.into_iter().find(|(tag_key, _)| *tag_key == key)?;
+    // In a list of tags, the value is in the item's `Value`. In a map, it is the entry itself.
+    item_or_value.get("Value").unwrap_or(item_or_value).as_str()
 }
 
 /// Masks the property `name` of a model, because it may contain secrets that cdkd does not know.
 ///
 /// If the property has the tags, the tags of cdkd and of CloudFormation stay readable, because they tell who owns the resource.
-/// Another tag keeps its key only if one of the recorded properties (`on_record`) has that key too.
-pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value, on_record: &[Value]) -> Value {
-    let has_tags = schema
+/// Another tag keeps its key only if one of the recorded properties (`recorded_properties`) has that key too.
+pub fn masked_but_for_marks(
+    schema: &TypeSchema,
+    name: &str,
+    value: &Value,
+    recorded_properties: &[Value],
+) -> Value {
+    let is_updatable_tags_property = schema
         .tagging
         .as_ref()
         .is_some_and(|tagging| tagging.updatable && tagging.property.segments() == [name]);
     let recorded_tags: Vec<_> =
-        on_record.iter().flat_map(|properties| tag_entries(&properties[name])).collect();
+        recorded_properties.iter().flat_map(|properties| tag_entries(&properties[name])).collect();
 
-    let masked = tag_entries(value).into_iter().map(|(key, tag)| {
+    let masked_tags = tag_entries(value).into_iter().map(|(key, tag)| {
         if key.starts_with("cdkd:") || key.starts_with("aws:cloudformation:") {
             return (key, tag.clone());
         }
@@ -82,8 +88,8 @@ pub fn masked_but_for_marks(schema: &TypeSchema, name: &str, value: &Value, on_r
     });
 
     match value {
-        Value::Array(_) if has_tags => masked.map(|(_, tag)| tag).collect(),
-        Value::Object(_) if has_tags => masked.collect(),
+        Value::Array(_) if is_updatable_tags_property => masked_tags.map(|(_, tag)| tag).collect(),
+        Value::Object(_) if is_updatable_tags_property => masked_tags.collect(),
         _ => json!(MASK),
     }
 }
@@ -115,19 +121,19 @@ pub fn keep_tags_of_others(
 ) -> Result<()> {
     let Some(tags_path) = schema.tagging.as_ref().map(|tagging| &tagging.property) else { return Ok(()) };
 
-    // A patch sets whole top-level properties. `top` is the name of the one that has the tags.
-    let top = tags_path.top();
+    // A patch sets whole top-level properties. `top_property` is the name of the one that has the tags.
+    let top_property = tags_path.top();
     let Some(position) =
-        patch.iter().position(|operation| patched(operation).is_some_and(|name| name == top))
+        patch.iter().position(|operation| patched(operation).is_some_and(|name| name == top_property))
     else {
         return Ok(());
     };
 
     // A tag is the resource's own if it is recorded, if a failed update has tried to set it, or if the patch sets it.
-    let before = state.properties();
-    let mut wanted = json!({ top: patch[position]["value"] });
+    let recorded_properties = state.properties();
+    let mut patched_properties = json!({ top_property: patch[position]["value"] });
     let attempted: Value = state.attempted().map(|(name, value)| (name, value.clone())).collect();
-    let own_tags: Vec<_> = [before, &attempted, &wanted]
+    let own_tags: Vec<_> = [recorded_properties, &attempted, &patched_properties]
         .into_iter()
         .filter_map(|model| tags_path.first(model))
         .flat_map(tag_entries)
@@ -138,13 +144,15 @@ pub fn keep_tags_of_others(
 
     // A revert of drift also removes the tags that were added by hand, but never those of cdkd or AWS.
     foreign_tags.retain(|(key, _)| {
-        own_tags.iter().all(|(known, _)| known != key)
-            && (key.starts_with("cdkd:") || key.starts_with("aws:") || !is_reverted(record, state, top))
+        own_tags.iter().all(|(own_key, _)| own_key != key)
+            && (key.starts_with("cdkd:")
+                || key.starts_with("aws:")
+                || !is_reverted(record, state, top_property))
     });
 
     // A masked tag cannot be sent again. That is fine only if the tags need not be sent at all.
-    if live[top] == MASK || foreign_tags.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
-        if wanted[top] == before[top] && !state.may_deviate() {
+    if live[top_property] == MASK || foreign_tags.iter().any(|(_, tag)| tag.to_string().contains(MASK)) {
+        if patched_properties[top_property] == recorded_properties[top_property] && !state.may_deviate() {
             patch.remove(position);
             return Ok(());
         }
@@ -160,7 +168,7 @@ pub fn keep_tags_of_others(
     }
 
     // The tags may be nested in the top-level property.
-    let mut tags = &mut wanted;
+    let mut tags = &mut patched_properties;
     for segment in tags_path.segments() {
         if !(tags.is_object() || tags.is_null()) {
             return Ok(());
@@ -169,13 +177,14 @@ pub fn keep_tags_of_others(
     }
 
     // Append the foreign tags, in the form that the live model uses.
-    let all = tag_entries(tags).into_iter().chain(foreign_tags);
+    let merged_tags = tag_entries(tags).into_iter().chain(foreign_tags);
     *tags = if live_tags.is_array() {
-        all.map(|(_, tag)| tag.clone()).collect()
+        merged_tags.map(|(_, tag)| tag.clone()).collect()
     } else {
-        all.map(|(key, value)| (key, value.clone())).collect()
+        merged_tags.map(|(key, value)| (key, value.clone())).collect()
     };
-    patch[position] = json!({ "op": "add", "path": format!("/{top}"), "value": wanted[top] });
+    patch[position] =
+        json!({ "op": "add", "path": format!("/{top_property}"), "value": patched_properties[top_property] });
     Ok(())
 }
 

@@ -95,15 +95,15 @@ pub(crate) fn removed_by_stack(schema: &TypeSchema, before: &Value, desired: &Va
 
 /// Returns the properties that the template no longer sets, but that keep their values in AWS on every route.
 pub(crate) fn irremovable(schema: &TypeSchema, before: &Value, desired: &Value) -> Vec<String> {
-    let removed = removed_by_stack(schema, before, desired);
+    let removable_by_stack = removed_by_stack(schema, before, desired);
     let mut kept = kept_by_aws(schema, before, desired);
-    kept.retain(|name| !removed.contains(name));
+    kept.retain(|name| !removable_by_stack.contains(name));
     kept
 }
 
 /// These words in an error mean a timeout, a failed stabilization or a missing permission.
 /// CloudFormation would fail in the same way.
-const OTHER_CAUSES: &[&str] = &[
+const CAUSES_OUTSIDE_OF_MODEL: &[&str] = &[
     "access denied",
     "accessdenied",
     "circuit breaker",
@@ -132,8 +132,8 @@ pub(crate) fn falls_back(intent: &Intent, code: &str, message: &str) -> bool {
 /// Whether Cloud Control has refused a property that the patch does not touch. The value then comes from the live model, and is
 /// no mistake in the template.
 pub fn blames_model(message: &str, patch: &[Value]) -> bool {
-    let patched: Vec<String> = patch.iter().filter_map(schema::patched).collect();
-    refused_properties(message).iter().any(|name| !patched.contains(name))
+    let patched_properties: Vec<String> = patch.iter().filter_map(schema::patched).collect();
+    refused_properties(message).iter().any(|name| !patched_properties.contains(name))
 }
 
 /// Returns the properties that a validation error of Cloud Control names, as in `#/Name/0: …` or `#: extraneous key [Name]`.
@@ -158,7 +158,7 @@ fn is_refusal_of_model(code: &str, message: &str) -> bool {
         _ => ["GeneralServiceException", "InvalidRequestException"].contains(&code),
     };
 
-    is_refusal && !OTHER_CAUSES.iter().any(|words| message.contains(words))
+    is_refusal && !CAUSES_OUTSIDE_OF_MODEL.iter().any(|words| message.contains(words))
 }
 
 /// Whether these properties can be written into the template of a temporary stack. Their secrets would be dynamic references

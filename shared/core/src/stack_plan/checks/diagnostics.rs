@@ -55,15 +55,15 @@ pub fn check_properties(plan: &Plan) -> PropertyFindings {
 /// Returns the mistakes in the desired properties, without those that AWS has accepted in an earlier deploy.
 fn new_mistakes(step: &Step) -> Vec<Mistake> {
     let type_name = &step.type_name;
-    let mut found = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
+    let mut desired_mistakes = mistakes(type_name, &without_attributes(type_name, step.desired.clone()));
 
     if let Some(state) = &step.before
         && state.type_name() == type_name
     {
-        let accepted = mistakes(type_name, state.properties());
-        found.retain(|mistake| !accepted.contains(mistake));
+        let deployed_mistakes = mistakes(type_name, state.properties());
+        desired_mistakes.retain(|mistake| !deployed_mistakes.contains(mistake));
     }
-    found
+    desired_mistakes
 }
 
 /// A mistake in the words that the user reads.
@@ -116,9 +116,9 @@ pub fn fixed_names<'p>(plan: &'p Plan, record: &Record, account: &Account) -> Ve
             continue;
         }
 
-        let Some(name) = new_name(step, account, &plan.key.region) else { continue };
-        if !name.is_freed_by(plan) {
-            names.push(name);
+        let Some(fixed_name) = new_name(step, account, &plan.key.region) else { continue };
+        if !fixed_name.is_freed_by(plan) {
+            names.push(fixed_name);
         }
     }
     names
@@ -149,7 +149,7 @@ fn new_name<'p>(step: &'p Step, account: &Account, region: &Region) -> Option<Fi
     if let Some(old) = &step.before {
         let is_renamed = changed(&step.type_name, old.properties(), &step.desired)
             .iter()
-            .any(|changed| changed == property);
+            .any(|changed_property| changed_property == property);
         if !is_renamed {
             return None;
         }
@@ -184,10 +184,10 @@ impl FixedName<'_> {
     pub fn taken(&self, key: &RecordKey, model: &Value) -> Error {
         let Step { type_name, address: logical_id, .. } = self.step;
         let physical_id = schema::reference(type_name, &self.identifier, model);
-        let by_name = if self.is_importable() { "`--import-existing-resources` or " } else { "" };
+        let import_flag_hint = if self.is_importable() { "`--import-existing-resources` or " } else { "" };
         let hint = format!(
             "choose another name. If you only renamed the construct, deploy with `--moves auto`; to \
-             import the existing resource, deploy with {by_name}`--adopt {}`",
+             import the existing resource, deploy with {import_flag_hint}`--adopt {}`",
             quoted(&format!("{}:{logical_id}={physical_id}", key.stack))
         );
         let message = format!("the name `{}` is taken by an existing {type_name}", self.name);

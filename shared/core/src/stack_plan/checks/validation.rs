@@ -36,36 +36,36 @@ pub fn check_types(
     template: &Template,
     conditions: &IndexMap<String, bool>,
 ) -> Result<BTreeMap<ResourceType, TemplateLocation>> {
-    let wanted =
+    let enabled_resources =
         template.resources.iter().filter(|(logical_id, _)| is_wanted(template, conditions, logical_id));
 
-    let mut supported = BTreeMap::new();
+    let mut first_use_by_type = BTreeMap::new();
     let mut errors = Vec::new();
-    for (logical_id, resource) in wanted {
-        if supported.contains_key(&resource.type_name) {
+    for (logical_id, resource) in enabled_resources {
+        if first_use_by_type.contains_key(&resource.type_name) {
             continue;
         }
         match schema_of(&resource.type_name) {
-            Ok(_) => drop(supported.insert(resource.type_name.clone(), location(key, logical_id))),
+            Ok(_) => drop(first_use_by_type.insert(resource.type_name.clone(), location(key, logical_id))),
             Err(error) => errors.push(error.location(&location(key, logical_id))),
         }
     }
     Error::all(errors)?;
 
     // The registry is only asked about types that are neither in cdkd's table of schemas nor custom.
-    supported.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
-    Ok(supported)
+    first_use_by_type.retain(|type_name, _| !schema::is_listed(type_name) && !schema::is_custom(type_name));
+    Ok(first_use_by_type)
 }
 
 /// Refuses properties that are too long for Cloud Control.
 pub(crate) fn check_length(type_name: &ResourceType, length: usize) -> Result<()> {
     // AWS Cloud Control API Reference, `DesiredState` of `CreateResource`, `PatchDocument` of `UpdateResource`.
-    const LONGEST: usize = 262_144;
-    if length <= LONGEST {
+    const MAX_PROPERTIES_LENGTH: usize = 262_144;
+    if length <= MAX_PROPERTIES_LENGTH {
         return Ok(());
     }
     let message = format!(
-        "the properties of this {type_name} have {length} characters, and Cloud Control takes at most {LONGEST}"
+        "the properties of this {type_name} have {length} characters, and Cloud Control takes at most {MAX_PROPERTIES_LENGTH}"
     );
     Err(Error::new(Code::UnsupportedResourceType, message)
         .hint("keep the long part in a file in S3; for the definition of an API, that is `ApiDefinition.fromAsset`")
@@ -76,7 +76,7 @@ pub(crate) fn check_length(type_name: &ResourceType, length: usize) -> Result<()
 /// the whole resource, so only cdkd can notice what CloudFormation would refuse: an unknown property, or no part at all.
 pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<()> {
     let Some(expansion) = facts(type_name).identity.expansion else { return Ok(()) };
-    let error = |mistake: Mistake| match mistake {
+    let error_of_mistake = |mistake: Mistake| match mistake {
         Mistake::Missing { path } => {
             Error::new(Code::InvalidTemplate, format!("{type_name} needs the property `{path}`"))
                 .hint("set it")
@@ -86,13 +86,17 @@ pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<(
             Error::new(Code::InvalidTemplate, format!("{type_name} has no property `{path}`")).hint(hint)
         }
     };
-    Error::all(mistakes(type_name, desired).into_iter().map(error).collect())?;
+    Error::all(mistakes(type_name, desired).into_iter().map(error_of_mistake).collect())?;
 
     if schema::expand(type_name, desired).is_some_and(|parts| !parts.is_empty()) {
         return Ok(());
     }
-    let lists: Vec<String> = expansion.targets.iter().map(|(list, _, _)| format!("`{list}`")).collect();
-    let message = format!("this {type_name} applies to nothing: it needs an item in {}", lists.join(" or "));
+    let target_properties: Vec<String> =
+        expansion.targets.iter().map(|(property, _, _)| format!("`{property}`")).collect();
+    let message = format!(
+        "this {type_name} applies to nothing: it needs an item in {}",
+        target_properties.join(" or ")
+    );
     Err(Error::new(Code::InvalidTemplate, message)
         .hint("attach the policy to something, or remove it from the app"))
 }
@@ -100,14 +104,14 @@ pub(crate) fn check_parts(type_name: &ResourceType, desired: &Value) -> Result<(
 /// Refuses secrets in identifiers, because these can be seen in records, tags, logs and in AWS itself.
 pub(crate) fn check_names(schema: &TypeSchema, desired: &Node) -> Result<()> {
     let Node::Map(properties) = desired else { return Ok(()) };
-    let name = schema.name.as_ref().map(|naming| naming.property.as_str());
-    let identifiers = schema.primary_identifier.iter().map(schema::PropertyPath::top);
-    let with_secret = name
+    let name_property = schema.name.as_ref().map(|naming| naming.property.as_str());
+    let identifier_properties = schema.primary_identifier.iter().map(schema::PropertyPath::top);
+    let properties_with_secret = name_property
         .into_iter()
-        .chain(identifiers)
+        .chain(identifier_properties)
         .filter(|property| properties.get(*property).is_some_and(|value| !value.secrets().is_empty()));
 
-    let errors = with_secret.map(|property| {
+    let errors = properties_with_secret.map(|property| {
         Error::new(
             Code::SecretInIdentifier,
             format!("`{property}` is the name of this {}, and contains a secret", schema.type_name),
@@ -140,7 +144,7 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
     // The resource is deployed through CloudFormation.
     if has_attributes || stays_in_cloudformation || is_made_by_cloudformation(type_name) {
         for (property, value) in properties {
-            check_for_cloudformation(type_name, property, value, has_attributes)?;
+            refuse_secret_in_template(type_name, property, value, has_attributes)?;
         }
         return Ok(());
     }
@@ -164,7 +168,7 @@ pub(crate) fn check_service_only(type_name: &ResourceType, desired: &Node, is_un
 
 /// Refuses a secret that would stand in a template as plain text. CloudFormation resolves only the dynamic references of its own
 /// account and region, and none in metadata or Base64.
-fn check_for_cloudformation(
+fn refuse_secret_in_template(
     type_name: &ResourceType,
     property: &str,
     value: &Node,
@@ -212,11 +216,12 @@ pub(crate) fn check_missing_stack(
     desired: &Value,
 ) -> Result<()> {
     let type_name = state.type_name();
-    let stack = state.stack();
+    let single_resource_stack = state.stack();
 
     // `known_name` is the stack name that instances use, as in `cfn-signal`. Under another name, their signals would get lost.
-    let has_expected_name = known_name(type_name, desired).is_none_or(|expected| stack == Some(expected));
-    let has_suitable_stack = stack.is_some() && has_expected_name;
+    let has_expected_name =
+        known_name(type_name, desired).is_none_or(|expected| single_resource_stack == Some(expected));
+    let has_suitable_stack = single_resource_stack.is_some() && has_expected_name;
 
     // `is_needed` says whether the type or the attributes call for a single-resource stack.
     if has_suitable_stack || !is_needed(type_name, desired) {
@@ -226,7 +231,7 @@ pub(crate) fn check_missing_stack(
     if !is_made_by_cloudformation(type_name) {
         // Here only the attributes call for a stack. A resource that has none yet is fine, because CloudFormation can import it.
         // What is refused is the update of one whose stack has the wrong name.
-        if operation != Operation::Update || stack.is_none() {
+        if operation != Operation::Update || single_resource_stack.is_none() {
             return Ok(());
         }
         let message = format!(

@@ -45,7 +45,7 @@ pub struct Differences {
 
 /// Members that tell the items of a list apart. AWS returns most lists in an order of its own
 /// (cloudformation-coverage-roadmap issue 1369).
-const KEYS: [&str; 12] = [
+const ITEM_KEY_MEMBERS: [&str; 12] = [
     "Key",
     "Name",
     "Id",
@@ -62,7 +62,7 @@ const KEYS: [&str; 12] = [
 
 /// The properties with event patterns. There `7` and `"7"` match different events, and AWS returns the types unchanged. In other
 /// documents without a schema, such as policies, AWS changes the types of values.
-const PATTERNS: [&str; 3] = ["EventPattern", "FilterCriteria", "FilterPolicy"];
+const EVENT_PATTERN_PROPERTIES: [&str; 3] = ["EventPattern", "FilterCriteria", "FilterPolicy"];
 
 /// Returns the properties of a resource state, with [`MASK`] in the place of each text that has a secret.
 pub fn deployed(state: &ResourceState) -> Value {
@@ -82,7 +82,7 @@ fn masked(node: &Node) -> Value {
 ///
 /// `deployed` is the result of [`deployed`](fn@deployed), and `earlier` that of [`observed`].
 pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, live: &Value) -> Differences {
-    let deployed = &substituted(deployed);
+    let deployed = &with_substitutions(deployed);
     // For some types, cdkd marks a create at the end of the resource's description. That mark is no drift.
     let live = &*without_mark(&schema.type_name, live);
     let comparable = comparable(schema, deployed);
@@ -109,7 +109,7 @@ pub fn compare(schema: &TypeSchema, deployed: &Value, earlier: Option<&Value>, l
         // Where AWS fills in values, those of the template were compared above.
         let is_by_aws = facts.drift.changed_by_aws.contains(&location.top())
             || facts.drift.filled_by_aws.contains(&location.top());
-        if !is_by_aws && is_set(&comparable, &location.path) {
+        if !is_by_aws && has_value_at(&comparable, &location.path) {
             differences.deployed.push(change);
         } else {
             differences.others.push(change);
@@ -171,18 +171,18 @@ fn may_get_unknown_items(schema: &TypeSchema, list: &str) -> bool {
 
 /// Returns the live properties in the form that is stored for the next drift check: without secrets, and without read-only and
 /// write-only properties.
-pub fn observed(schema: &TypeSchema, deployed: &Value, found: &Value) -> Value {
-    let mut observed = without_mark(&schema.type_name, found).into_owned();
+pub fn observed(schema: &TypeSchema, deployed: &Value, live: &Value) -> Value {
+    let mut observed = without_mark(&schema.type_name, live).into_owned();
     schema.strip_read_only(&mut observed);
     schema.strip_write_only(&mut observed);
-    let deployed = substituted(deployed);
-    let has_secret = |path: &[String]| is_secret(&deployed, path);
+    let deployed = with_substitutions(deployed);
+    let has_secret = |path: &[String]| has_secret_at(&deployed, path);
     shown(schema, &mut Vec::new(), &observed, &has_secret)
 }
 
 /// Returns the paths within a property that [`compare`] skips because they have secrets, although AWS may return them.
 pub(crate) fn locations_with_secrets(schema: &TypeSchema, deployed: &Value, property: &str) -> Vec<String> {
-    let comparable = comparable(schema, &substituted(deployed));
+    let comparable = comparable(schema, &with_substitutions(deployed));
     let mut locations = Vec::new();
     collect_masks(&PropertyLocation::default().member(property), &comparable[property], &mut locations);
     locations.dedup();
@@ -223,37 +223,41 @@ fn comparable(schema: &TypeSchema, deployed: &Value) -> Value {
 }
 
 /// Puts the substitutions of a definition into its text, as AWS has it. A text that gets a secret is not compared.
-fn substituted(deployed: &Value) -> Value {
+fn with_substitutions(deployed: &Value) -> Value {
     let mut properties = deployed.clone();
     if let Some(Value::String(text)) = properties.get_mut("DefinitionString") {
         for (name, value) in deployed["DefinitionSubstitutions"].as_object().into_iter().flatten() {
-            let mark = format!("${{{name}}}");
+            let placeholder = format!("${{{name}}}");
             let value = scalar(value).unwrap_or_default();
-            *text = if value == MASK && text.contains(&mark) { value } else { text.replace(&mark, &value) };
+            *text = if value == MASK && text.contains(&placeholder) {
+                value
+            } else {
+                text.replace(&placeholder, &value)
+            };
         }
     }
     properties
 }
 
 /// Whether the properties have a value at a path, in which `*` stands for the items of a list.
-fn is_set(properties: &Value, path: &[String]) -> bool {
+fn has_value_at(properties: &Value, path: &[String]) -> bool {
     let Some((segment, rest)) = path.split_first() else { return true };
     match &*parse_embedded_json(properties) {
-        Value::Object(members) => members.get(segment).is_some_and(|value| is_set(value, rest)),
-        Value::Array(items) => items.is_empty() || items.iter().any(|item| is_set(item, rest)),
+        Value::Object(members) => members.get(segment).is_some_and(|value| has_value_at(value, rest)),
+        Value::Array(items) => items.is_empty() || items.iter().any(|item| has_value_at(item, rest)),
         _ => false,
     }
 }
 
 /// Whether the deployed properties have a secret at a path, or in a parent of it.
-fn is_secret(deployed: &Value, path: &[String]) -> bool {
+fn has_secret_at(deployed: &Value, path: &[String]) -> bool {
     if deployed == MASK {
         return true;
     }
     let Some((segment, rest)) = path.split_first() else { return false };
     match deployed {
-        Value::Object(members) => members.get(segment).is_some_and(|value| is_secret(value, rest)),
-        Value::Array(items) => items.iter().any(|item| is_secret(item, rest)),
+        Value::Object(members) => members.get(segment).is_some_and(|value| has_secret_at(value, rest)),
+        Value::Array(items) => items.iter().any(|item| has_secret_at(item, rest)),
         _ => false,
     }
 }
@@ -313,61 +317,65 @@ fn is_policy(value: &Value) -> bool {
     let statements = value.get("Statement");
     is_statement(value)
         || statements.is_some_and(is_statement)
-        || statements.and_then(Value::as_array).is_some_and(|all| all.iter().any(is_statement))
+        || statements.and_then(Value::as_array).is_some_and(|items| items.iter().any(is_statement))
 }
 
 impl Comparison<'_> {
     fn differences(&self, before: &Value, now: &Value) -> LocatedDifferences {
-        let mut found = Vec::new();
-        self.compare_values(&PropertyLocation::default(), before, now, &mut found);
-        found
+        let mut differences_found = Vec::new();
+        self.compare_values(&PropertyLocation::default(), before, now, &mut differences_found);
+        differences_found
     }
 
-    /// Compares two values of any kind, and adds their differences to `found`.
+    /// Compares two values of any kind, and adds their differences to `differences_found`.
     fn compare_values(
         &self,
         location: &PropertyLocation,
         before: &Value,
         now: &Value,
-        found: &mut LocatedDifferences,
+        differences_found: &mut LocatedDifferences,
     ) {
         let is_hidden = |value: &Value| value == MASK || value == HIDDEN;
         if is_hidden(before) || is_hidden(now) {
             return;
         }
 
-        let name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
-        let is_user_data = is_user_defined(self.schema, &location.path);
+        let member_name = location.path.iter().rfind(|segment| *segment != "*").map_or("", String::as_str);
+        let is_user_defined_value = is_user_defined(self.schema, &location.path);
 
         // Outside of event patterns, scalars of different types may be equal.
-        let may_be_pattern = location.path.is_empty() || PATTERNS.contains(&location.top());
+        let may_be_pattern = location.path.is_empty() || EVENT_PATTERN_PROPERTIES.contains(&location.top());
         let has_same_type =
             before.is_string() == now.is_string() && !before.is_object() && !before.is_array();
-        if (!may_be_pattern || has_same_type) && is_same_scalar(name, before, now, is_user_data) {
+        if (!may_be_pattern || has_same_type)
+            && is_same_scalar(member_name, before, now, is_user_defined_value)
+        {
             return;
         }
 
         // Policies and JSON inside a text are documents: AWS returns them whole, so a missing or added member is a change.
         let mut location = location.clone();
         // Some services add defaults even to JSON inside a text (`adds_to_documents`), so for them it is no document.
-        let is_text =
+        let is_document_in_text =
             (before.is_string() || now.is_string()) && !facts(&self.schema.type_name).drift.adds_to_documents;
-        location.in_document |= is_text || !location.path.is_empty() && is_policy(before);
+        location.in_document |= is_document_in_text || !location.path.is_empty() && is_policy(before);
 
         match (&*parse_embedded_json(before), &*parse_embedded_json(now)) {
             (Value::Object(before), Value::Object(now)) => {
-                self.compare_objects(&location, before, now, found);
+                self.compare_objects(&location, before, now, differences_found);
             }
-            (Value::Array(before), Value::Array(now)) => self.compare_lists(&location, before, now, found),
+            (Value::Array(before), Value::Array(now)) => {
+                self.compare_lists(&location, before, now, differences_found)
+            }
             // In policies, a value may stand for a list with one item.
-            (Value::Array(before), now) if let [one] = before.as_slice() => {
-                self.compare_values(&location.item(None), one, now, found);
+            (Value::Array(before), now) if let [only_item] = before.as_slice() => {
+                self.compare_values(&location.item(None), only_item, now, differences_found);
             }
-            (before, Value::Array(now)) if let [one] = now.as_slice() => {
-                self.compare_values(&location.item(None), before, one, found);
+            (before, Value::Array(now)) if let [only_item] = now.as_slice() => {
+                self.compare_values(&location.item(None), before, only_item, differences_found);
             }
             (before, now) if is_nothing(before) && is_nothing(now) => {}
-            (before, now) => self.report_if_relevant(&location, Some(before), Some(now), found),
+            (before, now) => self.report_if_relevant(&location, Some(before), Some(now), differences_found),
         }
     }
 
@@ -376,39 +384,45 @@ impl Comparison<'_> {
         location: &PropertyLocation,
         before: &Map<String, Value>,
         now: &Map<String, Value>,
-        found: &mut LocatedDifferences,
+        differences_found: &mut LocatedDifferences,
     ) {
         if !location.path.is_empty() && is_other_choice(before, now) {
-            return self.report(location, Some(&before.clone().into()), Some(&now.clone().into()), found);
+            return self.report(
+                location,
+                Some(&before.clone().into()),
+                Some(&now.clone().into()),
+                differences_found,
+            );
         }
 
         // AWS adds defaults to most objects, and leaves members out. A missing or added member is a change only where it does
         // neither: between two reads, in a document, and in a map whose keys the user chooses (`has_free_names`).
-        let is_complete = self.is_exact
+        let must_members_match = self.is_exact
             || location.in_document
             || self.schema.shapes.has_free_names(&location.path) == Some(true);
 
         for (name, value) in before {
             match self.member(now, name) {
-                Some(now) => self.compare_values(&location.member(name), value, now, found),
-                None if is_complete || self.is_gone(location, name, value) => {
-                    self.report_if_relevant(&location.member(name), Some(value), None, found);
+                Some(now) => self.compare_values(&location.member(name), value, now, differences_found),
+                None if must_members_match || self.was_removed_in_aws(location, name, value) => {
+                    self.report_if_relevant(&location.member(name), Some(value), None, differences_found);
                 }
                 None => {}
             }
         }
 
-        for (name, value) in now.iter().filter(|(name, _)| is_complete && self.member(before, name).is_none())
+        for (name, value) in
+            now.iter().filter(|(name, _)| must_members_match && self.member(before, name).is_none())
         {
-            self.report_if_relevant(&location.member(name), None, Some(value), found);
+            self.report_if_relevant(&location.member(name), None, Some(value), differences_found);
         }
     }
 
     /// Looks up a member of an object. Some services return its name in another case.
     fn member<'m>(&self, members: &'m Map<String, Value>, name: &str) -> Option<&'m Value> {
-        let exact = members.get(name);
-        if exact.is_some() || !facts(&self.schema.type_name).drift.changes_case_of_names {
-            return exact;
+        let exact_match = members.get(name);
+        if exact_match.is_some() || !facts(&self.schema.type_name).drift.changes_case_of_names {
+            return exact_match;
         }
 
         let (_, value) = members.iter().find(|(other, _)| other.eq_ignore_ascii_case(name))?;
@@ -417,7 +431,7 @@ impl Comparison<'_> {
 
     /// Whether a property that the live model lacks was removed in AWS. That is certain only for a top-level property that the type
     /// always returns, and whose `value` was not `false` or `0`.
-    fn is_gone(&self, location: &PropertyLocation, name: &str, value: &Value) -> bool {
+    fn was_removed_in_aws(&self, location: &PropertyLocation, name: &str, value: &Value) -> bool {
         let is_off = scalar(value).is_some_and(|text| ["false", "0"].contains(&text.as_str()));
         location.path.is_empty()
             && !is_off
@@ -430,7 +444,7 @@ impl Comparison<'_> {
         location: &PropertyLocation,
         before: &[Value],
         now: &[Value],
-        found: &mut LocatedDifferences,
+        differences_found: &mut LocatedDifferences,
     ) {
         let is_equal = |before: &Value, now: &Value| {
             let mut differences = Vec::new();
@@ -451,26 +465,31 @@ impl Comparison<'_> {
         }
 
         // An item was edited if a live one has its key, or if just one is left on each side.
-        let is_only_one = unmatched_before.len() == 1 && unmatched_live.len() == 1;
+        let is_one_left_on_each_side = unmatched_before.len() == 1 && unmatched_live.len() == 1;
         for item in unmatched_before {
             let key = key_of(item);
             let edited_position = match key {
                 Some(_) => unmatched_live.iter().position(|now| key_of(now) == key),
-                None if is_only_one => Some(0),
+                None if is_one_left_on_each_side => Some(0),
                 None => None,
             };
             let location = location.item(key.as_deref());
             match edited_position {
                 Some(position) => {
-                    self.compare_values(&location, item, unmatched_live.remove(position), found);
+                    self.compare_values(&location, item, unmatched_live.remove(position), differences_found);
                 }
-                None => self.report_if_relevant(&location, Some(item), None, found),
+                None => self.report_if_relevant(&location, Some(item), None, differences_found),
             }
         }
 
         // The other live items were added.
         for item in unmatched_live {
-            self.report_if_relevant(&location.item(key_of(item).as_deref()), None, Some(item), found);
+            self.report_if_relevant(
+                &location.item(key_of(item).as_deref()),
+                None,
+                Some(item),
+                differences_found,
+            );
         }
     }
 
@@ -480,27 +499,27 @@ impl Comparison<'_> {
         location: &PropertyLocation,
         before: Option<&Value>,
         now: Option<&Value>,
-        found: &mut LocatedDifferences,
+        differences_found: &mut LocatedDifferences,
     ) {
         let has_system_key = location.path.last().is_some_and(|name| is_system_tag_key(name));
         if has_system_key || [before, now].into_iter().flatten().all(is_nothing) {
             return;
         }
-        self.report(location, before, now, found);
+        self.report(location, before, now, differences_found);
     }
 
-    /// Adds a difference to `found`. Texts in the live value that may be secrets are hidden.
+    /// Adds a difference to `differences_found`. Texts in the live value that may be secrets are hidden.
     fn report(
         &self,
         location: &PropertyLocation,
         before: Option<&Value>,
         now: Option<&Value>,
-        found: &mut LocatedDifferences,
+        differences_found: &mut LocatedDifferences,
     ) {
-        let has_secret = |path: &[String]| is_secret(self.deployed, path);
+        let has_secret = |path: &[String]| has_secret_at(self.deployed, path);
         let now = now.map(|now| shown(self.schema, &mut location.path.clone(), now, &has_secret));
         let difference = Difference { property: location.name.clone(), before: before.cloned(), now };
-        found.push((location.clone(), difference));
+        differences_found.push((location.clone(), difference));
     }
 }
 
@@ -531,9 +550,9 @@ fn is_system_tag_key(key: &str) -> bool {
     key.starts_with("aws:") || key.starts_with("cdkd:")
 }
 
-/// Returns the value by which a list item is recognized, from the first of the [`KEYS`] that it has.
+/// Returns the value by which a list item is recognized, from the first of the [`ITEM_KEY_MEMBERS`] that it has.
 fn key_of(item: &Value) -> Option<String> {
-    KEYS.iter().find_map(|key| item.get(key).and_then(scalar)).filter(|key| !key.is_empty())
+    ITEM_KEY_MEMBERS.iter().find_map(|key| item.get(key).and_then(scalar)).filter(|key| !key.is_empty())
 }
 
 #[cfg(test)]

@@ -40,46 +40,50 @@ pub fn listed_in(record: &Record) -> Vec<Resource> {
     resources.filter(|resource| is_listed(&resource.type_name)).collect()
 }
 
-/// Removes the items of other resources from the `live` properties of a resource. Those resources are compared separately. `all`
-/// has the results of [`listed_in`].
-pub fn without_other_resources(resource: &Resource, live: &mut Value, all: &[Resource]) {
-    for listed in facts(&resource.type_name).drift.listed_resources {
-        let Some(items) = live.get_mut(listed.list).and_then(Value::as_array_mut) else { continue };
-        let of_others: Vec<Value> =
-            item_resources(resource, listed, all).map(|other| item_of(listed, other)).collect();
-        let declared = resource.deployed[listed.list].as_array().map(Vec::as_slice).unwrap_or_default();
-        let contains_item =
-            |list: &[Value], item: &Value| list.iter().any(|known| is_same_item(listed, known, item));
-        items.retain(|item| contains_item(declared, item) || !contains_item(&of_others, item));
+/// Removes the items of other resources from the `live` properties of a resource. Those resources are compared separately.
+/// `candidate_resources` has the results of [`listed_in`].
+pub fn without_other_resources(resource: &Resource, live: &mut Value, candidate_resources: &[Resource]) {
+    for resource_list in facts(&resource.type_name).drift.listed_resources {
+        let Some(items) = live.get_mut(resource_list.list).and_then(Value::as_array_mut) else { continue };
+        let items_of_others: Vec<Value> = item_resources(resource, resource_list, candidate_resources)
+            .map(|other| item_of(resource_list, other))
+            .collect();
+        let declared_items =
+            resource.deployed[resource_list.list].as_array().map(Vec::as_slice).unwrap_or_default();
+        let contains_item = |list: &[Value], item: &Value| {
+            list.iter().any(|list_item| is_same_item(resource_list, list_item, item))
+        };
+        items.retain(|item| contains_item(declared_items, item) || !contains_item(&items_of_others, item));
     }
 }
 
 /// Adds an empty list to the deployed properties for each list that only other resources fill. No default items are expected in
 /// such a list: the first outbound rule of a security group replaces the rule that allows everything.
-pub fn with_lists_of_others(resource: &Resource, all: &[Resource]) -> Resource {
+pub fn with_lists_of_others(resource: &Resource, candidate_resources: &[Resource]) -> Resource {
     let mut completed = resource.clone();
 
-    for listed in facts(&resource.type_name).drift.listed_resources {
-        let is_filled_by_others = item_resources(resource, listed, all).next().is_some();
+    for resource_list in facts(&resource.type_name).drift.listed_resources {
+        let is_filled_by_others =
+            item_resources(resource, resource_list, candidate_resources).next().is_some();
         if is_filled_by_others && let Some(properties) = completed.deployed.as_object_mut() {
-            properties.entry(listed.list).or_insert(Value::Array(Vec::new()));
+            properties.entry(resource_list.list).or_insert(Value::Array(Vec::new()));
         }
     }
     completed
 }
 
-/// Returns the resources among `all` that appear as items in the list `listed` of `resource`.
+/// Returns the resources among `candidate_resources` that appear as items in the list `resource_list` of `resource`.
 fn item_resources<'a>(
     resource: &'a Resource,
-    listed: &'a ListedResources,
-    all: &'a [Resource],
+    resource_list: &'a ListedResources,
+    candidate_resources: &'a [Resource],
 ) -> impl Iterator<Item = &'a Resource> {
-    let names_resource = |owner: &Value| match owner {
+    let is_this_resource = |owner: &Value| match owner {
         Value::Array(owners) => owners.iter().any(|owner| *owner == resource.identifier),
         owner => *owner == resource.identifier,
     };
-    all.iter().filter(move |other| {
-        other.type_name == listed.item_type && names_resource(&other.deployed[listed.owner])
+    candidate_resources.iter().filter(move |other| {
+        other.type_name == resource_list.item_type && is_this_resource(&other.deployed[resource_list.owner])
     })
 }
 
@@ -90,26 +94,26 @@ pub fn concern_lists(type_name: &ResourceType, differences: &[Difference]) -> bo
 
 /// Whether the undeclared items of a list can only come from other resources or from manual changes, and never from AWS itself.
 pub fn is_list_of_resources(type_name: &ResourceType, property: &str) -> bool {
-    facts(type_name).drift.listed_resources.iter().any(|listed| listed.list == property)
+    facts(type_name).drift.listed_resources.iter().any(|resource_list| resource_list.list == property)
 }
 
 /// Records the items that were added by hand to drifted lists, so that the next deploy removes exactly these items. `observed`
 /// has the live properties without the items of other resources.
 pub fn accept_items(state: &mut ResourceState, observed: &Value, differences: &[Difference]) {
     let mut properties = state.properties().clone();
-    for listed in facts(state.type_name()).drift.listed_resources {
-        let has_drifted = changed_properties(differences).any(|name| name == listed.list);
+    for resource_list in facts(state.type_name()).drift.listed_resources {
+        let has_drifted = changed_properties(differences).any(|name| name == resource_list.list);
         if !has_drifted {
             continue;
         }
         let Some(fields) = properties.as_object_mut() else { continue };
         let Some(recorded_items) =
-            fields.entry(listed.list).or_insert(Value::Array(Vec::new())).as_array_mut()
+            fields.entry(resource_list.list).or_insert(Value::Array(Vec::new())).as_array_mut()
         else {
             continue;
         };
-        for item in observed[listed.list].as_array().into_iter().flatten() {
-            if !recorded_items.iter().any(|known| is_same_item(listed, known, item)) {
+        for item in observed[resource_list.list].as_array().into_iter().flatten() {
+            if !recorded_items.iter().any(|recorded_item| is_same_item(resource_list, recorded_item, item)) {
                 recorded_items.push(item.clone());
             }
         }
@@ -124,8 +128,8 @@ pub(crate) fn removes_accepted_items(step: &Step) -> bool {
     step.before.as_ref().is_some_and(|state| accepted_lists(state).next().is_some())
 }
 
-/// Keeps a step from removing the accepted items that one of `all` resources now declares.
-pub(crate) fn leave_to_others(step: &mut Step, all: &[Resource]) {
+/// Keeps a step from removing the accepted items that one of the `candidate_resources` now declares.
+pub(crate) fn leave_to_others(step: &mut Step, candidate_resources: &[Resource]) {
     let Some(state) = &mut step.before else { return };
     let Some(mut resource) =
         readable_resources(&step.address, state).ok().and_then(|parts| parts.into_iter().next())
@@ -137,10 +141,10 @@ pub(crate) fn leave_to_others(step: &mut Step, all: &[Resource]) {
     resource.deployed = step.desired.clone();
     let mut without_items_of_others = state.properties().clone();
     let mut properties = state.properties().clone();
-    without_other_resources(&resource, &mut without_items_of_others, all);
-    for listed in accepted_lists(state) {
-        if let Some(items) = properties.get_mut(listed.list) {
-            *items = without_items_of_others[listed.list].take();
+    without_other_resources(&resource, &mut without_items_of_others, candidate_resources);
+    for resource_list in accepted_lists(state) {
+        if let Some(items) = properties.get_mut(resource_list.list) {
+            *items = without_items_of_others[resource_list.list].take();
         }
     }
     state.set_properties(properties);
@@ -155,9 +159,9 @@ pub(crate) fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState
         return state;
     };
     let mut properties = state.properties().clone();
-    for listed in lists {
-        if let Some(items) = properties.get_mut(listed.list) {
-            *items = planned.properties()[listed.list].clone();
+    for resource_list in lists {
+        if let Some(items) = properties.get_mut(resource_list.list) {
+            *items = planned.properties()[resource_list.list].clone();
         }
     }
     state.set_properties(properties);
@@ -167,25 +171,25 @@ pub(crate) fn as_planned(mut state: ResourceState, step: &Step) -> ResourceState
 /// Returns the lists of a resource that are marked as changed by hand, and so may have accepted items.
 fn accepted_lists(state: &ResourceState) -> impl Iterator<Item = &'static ListedResources> {
     let lists = facts(state.type_name()).drift.listed_resources.iter();
-    lists.filter(|listed| state.changed_by_hand().any(|name| name == listed.list))
+    lists.filter(|resource_list| state.changed_by_hand().any(|name| name == resource_list.list))
 }
 
 /// Returns the list item as which a resource appears in its owner.
-fn item_of(listed: &ListedResources, resource: &Resource) -> Value {
-    match listed.item {
+fn item_of(resource_list: &ListedResources, resource: &Resource) -> Value {
+    match resource_list.item {
         ListedItem::Identifier => resource.identifier.as_str().into(),
         ListedItem::Property(name) => resource.deployed[name].clone(),
         ListedItem::Rule => {
             let mut rule = resource.deployed.clone();
-            rule.as_object_mut().map(|rule| rule.shift_remove(listed.owner));
+            rule.as_object_mut().map(|rule| rule.shift_remove(resource_list.owner));
             rule
         }
     }
 }
 
 /// Whether a list item in AWS is the deployed one.
-fn is_same_item(listed: &ListedResources, deployed_item: &Value, live_item: &Value) -> bool {
-    match listed.item {
+fn is_same_item(resource_list: &ListedResources, deployed_item: &Value, live_item: &Value) -> bool {
+    match resource_list.item {
         ListedItem::Identifier => deployed_item == live_item,
         ListedItem::Property(name) => {
             deployed_item.get(name).unwrap_or(deployed_item) == live_item.get(name).unwrap_or(live_item)

@@ -43,17 +43,17 @@ impl LiveProperties {
     /// Writes the changed live values into `target`, the properties in another template. Properties named in `skipped` stay as
     /// they are, and so do the intrinsic functions for unchanged values.
     pub fn carry_over(&self, target: &mut Value, skipped: &[String]) {
-        let mut wanted = self.recorded.as_object().cloned().unwrap_or_default();
+        let mut with_live_values = self.recorded.as_object().cloned().unwrap_or_default();
         for name in changed_properties(&self.differences) {
             if skipped.iter().any(|other| other == name) {
                 continue;
             }
             match self.properties.get(name) {
-                Some(value) => drop(wanted.insert(name.to_owned(), value.clone())),
-                None => drop(wanted.shift_remove(name)),
+                Some(value) => drop(with_live_values.insert(name.to_owned(), value.clone())),
+                None => drop(with_live_values.shift_remove(name)),
             }
         }
-        overlay(target, &self.recorded, &wanted.into());
+        overlay(target, &self.recorded, &with_live_values.into());
     }
 }
 
@@ -126,18 +126,18 @@ impl<'a> LiveModel<'a> {
     pub fn properties(&self) -> LiveProperties {
         let type_name = self.state.type_name();
         let recorded = without_attributes(type_name, self.state.properties().clone());
-        let found =
+        let comparison =
             compare(self.schema, &without_attributes(type_name, deployed(self.state)), None, &self.model);
 
         // The template has to match AWS, so differences that are no drift count too.
-        let all = [found.deployed, found.others].concat();
+        let all_differences = [comparison.deployed, comparison.others].concat();
 
         let mut properties = recorded.as_object().cloned().unwrap_or_default();
         let mut differences = Vec::new();
         let mut withheld = Vec::new();
         for (name, value) in recorded.as_object().into_iter().flatten() {
             let mut property_differences: Vec<Difference> =
-                all.iter().filter(|found| is_within(found, name)).cloned().collect();
+                all_differences.iter().filter(|difference| is_within(difference, name)).cloned().collect();
             let mut live = self.model.get(name).cloned();
 
             // Items that were added to a shared list stay out of the template.
@@ -167,31 +167,33 @@ impl<'a> LiveModel<'a> {
             differences.extend(property_differences);
         }
 
-        let mut live = LiveProperties { recorded, properties: properties.into(), differences, withheld };
+        let mut live_properties =
+            LiveProperties { recorded, properties: properties.into(), differences, withheld };
 
         // An import removes some properties from the resource unless the template has them.
         for name in removed_by_import(type_name) {
-            self.add_removable(name, &mut live);
+            self.add_property_that_import_removes(name, &mut live_properties);
         }
-        live
+        live_properties
     }
 
     /// Returns the whole live value of a property, if a template may have it.
     pub fn whole_value(&self, name: &str) -> Option<Value> {
         let live = self.model.get(name)?;
-        self.may_write(&[name.to_owned()], self.state.properties().get(name), live).then(|| live.clone())
+        self.may_go_into_template(&[name.to_owned()], self.state.properties().get(name), live)
+            .then(|| live.clone())
     }
 
     /// Adds the live value of a property that an import would remove if the template lacked it. The `cdkd:` tags go into the
     /// template too, but are not reported as a difference.
-    fn add_removable(&self, name: &str, live: &mut LiveProperties) {
-        let is_declared = live.recorded.get(name).is_some();
+    fn add_property_that_import_removes(&self, name: &str, live_properties: &mut LiveProperties) {
+        let is_declared = live_properties.recorded.get(name).is_some();
         if is_declared && !self.is_tags(name) || is_nothing(&self.model[name]) {
             return;
         }
         let Some(mut value) = self.whole_value(name) else {
             if !is_declared {
-                live.withheld.push(name.to_owned());
+                live_properties.withheld.push(name.to_owned());
             }
             return;
         };
@@ -201,11 +203,15 @@ impl<'a> LiveModel<'a> {
         if is_nothing(&value) {
             return;
         }
-        live.properties[name] = value.clone();
+        live_properties.properties[name] = value.clone();
 
         remove_tags(&mut value, "cdkd:");
         if !is_declared && !is_nothing(&value) {
-            live.differences.push(Difference { property: name.to_owned(), before: None, now: Some(value) });
+            live_properties.differences.push(Difference {
+                property: name.to_owned(),
+                before: None,
+                now: Some(value),
+            });
         }
     }
 
@@ -226,13 +232,15 @@ impl<'a> LiveModel<'a> {
 
     /// Keeps only the live `items` that match a recorded item, by their key or by their content.
     fn remove_items_of_others(&self, name: &str, recorded: &Value, items: &mut Vec<Value>) {
-        let is_same = |own: &Value, item: &Value| {
-            let has_same_key =
-                ["Key", "Name"].iter().any(|key| own.get(key).is_some_and(|own| *own == item[key]));
-            let found = compare(self.schema, &json!({ name: [own] }), None, &json!({ name: [item] }));
-            has_same_key || found.deployed.is_empty() && found.others.is_empty()
+        let is_same = |recorded_item: &Value, item: &Value| {
+            let has_same_key = ["Key", "Name"]
+                .iter()
+                .any(|key| recorded_item.get(key).is_some_and(|recorded_key| *recorded_key == item[key]));
+            let comparison =
+                compare(self.schema, &json!({ name: [recorded_item] }), None, &json!({ name: [item] }));
+            has_same_key || comparison.deployed.is_empty() && comparison.others.is_empty()
         };
-        items.retain(|item| listed(recorded).iter().any(|own| is_same(own, item)));
+        items.retain(|item| listed(recorded).iter().any(|recorded_item| is_same(recorded_item, item)));
     }
 
     /// Returns a recorded value with the live values at the paths of the `differences`. A list is replaced as a whole.
@@ -251,11 +259,16 @@ impl<'a> LiveModel<'a> {
                 let mut merged = recorded.clone();
                 let added = live.keys().filter(|name| !recorded.contains_key(*name));
                 for name in recorded.keys().chain(added) {
-                    let below = [path, std::slice::from_ref(name)].concat();
-                    if !differences.iter().any(|difference| is_within(difference, &below.join("."))) {
+                    let member_path = [path, std::slice::from_ref(name)].concat();
+                    if !differences.iter().any(|difference| is_within(difference, &member_path.join("."))) {
                         continue;
                     }
-                    match self.merge_live_values(&below, recorded.get(name), live.get(name), differences) {
+                    match self.merge_live_values(
+                        &member_path,
+                        recorded.get(name),
+                        live.get(name),
+                        differences,
+                    ) {
                         LiveValue::Present(value) => drop(merged.insert(name.clone(), value)),
                         LiveValue::Absent => drop(merged.shift_remove(name)),
                         LiveValue::Withheld => return LiveValue::Withheld,
@@ -263,28 +276,32 @@ impl<'a> LiveModel<'a> {
                 }
                 LiveValue::Present(merged.into())
             }
-            (_, Some(live)) if self.may_write(path, recorded, live) => LiveValue::Present(live.clone()),
+            (_, Some(live)) if self.may_go_into_template(path, recorded, live) => {
+                LiveValue::Present(live.clone())
+            }
             (_, None) if differs_here && !self.schema.required.contains(&location) => LiveValue::Absent,
             _ => LiveValue::Withheld,
         }
     }
 
     /// Whether a live value can take the place of a recorded one.
-    fn may_write(&self, path: &[String], recorded: Option<&Value>, live: &Value) -> bool {
+    fn may_go_into_template(&self, path: &[String], recorded: Option<&Value>, live: &Value) -> bool {
         // The recorded value has to stay if it has a secret, because AWS returns the plain text, or a write-only part, because AWS
         // leaves that out. A live value with a mask or a dynamic reference cannot be used either.
-        let here = PropertyPath::new(path);
-        let is_lost =
-            |hidden: &PropertyPath| hidden.touches(&here) && hidden.first(self.state.properties()).is_some();
+        let property_path = PropertyPath::new(path);
+        let would_lose_write_only = |write_only_path: &PropertyPath| {
+            write_only_path.touches(&property_path)
+                && write_only_path.first(self.state.properties()).is_some()
+        };
         if recorded.is_some_and(has_hidden_text)
             || has_hidden_text(live)
-            || self.schema.write_only.iter().any(is_lost)
+            || self.schema.write_only.iter().any(would_lose_write_only)
         {
             return false;
         }
 
         // The import would remove this property otherwise, so it is written whatever its texts are.
-        if removed_by_import(self.state.type_name()).contains(&here.top()) {
+        if removed_by_import(self.state.type_name()).contains(&property_path.top()) {
             return true;
         }
 
@@ -294,7 +311,7 @@ impl<'a> LiveModel<'a> {
 
     /// Whether a live value is free of possible secrets. `visible` is the same value as drift detection would show it.
     fn has_no_secret(&self, path: &[String], value: &Value, visible: &Value) -> bool {
-        let below = |segment: &str| [path, &[segment.to_owned()]].concat();
+        let path_below = |segment: &str| [path, &[segment.to_owned()]].concat();
         match value {
             Value::Object(members) => {
                 // An object with an `Effect` is a policy statement. Only its `Condition` may have a secret, such as an external id.
@@ -302,13 +319,13 @@ impl<'a> LiveModel<'a> {
                     members.contains_key("Effect") && name != "Condition" || is_public_condition_key(name)
                 };
                 members.iter().all(|(name, member)| {
-                    is_public(name) || self.has_no_secret(&below(name), member, &visible[name])
+                    is_public(name) || self.has_no_secret(&path_below(name), member, &visible[name])
                 })
             }
             Value::Array(items) => items
                 .iter()
                 .zip(listed(visible))
-                .all(|(item, visible)| self.has_no_secret(&below("*"), item, visible)),
+                .all(|(item, visible)| self.has_no_secret(&path_below("*"), item, visible)),
             Value::String(text) if self.own_texts.contains(text.as_str()) => true,
             Value::String(text) => {
                 let has_allowed_form = self.foreign_texts == ForeignTexts::Shown || is_setting(text);
@@ -321,16 +338,18 @@ impl<'a> LiveModel<'a> {
 
     /// Whether the schema says what a text is for. In a document without a schema, such as the arguments of a job, it may be anything.
     fn has_known_meaning(&self, path: &[String]) -> bool {
-        // `member` is the position of the last name in the path. `has_free_names` returns `None` if the schema does not describe
-        // the object that has this member.
-        let member = path.iter().rposition(|segment| segment != "*").unwrap_or_default();
-        member == 0 || self.is_tags(&path[0]) || self.schema.shapes.has_free_names(&path[..member]).is_some()
+        // `last_name_position` is the position of the last name in the path. `has_free_names` returns `None` if the schema does not
+        // describe the object that has this member.
+        let last_name_position = path.iter().rposition(|segment| segment != "*").unwrap_or_default();
+        last_name_position == 0
+            || self.is_tags(&path[0])
+            || self.schema.shapes.has_free_names(&path[..last_name_position]).is_some()
     }
 }
 
 /// Whether a condition of a policy is known to compare something that is no secret, such as an account or a service.
 fn is_public_condition_key(name: &str) -> bool {
-    const KEYS: [&str; 8] = [
+    const PUBLIC_CONDITION_KEYS: [&str; 8] = [
         "aws:PrincipalAccount",
         "aws:PrincipalOrgID",
         "aws:ResourceAccount",
@@ -340,7 +359,7 @@ fn is_public_condition_key(name: &str) -> bool {
         "kms:CallerAccount",
         "kms:ViaService",
     ];
-    KEYS.iter().any(|key| key.eq_ignore_ascii_case(name))
+    PUBLIC_CONDITION_KEYS.iter().any(|key| key.eq_ignore_ascii_case(name))
 }
 
 /// Whether a difference is at a path, such as `RunConfig`, or below it.
@@ -354,9 +373,13 @@ fn is_within(difference: &Difference, location: &str) -> bool {
 /// Whether a text looks like `ENABLED`, `db.t4g.small`, a schedule, or an identifier of AWS.
 fn is_setting(text: &str) -> bool {
     let is_word = text.chars().all(|letter| letter.is_ascii_alphabetic() || letter == '_');
-    let is_class =
+    let is_like_instance_class =
         text.contains('.') && text.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '.' | '-'));
-    is_word || is_class || text.starts_with("rate(") || text.starts_with("cron(") || is_harmless(text)
+    is_word
+        || is_like_instance_class
+        || text.starts_with("rate(")
+        || text.starts_with("cron(")
+        || is_harmless(text)
 }
 
 fn remove_tags(tags: &mut Value, prefix: &str) {

@@ -64,7 +64,7 @@ impl Resource {
         for name in &self.accepted {
             match earlier.and_then(|earlier| earlier.get(name)) {
                 Some(value) => expected[name.as_str()] = value.clone(),
-                None => drop(expected.as_object_mut().and_then(|all| all.shift_remove(name))),
+                None => drop(expected.as_object_mut().and_then(|properties| properties.shift_remove(name))),
             }
         }
         Cow::Owned(expected)
@@ -91,7 +91,7 @@ pub fn readable_resources(
         return Err("its creation has not finished");
     }
 
-    let resource =
+    let new_resource =
         |part: String, type_name: &ResourceType, identifier: PhysicalId, deployed: Value| Resource {
             address: address.to_owned(),
             part,
@@ -107,7 +107,7 @@ pub fn readable_resources(
     // A policy on several roles is read as one resource for each role.
     if let Some(parts) = schema::expand(type_name, &properties) {
         let parts = parts.into_iter().filter_map(|part| {
-            Some(resource(part.key, &part.type_name.into(), part.identifier?.into(), part.desired))
+            Some(new_resource(part.key, &part.type_name.into(), part.identifier?.into(), part.desired))
         });
         return Ok(parts.collect());
     }
@@ -140,7 +140,7 @@ pub fn readable_resources(
             properties.entry(*list).or_insert(Value::Array(Vec::new()));
         }
     }
-    Ok(vec![resource(String::new(), type_name, identifier.into(), properties)])
+    Ok(vec![new_resource(String::new(), type_name, identifier.into(), properties)])
 }
 
 #[cfg(test)]

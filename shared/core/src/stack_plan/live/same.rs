@@ -21,53 +21,53 @@ pub(crate) fn parse_embedded_json(value: &Value) -> Cow<'_, Value> {
     }
 }
 
-/// Whether the scalar that was `found` in AWS means the same as the one that the template has `given` for the property `name`.
+/// Whether the `live` scalar in AWS means the same as the `deployed` one from the template, for the property `name`.
 ///
 /// `is_user_defined` marks a value that AWS does not interpret, such as an environment variable. AWS returns such a value
 /// unchanged.
 ///
 /// Most of these cases come from reports of false drift: cloudformation-coverage-roadmap issues 994, 1468, 2557, 2564 and 2565,
 /// and the tests of go-to-k/cdk-real-drift.
-pub(crate) fn is_same_scalar(name: &str, given: &Value, found: &Value, is_user_defined: bool) -> bool {
-    if schema::loosely_equal(given, found) {
+pub(crate) fn is_same_scalar(name: &str, deployed: &Value, live: &Value, is_user_defined: bool) -> bool {
+    if schema::loosely_equal(deployed, live) {
         return true;
     }
-    let (Some(given), Some(found)) = (json::scalar(given), json::scalar(found)) else { return false };
-    let given = given.trim();
-    let found = found.trim();
-    if is_user_defined || given == found {
-        return given == found;
+    let (Some(deployed), Some(live)) = (json::scalar(deployed), json::scalar(live)) else { return false };
+    let deployed = deployed.trim();
+    let live = live.trim();
+    if is_user_defined || deployed == live {
+        return deployed == live;
     }
 
-    if normalized(given) == normalized(found) {
+    if normalized(deployed) == normalized(live) {
         return true;
     }
 
     // AWS may return an ARN for a name, or a name for an ARN.
-    if is_name_of_arn(given, found) || is_name_of_arn(found, given) {
+    if is_name_of_arn(deployed, live) || is_name_of_arn(live, deployed) {
         return true;
     }
 
     // `rate(60 minutes)` is the same schedule as `rate(1 hour)`.
-    if let Some(rate) = minutes(given)
-        && minutes(found) == Some(rate)
+    if let Some(rate) = rate_in_minutes(deployed)
+        && rate_in_minutes(live) == Some(rate)
     {
         return true;
     }
 
     // Versions are no numbers: `1.10` is not `1.1`.
     if name.ends_with("Version") {
-        return given == "LATEST" || begins_version(given, found) || begins_version(found, given);
+        return deployed == "LATEST" || begins_version(deployed, live) || begins_version(live, deployed);
     }
-    if is_same_number(given, found, name == "Expires") {
+    if is_same_number(deployed, live, name == "Expires") {
         return true;
     }
 
     match name {
         // Parameter Store returns the tier that it has chosen.
-        "Tier" => given == "Intelligent-Tiering",
+        "Tier" => deployed == "Intelligent-Tiering",
         // Cognito adds a prefix to the custom attributes of a user pool.
-        "Name" => found.strip_prefix("custom:") == Some(given),
+        "Name" => live.strip_prefix("custom:") == Some(deployed),
         _ => false,
     }
 }
@@ -83,22 +83,22 @@ fn begins_version(beginning: &str, version: &str) -> bool {
 }
 
 /// Compares texts that are numbers. AWS rounds the times at which keys expire down to the hour.
-fn is_same_number(given: &str, found: &str, rounds_to_hour: bool) -> bool {
-    let (Ok(given), Ok(found)) = (given.parse::<f64>(), found.parse::<f64>()) else { return false };
+fn is_same_number(deployed: &str, live: &str, rounds_to_hour: bool) -> bool {
+    let (Ok(deployed), Ok(live)) = (deployed.parse::<f64>(), live.parse::<f64>()) else { return false };
     let rounded = |number: f64| if rounds_to_hour { (number / 3600.0).floor() } else { number };
-    rounded(given).total_cmp(&rounded(found)).is_eq()
+    rounded(deployed).total_cmp(&rounded(live)).is_eq()
 }
 
 /// Returns the minutes of an expression such as `rate(1 hour)`.
-fn minutes(text: &str) -> Option<u64> {
+fn rate_in_minutes(text: &str) -> Option<u64> {
     let (count, unit) = text.strip_prefix("rate(")?.strip_suffix(')')?.split_once(' ')?;
-    let minutes = match unit.trim_end_matches('s') {
+    let minutes_per_unit = match unit.trim_end_matches('s') {
         "minute" => 1,
         "hour" => 60,
         "day" => 1440,
         _ => return None,
     };
-    count.parse::<u64>().ok()?.checked_mul(minutes)
+    count.parse::<u64>().ok()?.checked_mul(minutes_per_unit)
 }
 
 /// Whether a name and an ARN refer to the same thing.
@@ -116,10 +116,10 @@ fn is_name_of_arn(name: &str, arn: &str) -> bool {
     }
 
     // Only KMS knows to which key an alias belongs.
-    let is_key = name.starts_with("alias/") && arn.contains(":kms:");
-    let is_account = Arn::parse(arn).is_some_and(|arn| arn.account == name) && arn.ends_with(":root");
-    let ends_with_name = arn.strip_suffix(name).is_some_and(|before| before.ends_with([':', '/']));
-    is_key || is_account || ends_with_name
+    let is_alias_of_kms_key = name.starts_with("alias/") && arn.contains(":kms:");
+    let is_root_of_account = Arn::parse(arn).is_some_and(|arn| arn.account == name) && arn.ends_with(":root");
+    let ends_with_name = arn.strip_suffix(name).is_some_and(|prefix| prefix.ends_with([':', '/']));
+    is_alias_of_kms_key || is_root_of_account || ends_with_name
 }
 
 #[cfg(test)]

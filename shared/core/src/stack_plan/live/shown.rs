@@ -15,7 +15,7 @@ use crate::secrets::dynamic_reference::HEAD;
 pub const HIDDEN: &str = "(not shown)";
 
 /// The names of members, in lower case, whose values are arbitrary user data, such as the `Value` of a `{Name, Value}` pair.
-const USER_DEFINED: [&str; 12] = [
+const USER_DATA_MEMBERS: [&str; 12] = [
     "value",
     "values",
     "stringvalue",
@@ -30,9 +30,9 @@ const USER_DEFINED: [&str; 12] = [
     "definition",
 ];
 /// A document whose lower-case path has one of these words is shown. It only says who may do what, or which events match.
-const SAFE_DOCUMENTS: [&str; 4] = ["policy", "policies", "pattern", "filter"];
+const SAFE_DOCUMENT_WORDS: [&str; 4] = ["policy", "policies", "pattern", "filter"];
 /// A longer text is hidden, because no ordinary setting is that long.
-const LONGEST: usize = 256;
+const MAX_SHOWN_LENGTH: usize = 256;
 
 /// Returns a value with [`HIDDEN`] in the place of each text that may be a secret. `path` leads to the value, with `*` for
 /// the items of a list. `is_secret` says at which paths the template has secrets.
@@ -60,17 +60,18 @@ pub fn shown(
     }
 }
 
-/// Whether a text has the form of something that is no secret: an ARN, an address or an id of AWS.
+/// Whether a text has the form of something that is no secret: an ARN, an IP address or an id of AWS.
 pub(super) fn is_harmless(text: &str) -> bool {
-    let is_id = text.rsplit_once('-').is_some_and(|(kind, id)| {
+    // An id of AWS is a short prefix and 8 to 17 hexadecimal digits, as in `vpc-0a1b2c3d`.
+    let is_aws_id = text.rsplit_once('-').is_some_and(|(kind, id)| {
         (8..=17).contains(&id.len())
             && id.bytes().all(|byte| byte.is_ascii_hexdigit())
             && kind.len() <= 8
             && kind.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
     });
-    let is_address =
+    let is_ip_address =
         text.contains(['.', ':']) && text.bytes().all(|byte| byte.is_ascii_digit() || b".:/".contains(&byte));
-    text.starts_with("arn:") || is_id || is_address
+    text.starts_with("arn:") || is_aws_id || is_ip_address
 }
 
 fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
@@ -91,26 +92,27 @@ fn may_be_secret(schema: &TypeSchema, path: &[String], text: &str) -> bool {
     is_endpoint
         || names.any(|name| has_secret_word(&name))
         || is_user_defined(schema, path)
-        || document_with(schema, path, text).is_some_and(|document| !is_safe_document(document))
-        || text.len() > LONGEST
+        || enclosing_document_path(schema, path, text)
+            .is_some_and(|document_path| !is_safe_document(document_path))
+        || text.len() > MAX_SHOWN_LENGTH
         || text.contains(HEAD)
 }
 
 /// If a text is a JSON document, or is inside a document without a schema, returns the path of that document. Such a text may be
 /// anything, for example an HTTP header in the definition of a state machine.
-fn document_with<'p>(schema: &TypeSchema, path: &'p [String], text: &str) -> Option<&'p [String]> {
+fn enclosing_document_path<'p>(schema: &TypeSchema, path: &'p [String], text: &str) -> Option<&'p [String]> {
     let is_document = !parse_embedded_json(&Value::from(text)).is_string();
     document_on_path(&schema.type_name, path).or_else(|| is_document.then_some(path))
 }
 
 fn is_safe_document(path: &[String]) -> bool {
-    let names = path.join(".").to_lowercase();
-    SAFE_DOCUMENTS.iter().any(|word| names.contains(word))
+    let lowercase_path = path.join(".").to_lowercase();
+    SAFE_DOCUMENT_WORDS.iter().any(|word| lowercase_path.contains(word))
 }
 
 /// Whether the value at a path is arbitrary user data, such as an environment variable, or is inside such data.
 pub(super) fn is_user_defined(schema: &TypeSchema, path: &[String]) -> bool {
-    path.iter().any(|name| USER_DEFINED.contains(&name.to_lowercase().as_str()))
+    path.iter().any(|name| USER_DATA_MEMBERS.contains(&name.to_lowercase().as_str()))
         || (0..path.len()).any(|end| schema.shapes.has_free_names(&path[..end]) == Some(true))
 }
 

@@ -22,9 +22,9 @@ use crate::stack_plan::{Operation, Step};
 use crate::value::{Reason, strictly_equal};
 
 /// The properties that name the identities to which a policy belongs.
-const IDENTITIES: [&str; 6] = ["Roles", "Users", "Groups", "RoleName", "UserName", "GroupName"];
+const IDENTITY_PROPERTIES: [&str; 6] = ["Roles", "Users", "Groups", "RoleName", "UserName", "GroupName"];
 /// The properties that say nothing about who may do what.
-const LABELS: [&str; 9] = [
+const LABEL_PROPERTIES: [&str; 9] = [
     "BlockPublicPolicy",
     "Description",
     "ManagedPolicyName",
@@ -36,7 +36,8 @@ const LABELS: [&str; 9] = [
     "Type",
 ];
 /// The lists of the managed policies of an identity or a permission set.
-const ATTACHMENTS: [&str; 3] = ["ManagedPolicyArns", "ManagedPolicies", "CustomerManagedPolicyReferences"];
+const MANAGED_POLICY_LISTS: [&str; 3] =
+    ["ManagedPolicyArns", "ManagedPolicies", "CustomerManagedPolicyReferences"];
 
 /// Something to which a policy is attached: an identity, or a resource.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -113,6 +114,7 @@ impl Widening<'_> {
         };
 
         for holder in &self.holders {
+            // `who` lists the identities that have the policy, and `on` the resources to which it is attached.
             let names = if holder.is_identity { &mut permission.who } else { &mut permission.on };
             names.push(holder.name.clone());
         }
@@ -160,7 +162,7 @@ impl<'v> Models<'v> {
         widenings
     }
 
-    /// Returns the holders of a policy. Every property that is neither one of the [`LABELS`] nor a policy document names holders.
+    /// Returns the holders of a policy. Every property that is neither one of the [`LABEL_PROPERTIES`] nor a policy document names holders.
     pub fn holders(&self, model: &'v Value) -> Vec<Holder<'v>> {
         if !is_policy(self.type_name) {
             return Vec::new();
@@ -168,11 +170,11 @@ impl<'v> Models<'v> {
 
         let mut holders = Vec::new();
         for property in properties(model, model) {
-            if LABELS.contains(&property) || !in_property(model, property).is_empty() {
+            if LABEL_PROPERTIES.contains(&property) || !in_property(model, property).is_empty() {
                 continue;
             }
 
-            let is_identity = IDENTITIES.contains(&property);
+            let is_identity = IDENTITY_PROPERTIES.contains(&property);
             holders.extend(list(&model[property]).into_iter().map(|name| Holder { is_identity, name }));
         }
         holders
@@ -192,39 +194,46 @@ impl<'v> Models<'v> {
     pub fn widened_statements(&self, others: &Others<'_>) -> Vec<Widening<'v>> {
         let old_holders = self.holders(self.before);
         let new_holders = self.holders(self.after);
-        let mut surviving = old_holders.clone();
-        surviving.retain(|holder| !holder.is_among(&others.deleted));
+        let mut surviving_holders = old_holders.clone();
+        surviving_holders.retain(|holder| !holder.is_among(&others.deleted));
 
         // A `Deny` no longer matters once everything that it protects is deleted.
         let protects_nothing = if is_policy(self.type_name) {
-            surviving.is_empty() && !old_holders.is_empty()
+            surviving_holders.is_empty() && !old_holders.is_empty()
         } else {
             self.after.is_null()
         };
 
         // If a bucket is replaced, its policy may have the same `Deny` for the new bucket.
-        let all_are_replaced =
-            !surviving.is_empty() && surviving.iter().all(|holder| holder.is_among(&others.replaced));
-        let has_successors = all_are_replaced && new_holders.len() >= surviving.len();
+        let all_are_replaced = !surviving_holders.is_empty()
+            && surviving_holders.iter().all(|holder| holder.is_among(&others.replaced));
+        let has_successors = all_are_replaced && new_holders.len() >= surviving_holders.len();
 
         let mut widenings = Vec::new();
         for property in properties(self.before, self.after) {
-            let old = Policy { statements: in_property(self.before, property), holders: &old_holders };
-            let new = Policy { statements: in_property(self.after, property), holders: &new_holders };
+            let old_policy = Policy { statements: in_property(self.before, property), holders: &old_holders };
+            let new_policy = Policy { statements: in_property(self.after, property), holders: &new_holders };
 
-            for allow in new.statements.iter().filter(|statement| !denies(statement)) {
-                widenings.extend(old.not_covered(allow, &new_holders, PermissionChange::Allow));
+            for allow in new_policy.statements.iter().filter(|statement| !denies(statement)) {
+                widenings.extend(old_policy.not_covered(allow, &new_holders, PermissionChange::Allow));
             }
 
-            for deny in old.statements.iter().filter(|statement| denies(statement)) {
+            for deny in old_policy.statements.iter().filter(|statement| denies(statement)) {
                 let is_passed_on = has_successors
-                    && new.statements.iter().any(|statement| is_same_for_replacements(deny, statement));
+                    && new_policy
+                        .statements
+                        .iter()
+                        .any(|statement| is_same_but_for_new_resources(deny, statement));
                 if !protects_nothing && !is_passed_on {
-                    widenings.extend(new.not_covered(deny, &surviving, PermissionChange::NoLongerDeny));
+                    widenings.extend(new_policy.not_covered(
+                        deny,
+                        &surviving_holders,
+                        PermissionChange::NoLongerDeny,
+                    ));
                 }
             }
 
-            if new.statements.is_empty() && self.gains_unreadable_policy(property) {
+            if new_policy.statements.is_empty() && self.gains_unreadable_policy(property) {
                 widenings
                     .push(Widening::new(PermissionChange::Grant, &json!({ property: self.after[property] })));
             }
@@ -237,19 +246,19 @@ impl<'v> Models<'v> {
     }
 
     /// Compares the managed policies and the permissions boundary of an identity.
-    fn widened_identity(&self, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
+    fn widened_identity(&self, denying_ids: &BTreeSet<String>) -> Vec<Widening<'v>> {
         let mut widenings = Vec::new();
 
-        for property in ATTACHMENTS {
+        for property in MANAGED_POLICY_LISTS {
             for policy in self.added(property) {
                 widenings.push(Widening::new(PermissionChange::Attach, policy));
             }
-            widenings.extend(self.detached_denials(property, denying));
+            widenings.extend(self.detached_denials(property, denying_ids));
         }
 
         // A user who leaves a group loses its policies. The `Groups` of a policy are its holders instead.
         if !is_policy(self.type_name) {
-            widenings.extend(self.detached_denials("Groups", denying));
+            widenings.extend(self.detached_denials("Groups", denying_ids));
         }
 
         for boundary in self.removed("PermissionsBoundary") {
@@ -259,10 +268,10 @@ impl<'v> Models<'v> {
     }
 
     /// Finds the policies or groups that leave a list, if the record or their names say that they deny something.
-    fn detached_denials(&self, property: &str, denying: &BTreeSet<String>) -> Vec<Widening<'v>> {
+    fn detached_denials(&self, property: &str, denying_ids: &BTreeSet<String>) -> Vec<Widening<'v>> {
         let mut widenings = Vec::new();
         for detached in self.removed(property) {
-            let is_known_to_deny = detached.as_str().is_some_and(|id| denying.contains(id));
+            let is_known_to_deny = detached.as_str().is_some_and(|id| denying_ids.contains(id));
             if is_known_to_deny || detached.to_string().contains("Deny") {
                 widenings.push(Widening::new(PermissionChange::Detach, detached));
             }
@@ -325,7 +334,7 @@ impl<'v> Models<'v> {
     /// Compares a resource whose properties together describe one permission.
     fn widened_whole_resource(&self) -> Option<Widening<'v>> {
         let mut names = properties(self.before, self.after);
-        names.retain(|name| !LABELS.contains(name));
+        names.retain(|name| !LABEL_PROPERTIES.contains(name));
 
         // A property that is removed may have been a restriction.
         let widens = names.iter().any(|name| !self.added(name).is_empty() || self.after[*name].is_null());
@@ -350,14 +359,14 @@ impl<'v> Models<'v> {
 
         let mut widenings = Vec::new();
         for (pointer, open_value) in open_settings(self.type_name) {
-            let old = self.before.pointer(pointer).and_then(scalar);
-            let new = self.after.pointer(pointer).and_then(scalar);
+            let old_value = self.before.pointer(pointer).and_then(scalar);
+            let new_value = self.after.pointer(pointer).and_then(scalar);
 
-            let was_open = old.as_deref() == Some(open_value);
-            let will_be_open = match new {
+            let was_open = old_value.as_deref() == Some(open_value);
+            let will_be_open = match new_value {
                 Some(value) => value == open_value,
                 // A removed setting counts as open, unless it has to be switched on for that.
-                None => old.is_some() && open_value != "true",
+                None => old_value.is_some() && open_value != "true",
             };
 
             if will_be_open && !was_open {
@@ -384,8 +393,8 @@ impl<'v> Models<'v> {
             }
             Some(Grant::Ingress) => added_rules(PermissionChange::LetIn, before, after),
             Some(Grant::Egress) => added_rules(PermissionChange::LetOut, before, after),
-            Some(Grant::Statement(statement)) if !strictly_equal(before, after) => {
-                vec![Widening::new(PermissionChange::Allow, &statement(after))]
+            Some(Grant::Statement(build_statement)) if !strictly_equal(before, after) => {
+                vec![Widening::new(PermissionChange::Allow, &build_statement(after))]
             }
             _ => Vec::new(),
         }
@@ -398,18 +407,21 @@ pub(super) fn is_policy(type_name: &ResourceType) -> bool {
 }
 
 /// Returns the items of one list that another one lacks.
-fn only_in<'v>(one: &'v Value, other: &Value) -> Vec<&'v Value> {
-    let others = list(other);
-    list(one).into_iter().filter(|item| !others.iter().any(|other| strictly_equal(other, item))).collect()
+fn only_in<'v>(first_list: &'v Value, other: &Value) -> Vec<&'v Value> {
+    let other_items = list(other);
+    list(first_list)
+        .into_iter()
+        .filter(|item| !other_items.iter().any(|other| strictly_equal(other, item)))
+        .collect()
 }
 
 /// Whether `new` is the statement `old` again, except that it may name resources that do not exist yet.
-fn is_same_for_replacements(old: &Value, new: &Value) -> bool {
-    let before = list(&old["Resource"]);
-    let after = list(&new["Resource"]);
-    let is_new = |value: &&Value| before.contains(value) || has_unknown(value);
-    before.len() == after.len()
-        && after.iter().all(is_new)
+fn is_same_but_for_new_resources(old: &Value, new: &Value) -> bool {
+    let old_resources = list(&old["Resource"]);
+    let new_resources = list(&new["Resource"]);
+    let is_kept_or_unknown = |value: &&Value| old_resources.contains(value) || has_unknown(value);
+    old_resources.len() == new_resources.len()
+        && new_resources.iter().all(is_kept_or_unknown)
         && properties(old, new)
             .into_iter()
             .all(|name| name == "Resource" || strictly_equal(&old[name], &new[name]))
@@ -421,8 +433,8 @@ fn added_rules<'v>(change: PermissionChange, before: &Value, after: &Value) -> V
 
     let mut widenings = Vec::new();
     for rule in list(after) {
-        let new = without_description(rule);
-        let existed = old_rules.iter().any(|old| strictly_equal(old, &new));
+        let comparable_rule = without_description(rule);
+        let existed = old_rules.iter().any(|old_rule| strictly_equal(old_rule, &comparable_rule));
         if !existed && !matches_no_traffic(rule) {
             widenings.push(Widening::new(change, rule));
         }
@@ -438,7 +450,8 @@ fn without_description(rule: &Value) -> Value {
 
 /// Whether a value is a policy whose statements are not known: it is no JSON, a secret, or known only during the deploy.
 fn is_unreadable_policy(property: &str, value: &Value) -> bool {
-    let is_policy = ["Policy", "PolicyDocument", "PolicyText"].iter().any(|end| property.ends_with(end));
+    let is_policy_property =
+        ["Policy", "PolicyDocument", "PolicyText"].iter().any(|end| property.ends_with(end));
 
     // An unknown value begins with `(`, a mask with `*`, and a dynamic reference with `{{`.
     let is_hidden = |text: &str| {
@@ -446,5 +459,5 @@ fn is_unreadable_policy(property: &str, value: &Value) -> bool {
             || text.starts_with("{{")
             || text.contains("Statement") && serde_json::from_str::<Value>(text).is_err()
     };
-    is_policy && value.as_str().is_some_and(is_hidden)
+    is_policy_property && value.as_str().is_some_and(is_hidden)
 }

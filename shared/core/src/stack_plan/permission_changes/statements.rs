@@ -18,22 +18,22 @@ pub(super) fn properties<'v>(before: &'v Value, after: &'v Value) -> IndexSet<&'
 
 /// Returns the statements in one property of a model.
 pub(super) fn in_property(model: &Value, property: &str) -> Vec<Value> {
-    let mut found = Vec::new();
-    collect(property, &model[property], &mut found);
-    found
+    let mut statements = Vec::new();
+    collect(property, &model[property], &mut statements);
+    statements
 }
 
 /// Finds the statements in the member of an object. A policy may be an object or its JSON as text.
-fn collect(name: &str, value: &Value, found: &mut Vec<Value>) {
+fn collect(name: &str, value: &Value, statements: &mut Vec<Value>) {
     // The rules of a firewall have statements too, but no effect.
     let is_statement = |item: &&Value| item.get("Effect").is_some() || item.is_string();
     match value {
-        _ if name == "Statement" => found.extend(list(value).into_iter().filter(is_statement).cloned()),
-        Value::Object(fields) => fields.iter().for_each(|(name, field)| collect(name, field, found)),
-        Value::Array(items) => items.iter().for_each(|item| collect("", item, found)),
+        _ if name == "Statement" => statements.extend(list(value).into_iter().filter(is_statement).cloned()),
+        Value::Object(fields) => fields.iter().for_each(|(name, field)| collect(name, field, statements)),
+        Value::Array(items) => items.iter().for_each(|item| collect("", item, statements)),
         Value::String(text) if text.contains("\"Statement\"") => {
             if let Ok(policy) = serde_json::from_str::<Value>(text) {
-                collect("", &policy, found);
+                collect("", &policy, statements);
             }
         }
         _ => {}
@@ -98,8 +98,8 @@ pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
     let comparable: Vec<&Value> = others.iter().filter(|other| is_comparable(other, statement)).collect();
 
     // One of the other statements has to cover each combination of a principal, an action and a resource.
-    let mut actions = IndexSet::new();
-    let mut resources = IndexSet::new();
+    let mut uncovered_actions = IndexSet::new();
+    let mut uncovered_resources = IndexSet::new();
     for principal in items(statement, "Principal") {
         for action in items(statement, "Action") {
             let mut candidates = comparable.clone();
@@ -108,23 +108,23 @@ pub(super) fn uncovered(statement: &Value, others: &[Value]) -> Option<Value> {
 
             for resource in items(statement, "Resource") {
                 if !candidates.iter().any(|other| covers(other, "Resource", &resource)) {
-                    actions.insert(action.clone());
-                    resources.insert(resource);
+                    uncovered_actions.insert(action.clone());
+                    uncovered_resources.insert(resource);
                 }
             }
         }
     }
-    if actions.is_empty() {
+    if uncovered_actions.is_empty() {
         return None;
     }
 
-    let mut rest = statement.clone();
-    for (field, new) in [("Action", &actions), ("Resource", &resources)] {
-        if let Some(all) = rest.get_mut(field).and_then(Value::as_array_mut) {
-            all.retain(|item| new.contains(item));
+    let mut uncovered_part = statement.clone();
+    for (field, uncovered_items) in [("Action", &uncovered_actions), ("Resource", &uncovered_resources)] {
+        if let Some(field_items) = uncovered_part.get_mut(field).and_then(Value::as_array_mut) {
+            field_items.retain(|item| uncovered_items.contains(item));
         }
     }
-    Some(rest)
+    Some(uncovered_part)
 }
 
 /// Whether a statement lists what it applies to. One that lists exceptions cannot be compared item by item.
@@ -152,8 +152,9 @@ fn covers(statement: &Value, field: &str, wanted: &Value) -> bool {
 fn items(statement: &Value, field: &str) -> Vec<Value> {
     match &statement[field] {
         Value::Object(kinds) => {
-            let of_kind = |(kind, names)| list(names).into_iter().map(move |name| json!([kind, name]));
-            kinds.iter().flat_map(of_kind).collect()
+            let principals_of_kind =
+                |(kind, names)| list(names).into_iter().map(move |name| json!([kind, name]));
+            kinds.iter().flat_map(principals_of_kind).collect()
         }
         Value::Array(items) => items.clone(),
         one => vec![one.clone()],

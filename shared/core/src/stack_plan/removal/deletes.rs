@@ -26,13 +26,13 @@ use crate::stack_plan::{Operation, Phase, Plan, Step, dependencies_first, is_wan
 use crate::state::{Record, ResourceState};
 use crate::template::{DeletionPolicy, StackTree};
 
-/// Plans the deletes of resource states that are not `wanted` any more, and all pending deletes. Dependents go first.
+/// Plans the deletes of resource states that are not `is_wanted` any more, and all pending deletes. Dependents go first.
 pub fn deletes(
     key: &RecordKey,
     record: &Record,
-    wanted: impl Fn(&ResourceAddress) -> bool,
+    is_wanted: impl Fn(&ResourceAddress) -> bool,
 ) -> Result<Vec<Step>> {
-    deletes_except(key, record, wanted, &Retained::default())
+    deletes_except(key, record, is_wanted, &Retained::default())
 }
 
 /// Like [`deletes`], for what the templates do not have any more. A template can list logical ids in its `Metadata` as *forgotten*.
@@ -64,13 +64,13 @@ pub struct Retained<'r> {
 pub(crate) fn deletes_except(
     key: &RecordKey,
     record: &Record,
-    wanted: impl Fn(&ResourceAddress) -> bool,
+    is_wanted: impl Fn(&ResourceAddress) -> bool,
     retained: &Retained<'_>,
 ) -> Result<Vec<Step>> {
     // The key is the id of a step. It differs from the address for a pending delete, because an address can have several.
     let mut leaving: IndexMap<ResourceAddress, (ResourceAddress, ResourceState)> = IndexMap::new();
     for (address, state) in record.resource_states() {
-        if !wanted(address) {
+        if !is_wanted(address) {
             leaving.insert(address.clone(), (address.clone(), state.clone()));
         }
     }
@@ -87,8 +87,9 @@ pub(crate) fn deletes_except(
     }
 
     // If a nested stack is retained, by `retained` or by its policy, so are all resources in it.
-    let is_listed =
-        |address: &ResourceAddress| retained.listed.iter().any(|kept| kept.as_str() == address.logical_id());
+    let is_listed = |address: &ResourceAddress| {
+        retained.listed.iter().any(|listed_id| listed_id.as_str() == address.logical_id())
+    };
     let is_retained_stack = |stack: ResourceAddress| {
         leaving.get(&stack).is_some_and(|(_, state)| is_listed(&stack) || !is_deleted(state))
     };
@@ -114,14 +115,14 @@ pub(crate) fn deletes_except(
     let mut steps = Vec::new();
     for id in order.iter().rev() {
         let Some((address, state)) = leaving.get(id) else { continue };
-        let kept = is_kept(address);
-        let policy = if kept { DeletionPolicy::Retain } else { policy_of(state) };
+        let is_retained = is_kept(address);
+        let policy = if is_retained { DeletionPolicy::Retain } else { policy_of(state) };
 
         // A resource that has moved to another stack, or is in use again, only leaves the list of pending deletes.
         let has_moved_away = id != address && state.destination().is_some();
-        let operation = if in_use_again.contains(id) || has_moved_away && !kept {
+        let operation = if in_use_again.contains(id) || has_moved_away && !is_retained {
             Operation::Note
-        } else if kept || !is_deleted(state) {
+        } else if is_retained || !is_deleted(state) {
             Operation::Retain
         } else {
             Operation::Delete
@@ -136,7 +137,7 @@ pub(crate) fn deletes_except(
             .map_err(|error| error.location(&location(key, address)))?;
         let provisioner = choose(Subject::Planned { type_name, properties, state: Some(state) });
 
-        let dependents = needs.iter().filter(|(_, list)| list.contains(id));
+        let dependents = needs.iter().filter(|(_, deleted_later)| deleted_later.contains(id));
         let stack = address.stack().record_key(key).stack.to_string();
         steps.push(Step {
             id: id.clone(),
@@ -163,22 +164,23 @@ fn put_custom_leftovers_last(
     needs: &mut IndexMap<ResourceAddress, Vec<ResourceAddress>>,
     leaving: &IndexMap<ResourceAddress, (ResourceAddress, ResourceState)>,
 ) {
-    let custom = leaving.iter().filter(|(_, (_, state))| schema::is_custom(state.type_name()));
-    let (leftovers, others): (Vec<_>, Vec<_>) = custom.partition(|(_, (_, state))| needs_consent(state));
+    let custom_resources = leaving.iter().filter(|(_, (_, state))| schema::is_custom(state.type_name()));
+    let (leftovers, other_custom_resources): (Vec<_>, Vec<_>) =
+        custom_resources.partition(|(_, (_, state))| needs_consent(state));
 
     for (leftover, _) in leftovers {
         let dependencies = reachable([leftover.clone()], |id| needs.get(id).cloned().unwrap_or_default());
 
-        for (other, _) in others.iter().filter(|(other, _)| !dependencies.contains(*other)) {
+        for (other, _) in other_custom_resources.iter().filter(|(other, _)| !dependencies.contains(*other)) {
             needs.entry((*other).clone()).or_default().push(leftover.clone());
         }
     }
 }
 
-/// Returns the deletion policy that applies: `given`, or else CloudFormation's default for the type
+/// Returns the deletion policy that applies: `declared_policy`, or else CloudFormation's default for the type
 /// (requirement P12).
 pub(crate) fn deletion_policy(
-    given: Option<DeletionPolicy>,
+    declared_policy: Option<DeletionPolicy>,
     type_name: &ResourceType,
     properties: &Value,
 ) -> DeletionPolicy {
@@ -186,7 +188,7 @@ pub(crate) fn deletion_policy(
         schema::DefaultDeletion::Snapshot => DeletionPolicy::Snapshot,
         schema::DefaultDeletion::Delete => DeletionPolicy::Delete,
     };
-    let policy = given.unwrap_or_else(default);
+    let policy = declared_policy.unwrap_or_else(default);
 
     // With certain properties, such as the source of a read replica, a resource has no final snapshot.
     let cannot_have_snapshot = facts(type_name)

@@ -107,15 +107,15 @@ impl SparedLeftovers {
         }
 
         // The leftovers that are no custom resources are postponed together with the deletes that wait for them.
-        let staying = selected_and_waiting(deletes, |step, state| {
+        let staying_ids = selected_and_waiting(deletes, |step, state| {
             !state.is_custom_leftover() && lacks_consent(step, state)
         });
-        if staying.is_empty() {
+        if staying_ids.is_empty() {
             return;
         }
 
         // A companion also waits as long as the delete of its bucket does.
-        let stays = |step: &Step| staying.contains(&step.id);
+        let stays = |step: &Step| staying_ids.contains(&step.id);
         let spared = selected_and_waiting(deletes, |step, state| {
             stays(step) || deletes_of_target(state, deletes).any(stays)
         });
@@ -143,18 +143,18 @@ impl SparedLeftovers {
         }
     }
 
-    /// Also spares the resources that leftovers of other stacks may use, and the deletes that wait for them. `fingerprints`
+    /// Also spares the resources that leftovers of other stacks may use, and the deletes that wait for them. `held_fingerprints`
     /// identifies these resources.
-    pub fn add_held(&mut self, plan: &Plan, fingerprints: &BTreeSet<String>) {
-        if fingerprints.is_empty() {
+    pub fn add_held(&mut self, plan: &Plan, held_fingerprints: &BTreeSet<String>) {
+        if held_fingerprints.is_empty() {
             return;
         }
-        let is_held = |state: &ResourceState| fingerprints.contains(&fingerprint(state));
+        let is_held = |state: &ResourceState| held_fingerprints.contains(&fingerprint(state));
 
-        let spared = selected_and_waiting(&plan.deletes, |step, state| {
+        let spared_ids = selected_and_waiting(&plan.deletes, |step, state| {
             step.operation == Operation::Delete && is_held(state)
         });
-        self.postpone(&plan.deletes, &spared);
+        self.postpone(&plan.deletes, &spared_ids);
 
         let replaced =
             plan.applies.iter().filter(|step| step.may_replace || step.operation == Operation::Replace);
@@ -173,12 +173,12 @@ impl SparedLeftovers {
             return;
         }
 
-        let held = selected_and_waiting(deletes, |step, _| {
+        let held_ids = selected_and_waiting(deletes, |step, _| {
             step.operation == Operation::Delete && self.is_held(step)
         });
         let is_postponed = |step: &mut Step| {
             self.postponed.contains(&key_of_step(step))
-                || step.operation == Operation::Delete && held.contains(&step.id)
+                || step.operation == Operation::Delete && held_ids.contains(&step.id)
         };
 
         let postponed: Vec<ResourceAddress> =
@@ -229,10 +229,10 @@ impl Plan {
             return false;
         }
 
-        let taken = identity::identities(&delete.address, tainted);
+        let taken_identities = identity::identities(&delete.address, tainted);
         let may_collide = |step: &Step| {
-            let wanted = identity::described(&step.type_name, &step.desired);
-            wanted.iter().any(|wanted| taken.contains(&wanted.identity))
+            let described_resources = identity::described(&step.type_name, &step.desired);
+            described_resources.iter().any(|described| taken_identities.contains(&described.identity))
                 || step.type_name == tainted.type_name() && self.has_unknown_name(&step.id)
         };
         self.applies.iter().filter(|step| may_need_new_resource(step)).any(may_collide)
@@ -240,18 +240,18 @@ impl Plan {
 
     /// Whether the stack still has the handler of a custom resource after the plan, or another custom resource with the same
     /// handler.
-    pub(crate) fn keeps_handler_of(&self, custom: &ResourceState, record: &Record) -> bool {
-        let Some(handler) = custom.properties()["ServiceToken"].as_str() else { return false };
-        let is_handled = |properties: &Value| properties["ServiceToken"] == handler;
+    pub(crate) fn keeps_handler_of(&self, custom_resource: &ResourceState, record: &Record) -> bool {
+        let Some(handler) = custom_resource.properties()["ServiceToken"].as_str() else { return false };
+        let uses_handler = |properties: &Value| properties["ServiceToken"] == handler;
         let is_removed = |address: &ResourceAddress| self.deletes.iter().any(|step| step.id == address);
 
         for (address, state) in record.resource_states() {
-            let needs_handler = state.arn() == Some(handler) || is_handled(state.properties());
-            if needs_handler && !state.is_custom_leftover() && !is_removed(address) {
+            let is_or_uses_handler = state.arn() == Some(handler) || uses_handler(state.properties());
+            if is_or_uses_handler && !state.is_custom_leftover() && !is_removed(address) {
                 return true;
             }
         }
-        self.applies.iter().any(|step| is_handled(&step.desired))
+        self.applies.iter().any(|step| uses_handler(&step.desired))
     }
 
     /// Returns the delete step of a recorded resource, if the plan has one.
@@ -326,14 +326,14 @@ pub fn needs_consent(state: &ResourceState) -> bool {
 
 /// Returns the hint on how to get rid of a leftover that [needs consent](needs_consent).
 pub(crate) fn removal_hint(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) -> String {
-    let release = format!("to leave it in AWS, run {}", release_command(key, state));
+    let release_hint = format!("to leave it in AWS, run {}", release_command(key, state));
 
     // If the leftover comes from a failed create, its handler would probably delete what a later, successful create has made.
     if is_custom(state.type_name()) && Taint::from_state(state).is_some() {
-        return release;
+        return release_hint;
     }
     format!(
-        "{release}; to delete it, fix what made the delete fail, and deploy with `--allow-data-loss \
+        "{release_hint}; to delete it, fix what made the delete fail, and deploy with `--allow-data-loss \
      {}.{address}`",
         key.stack
     )
@@ -371,10 +371,10 @@ fn selected_and_waiting(
 ) -> BTreeSet<ResourceAddress> {
     let selected =
         deletes.iter().filter(|step| step.before.as_ref().is_some_and(|state| is_selected(step, state)));
-    let waiting_for = |address: &ResourceAddress| {
+    let deletes_waiting_for = |address: &ResourceAddress| {
         deletes.iter().filter(|step| step.needs.contains(address)).map(|step| step.id.clone()).collect()
     };
-    reachable(selected.map(|step| step.id.clone()), waiting_for).into_iter().collect()
+    reachable(selected.map(|step| step.id.clone()), deletes_waiting_for).into_iter().collect()
 }
 
 /// Returns the command with which a stack gives up a leftover.

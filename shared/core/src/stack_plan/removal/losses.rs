@@ -38,11 +38,11 @@ pub(crate) fn abandons_data(step: &Step) -> bool {
 /// Whether a resource on record is an instance with a further disk that is deleted with it.
 pub(crate) fn has_data_volume(state: &ResourceState, record: &Record) -> bool {
     // The disks may be declared in a launch template, which is another resource of the stack.
-    let stack = record
+    let resources_of_stack = record
         .resource_states()
         .map(|(_, other)| (other.type_name().as_str(), other.id().as_str(), other.properties()));
 
-    resource_types::has_data_volume(state.type_name(), state.properties(), stack)
+    resource_types::has_data_volume(state.type_name(), state.properties(), resources_of_stack)
 }
 
 /// Whether a step switches a resource without data from a stateful resource of another stack to an empty one.
@@ -154,6 +154,7 @@ pub(crate) fn reverses_move(step: &Step, record: &Record) -> bool {
 
     // The custom resource may empty a moved resource if its properties name one that has arrived in this stack, or has left it.
     let arrived = record.arrived_resources().filter_map(|id| record.resource(id));
-    let mut moved = arrived.chain(record.departures().into_iter().map(|(left, _)| left.state));
-    moved.any(|moved| holds_data(moved.type_name()) && names(state.properties(), moved.id()))
+    let mut moved_resources =
+        arrived.chain(record.departures().into_iter().map(|(departed, _)| departed.state));
+    moved_resources.any(|moved| holds_data(moved.type_name()) && names(state.properties(), moved.id()))
 }

@@ -65,11 +65,12 @@ pub(crate) fn published_resources(record: &Record) -> Option<ResourceIdentities>
     let is_at_rest = record.pending_resources().next().is_none() && !record.has_unfinished_moves();
     // Only a resource that an earlier version has recorded has no origin. `left_over` lists those that the deploy still had to
     // delete.
-    let is_earlier =
+    let is_from_earlier_version =
         |address: &ResourceAddress| record.view(address).is_some_and(|state| state.origin().is_none());
     is_at_rest.then(|| {
         resource_identities(record, |address| {
-            is_earlier(address) && !deploy.left_over.iter().any(|left| left == address)
+            is_from_earlier_version(address)
+                && !deploy.left_over.iter().any(|left_over_address| left_over_address == address)
         })
     })
 }
@@ -159,7 +160,7 @@ impl RollbackResources {
     /// Whether the earlier deploy had this resource under any logical id.
     fn had_anywhere(&self, state: &ResourceState) -> bool {
         let identity = identity_of(state);
-        self.resources.values().any(|earlier| *earlier == identity)
+        self.resources.values().any(|earlier_identity| *earlier_identity == identity)
     }
 
     /// Returns the resource that a logical id had in the earlier deploy. Returns `None` if the logical id still has that
@@ -175,8 +176,8 @@ impl RollbackResources {
             return Some(Earlier::Pending(pending_address, state));
         }
         let retained = self.retained.get(address)?;
-        let is_back = record.view(address).is_some_and(|state| state.has_same_id(retained));
-        (!is_back).then_some(Earlier::Retained(retained))
+        let is_in_use_again = record.view(address).is_some_and(|state| state.has_same_id(retained));
+        (!is_in_use_again).then_some(Earlier::Retained(retained))
     }
 
     /// Whether the rollback may delete a resource. `is_pending` says that it waits for its delete.
@@ -310,20 +311,21 @@ impl RollbackResources {
 /// undo the return if the rollback fails.
 pub(crate) fn cancel_deletes(applies: &[Step], deletes: &mut [Step]) {
     for step in deletes.iter_mut().filter(|step| step.is_pending_delete()) {
-        let returns = |other: &Step| other.type_name == step.type_name && other.restores == step.identifier;
-        if applies.iter().any(returns) {
+        let restores_this_resource =
+            |other: &Step| other.type_name == step.type_name && other.restores == step.identifier;
+        if applies.iter().any(restores_this_resource) {
             step.operation = Operation::Note;
         }
     }
 }
 
 /// Returns the error for a resource with data that the earlier deploy had, and that does not fit what its template says today.
-pub(crate) fn no_longer_fits(state: &ResourceState, because: &[String]) -> Error {
+pub(crate) fn no_longer_fits(state: &ResourceState, changed_properties: &[String]) -> Error {
     let message = format!(
         "the rollback cannot bring back `{}`, which the earlier deploy had. The template of that deploy \
          now resolves to another value for {}, so this {} would have to be replaced",
         state.id(),
-        because.join(", "),
+        changed_properties.join(", "),
         state.type_name()
     );
     Error::new(Code::CannotRollBack, message).hint(

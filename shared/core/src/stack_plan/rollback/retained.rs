@@ -49,7 +49,7 @@ pub struct RetainedInAws {
 impl RetainedInAws {
     /// Whether `to_reuse` already has an entry for `address`, or has the physical resource of `state` under any address.
     pub fn has(&self, address: &ResourceAddress, state: &ResourceState) -> bool {
-        self.to_reuse.iter().any(|(id, taken)| id == address || taken.has_same_id(state))
+        self.to_reuse.iter().any(|(id, reused)| id == address || reused.has_same_id(state))
     }
 }
 
@@ -84,9 +84,9 @@ impl Plan {
         {
             let properties = naming_properties(step);
             // If a name includes a name that this run generates, no earlier resource can have it.
-            let is_new =
+            let has_generated_part =
                 properties.iter().any(|name| self.generates_part_of(&step.desired[name].to_string()));
-            if !properties.is_empty() && !is_new {
+            if !properties.is_empty() && !has_generated_part {
                 names.push(WantedName { step, name: Name::Properties(properties) });
             }
         }
@@ -112,23 +112,24 @@ impl Plan {
         // For a step that creates a resource, `step.id` and `step.address` are the same. They differ only for pending deletes.
         let creates = || self.applies.iter().filter(|step| makes_new_resource(step));
 
-        let mut retained = BTreeSet::new();
+        let mut possibly_retained = BTreeSet::new();
         for step in creates().filter(|step| is_retained_when_it_leaves(step)) {
-            retained.extend(attachments(&step.type_name, &step.desired));
+            possibly_retained.extend(attachments(&step.type_name, &step.desired));
         }
-        retained.retain(|identity| !self.generates_part_of(&identity.name));
-        if retained.is_empty() {
+        possibly_retained.retain(|identity| !self.generates_part_of(&identity.name));
+        if possibly_retained.is_empty() {
             return Vec::new();
         }
 
         // An attachment that is still in the record is shared with another logical id, and was not retained.
         for (id, state) in record.resource_states().chain(record.pending_resources()) {
-            retained = &retained - &identity::identities(id, state);
+            possibly_retained = &possibly_retained - &identity::identities(id, state);
         }
 
         let mut names = Vec::new();
         for step in creates() {
-            let wanted = &attachments(&step.type_name, &step.desired) & &retained;
+            // `&` between two sets is their intersection.
+            let wanted = &attachments(&step.type_name, &step.desired) & &possibly_retained;
             if !wanted.is_empty() {
                 names.push(WantedName { step, name: Name::Attachments(wanted) });
             }
@@ -150,10 +151,10 @@ impl Plan {
 
         for address in left_by_failed_deploys(record) {
             let Some(state) = record.resource(&address) else { continue };
-            let leaves = |step: &Step| {
+            let removes_this_store = |step: &Step| {
                 step.id == address && (step.phase == Phase::CleanUp || step.operation == Operation::Replace)
             };
-            if holds_data_of_app(state.type_name()) && !self.steps().any(leaves) {
+            if holds_data_of_app(state.type_name()) && !self.steps().any(removes_this_store) {
                 stores.insert(address, state);
             }
         }
@@ -225,7 +226,7 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
         record.view(address).is_some_and(|state| state.deletion_policy() == Some(DeletionPolicy::Retain))
     };
 
-    let mut left = BTreeSet::new();
+    let mut left_addresses = BTreeSet::new();
     for (address, state) in record.resource_states() {
         // A resource with an arrival was moved here from another logical id or stack.
         let is_created_here =
@@ -236,10 +237,10 @@ pub(crate) fn left_by_failed_deploys(record: &Record) -> BTreeSet<ResourceAddres
 
         let stays = is_retained(address) || address.ancestors().any(|stack| is_retained(&stack));
         if stays && Earlier::Retained(state).can_be_read() {
-            left.insert(address.clone());
+            left_addresses.insert(address.clone());
         }
     }
-    left
+    left_addresses
 }
 
 /// Returns a step that changes nothing, so that the plan can say something about a resource.
@@ -262,17 +263,17 @@ fn note_step(key: &RecordKey, address: &ResourceAddress, state: &ResourceState) 
 
 /// Returns the hint on how to get the retained resource back for the logical id of a step.
 pub(crate) fn way_back(key: &RecordKey, step: &Step, retained: &PhysicalId) -> String {
-    let deploy =
+    let adopt_hint =
         format!("deploy with `--adopt {}`", quoted(&format!("{}:{}={retained}", key.stack, step.address)));
 
     if step.before.is_some() {
         return format!(
             "to use the retained resource, first free the logical id, which already has another \
-             resource: deploy the app without `{}` once. Then add it again, and {deploy}",
+             resource: deploy the app without `{}` once. Then add it again, and {adopt_hint}",
             step.address
         );
     }
-    format!("to use the retained resource, {deploy}")
+    format!("to use the retained resource, {adopt_hint}")
 }
 
 /// Returns the resource that each logical id of `stores` has retained last, if it is of the same kind. `retained` is ordered from
@@ -338,21 +339,26 @@ fn name_property(step: &Step) -> Option<String> {
 fn naming_properties(step: &Step) -> BTreeSet<String> {
     let Some(schema) = schema::lookup(&step.type_name) else { return BTreeSet::new() };
     let facts = facts(&step.type_name);
-    let identifier: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();
+    let identifier_properties: Vec<&str> = schema.primary_identifier.iter().map(PropertyPath::top).collect();
 
-    let (name, parents) = match (&schema.name, identifier.as_slice()) {
+    let (naming_property, scope_properties) = match (&schema.name, identifier_properties.as_slice()) {
         (Some(naming), _) => (naming.property.as_str(), &schema.primary_identifier),
         (None, [only]) if only.ends_with("Name") => (*only, &schema.primary_identifier),
         // The identifier of such a type is an ARN, as for a secret or the alias of a function.
         (None, _) if schema.is_create_only(&PropertyPath::new(["Name"])) => ("Name", &schema.create_only),
         (None, _) => return BTreeSet::new(),
     };
-    if facts.identity.is_attachment || step.desired[name].is_null() {
+    if facts.identity.is_attachment || step.desired[naming_property].is_null() {
         return BTreeSet::new();
     }
 
-    let parents = parents.iter().filter(|path| !schema.is_read_only(path)).map(PropertyPath::top);
-    parents.chain(facts.identity.name_scope.iter().copied()).chain([name]).map(str::to_owned).collect()
+    let scope_properties =
+        scope_properties.iter().filter(|path| !schema.is_read_only(path)).map(PropertyPath::top);
+    scope_properties
+        .chain(facts.identity.name_scope.iter().copied())
+        .chain([naming_property])
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the retained resources that have one of the `names` and can be reused. `retained` is ordered from oldest to newest.

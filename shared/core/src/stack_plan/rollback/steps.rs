@@ -85,9 +85,11 @@ pub fn rollback_steps(before: &Record, now: &Record, resources: &[ResourceAddres
 fn outdated_responses(before: &Record, now: &Record) -> BTreeSet<String> {
     let mut outdated = BTreeSet::new();
 
-    for (address, earlier) in before.resource_states() {
-        let (Some(response), Some(present)) = (earlier.response(), now.view(address)) else { continue };
-        if present.response() != Some(response) || has_changed(earlier, present) {
+    for (address, state_before) in before.resource_states() {
+        let (Some(response), Some(state_now)) = (state_before.response(), now.view(address)) else {
+            continue;
+        };
+        if state_now.response() != Some(response) || has_changed(state_before, state_now) {
             outdated.insert(response.to_owned());
         }
     }
@@ -102,13 +104,13 @@ pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
     }
 
     // If several entries share a physical resource, the one that has written it last has the highest rank.
-    if before.rank() != now.rank() || has_failed(before, now) {
+    if before.rank() != now.rank() || has_failed_in_this_run(before, now) {
         return true;
     }
 
     // A resource that is made of parts may have got only some of them. Both sides get the same empty address.
-    let parts = |state| identities(ResourceAddress::detached(), state);
-    if is_expanded(now.type_name()) && parts(before) != parts(now) {
+    let identities_of_parts = |state| identities(ResourceAddress::detached(), state);
+    if is_expanded(now.type_name()) && identities_of_parts(before) != identities_of_parts(now) {
         return true;
     }
     if now.is_incomplete() && before != now {
@@ -116,11 +118,11 @@ pub fn has_changed(before: &ResourceState, now: &ResourceState) -> bool {
     }
 
     // The run has found a property that somebody has changed by hand.
-    now.changed_by_hand().any(|name| before.changed_by_hand().all(|known| known != name))
+    now.changed_by_hand().any(|name| before.changed_by_hand().all(|name_before| name_before != name))
 }
 
 /// Whether the last update of a resource in this run has failed.
-fn has_failed(before: &ResourceState, now: &ResourceState) -> bool {
+fn has_failed_in_this_run(before: &ResourceState, now: &ResourceState) -> bool {
     let call = now.failed_call();
     call.is_some() && call != before.failed_call()
 }
@@ -162,8 +164,8 @@ pub fn needs(
         let comes_before = |other: &&ResourceAddress| {
             transitive_needs.get(other).is_some_and(|needs_of_other| !needs_of_other.contains(address))
         };
-        let earlier = transitive_needs.get(address).into_iter().flatten().filter(comes_before);
-        needs.insert(address.clone(), earlier.cloned().collect());
+        let awaited_steps = transitive_needs.get(address).into_iter().flatten().filter(comes_before);
+        needs.insert(address.clone(), awaited_steps.cloned().collect());
     }
     needs
 }

@@ -96,39 +96,41 @@ impl DeletedResources {
 
     /// Collects the existing resource of each step, as if the step deleted it.
     pub fn from_steps<'s>(steps: impl IntoIterator<Item = &'s Step>, record: &Record) -> Self {
-        let mut ids = BTreeSet::new();
+        let mut losing_addresses = BTreeSet::new();
         let mut deleted = Vec::new();
         for step in steps {
             let Some(state) = &step.before else { continue };
-            // `ids` gets the addresses that lose their present resource. If the step deletes the old resource of an earlier
+            // `losing_addresses` gets the addresses that lose their present resource. If the step deletes the old resource of an earlier
             // replacement, its address belongs to a newer resource, which stays.
             if record.view(&step.address).is_some_and(|current| !state.is_replaced_by(current)) {
-                ids.insert(step.address.clone());
+                losing_addresses.insert(step.address.clone());
             }
             deleted.push((&step.address, fingerprint(state), state));
         }
         // If another entry of the record stands for the same physical resource, that resource is not deleted.
-        let types: BTreeSet<&ResourceType> = deleted.iter().map(|(.., state)| state.type_name()).collect();
-        let staying = record
-            .resource_states()
-            .filter(|(id, state)| !ids.contains(*id) && types.contains(state.type_name()));
-        let staying: BTreeSet<String> = staying.map(|(_, state)| fingerprint(state)).collect();
-        deleted.retain(|(_, fingerprint, _)| !staying.contains(fingerprint));
-        Self::new(record, ids, &deleted)
+        let deleted_types: BTreeSet<&ResourceType> =
+            deleted.iter().map(|(.., state)| state.type_name()).collect();
+        let staying_resources = record.resource_states().filter(|(id, state)| {
+            !losing_addresses.contains(*id) && deleted_types.contains(state.type_name())
+        });
+        let staying_fingerprints: BTreeSet<String> =
+            staying_resources.map(|(_, state)| fingerprint(state)).collect();
+        deleted.retain(|(_, fingerprint, _)| !staying_fingerprints.contains(fingerprint));
+        Self::new(record, losing_addresses, &deleted)
     }
 
     /// Collects all resources of a record.
     pub fn all(record: &Record) -> Self {
-        let all: Vec<_> = record
+        let all_resources: Vec<_> = record
             .resource_states()
             .chain(record.pending_resources())
             .map(|(id, state)| (id, fingerprint(state), state))
             .collect();
-        Self::new(record, record.addresses().cloned().collect(), &all)
+        Self::new(record, record.addresses().cloned().collect(), &all_resources)
     }
 
     /// Returns the exports on record that would be lost if the step of a resource replaced it.
-    pub fn exports_at_risk(step: &Step, before: &Record, references: &References) -> Vec<ExportName> {
+    pub fn exports_at_risk(step: &Step, record: &Record, references: &References) -> Vec<ExportName> {
         let Some(state) = step.before.as_ref() else {
             return Vec::new();
         };
@@ -138,12 +140,12 @@ impl DeletedResources {
 
         let address = &step.address;
         let replaced =
-            Self::new(before, [address.to_owned()].into(), &[(address, fingerprint(state), state)]);
+            Self::new(record, [address.to_owned()].into(), &[(address, fingerprint(state), state)]);
 
         // An export is at risk if its value names the replaced resource, by its recorded origin or by its expression in the
         // template.
-        let provenances = before.origins();
-        let at_risk = before.importable().into_iter().filter(|(name, value)| {
+        let provenances = record.origins();
+        let at_risk = record.importable().into_iter().filter(|(name, value)| {
             let provenance = origins::find(provenances, ExportName::borrowed(name), value);
             replaced.referred_to_by(value, provenance, references.named_by(name)).is_some()
         });

@@ -68,11 +68,11 @@ impl<'a> PlannedResources<'a> {
 
     /// Returns the resources as they will be after the steps of a plan.
     pub fn new(record: &'a Record, plan: &Plan) -> Self {
-        let this = Self::without_steps(record);
+        let planned_resources = Self::without_steps(record);
         for step in &plan.applies {
-            this.add_step(step, plan.change_likelihoods.get(&step.id).copied());
+            planned_resources.add_step(step, plan.change_likelihoods.get(&step.id).copied());
         }
-        this
+        planned_resources
     }
 
     /// Notes what a step does. `likelihood` says how likely the step's least stable input is to change.
@@ -143,8 +143,8 @@ impl<'a> PlannedResources<'a> {
     }
 
     fn note_use(&self, likelihood: ChangeLikelihood) {
-        let so_far = self.likelihood_of_used_values.get().unwrap_or(likelihood);
-        self.likelihood_of_used_values.set(Some(so_far.min(likelihood)));
+        let likelihood_so_far = self.likelihood_of_used_values.get().unwrap_or(likelihood);
+        self.likelihood_of_used_values.set(Some(likelihood_so_far.min(likelihood)));
     }
 }
 
@@ -269,6 +269,7 @@ fn may_come_with_update(address: &ResourceAddress, state: &ResourceState, name: 
     }
 
     // If the resource has `Endpoint` already, a part of it that the schema does not list is probably misspelt.
-    let top = name.split('.').next().unwrap_or_default();
-    schema.read_only.iter().any(|path| path.top() == top) && attribute(address, state, top).is_err()
+    let top_level_name = name.split('.').next().unwrap_or_default();
+    schema.read_only.iter().any(|path| path.top() == top_level_name)
+        && attribute(address, state, top_level_name).is_err()
 }

@@ -57,10 +57,10 @@ pub(crate) struct Tracer<'d> {
 
 impl Tracer<'_> {
     /// Returns where the exports of the stack at a path come from.
-    pub fn origins(self, path: &StackPath, listing: &OutputEntries) -> Provenances {
+    pub fn origins(self, path: &StackPath, outputs: &OutputEntries) -> Provenances {
         let mut origins = Provenances::new();
 
-        for (name, entry) in listing.entries.iter().filter(|(_, entry)| entry.export) {
+        for (name, entry) in outputs.entries.iter().filter(|(_, entry)| entry.export) {
             let Ok(stored) = entry.value.stored() else { continue };
 
             let mut provenance = Provenance { value: Some(digest(&stored)), ..Provenance::default() };
@@ -110,10 +110,12 @@ impl Tracer<'_> {
                 provenance.resources.insert(fingerprint(state), Vec::new());
 
                 // The recursion ends, because resources do not depend on each other in a cycle.
-                let (used, _) =
+                let (used_inputs, _) =
                     self.evaluate_watching(None, |value_sources| self.tree.properties(id, value_sources));
-                for (source, given) in used.iter().filter(|(_, given)| repeats_input(state, value, given)) {
-                    self.add_to_provenance(source, given, provenance);
+                for (source, input) in
+                    used_inputs.iter().filter(|(_, input)| repeats_input(state, value, input))
+                {
+                    self.add_to_provenance(source, input, provenance);
                 }
             }
         }
@@ -134,9 +136,9 @@ impl Tracer<'_> {
 
 /// Whether an attribute of a resource contains a value that the resource was given. Its own name does not count.
 fn repeats_input(state: &ResourceState, attribute: &Value, input: &Value) -> bool {
-    for given in texts(input) {
-        let is_own_name = !schema::is_custom(state.type_name()) && state.id().contains(given);
-        if !is_own_name && texts(attribute).any(|text| contains_name(text, given)) {
+    for input_text in texts(input) {
+        let is_own_name = !schema::is_custom(state.type_name()) && state.id().contains(input_text);
+        if !is_own_name && texts(attribute).any(|attribute_text| contains_name(attribute_text, input_text)) {
             return true;
         }
     }
@@ -161,10 +163,10 @@ impl Watcher<'_> {
         if self.hidden == Some(&source) {
             return pending(ResourceAddress::detached(), None);
         }
-        let used = (source, value.preview());
-        let mut all = self.used.borrow_mut();
-        if !all.contains(&used) {
-            all.push(used);
+        let source_and_value = (source, value.preview());
+        let mut used_so_far = self.used.borrow_mut();
+        if !used_so_far.contains(&source_and_value) {
+            used_so_far.push(source_and_value);
         }
         value
     }

@@ -123,9 +123,12 @@ pub(crate) fn attribute(address: &ResourceAddress, state: &ResourceState, name: 
     {
         // A masked value has to be fetched again later. For a custom resource it is identified by the token of the call that
         // returned it, and otherwise by the resource's identifier.
-        let answered = state.cdkd_metadata().answered.as_str().unwrap_or_default();
-        let identifier =
-            if is_custom { answered } else { state.cloud_control_id().unwrap_or(PhysicalId::unknown()) };
+        let response_token = state.cdkd_metadata().answered.as_str().unwrap_or_default();
+        let identifier = if is_custom {
+            response_token
+        } else {
+            state.cloud_control_id().unwrap_or(PhysicalId::unknown())
+        };
         return Ok(returned_value_to_node(returned, type_name, identifier, name));
     }
     if let Some(sent) = sent {
@@ -148,14 +151,14 @@ fn missing_attribute(address: &ResourceAddress, state: &ResourceState, name: &st
 
     let model =
         if is_custom { state.stored_attributes().cloned().unwrap_or_default() } else { state.model() };
-    let known: Vec<&str> =
+    let attribute_names: Vec<&str> =
         model.as_object().into_iter().flat_map(|map| map.keys()).map(String::as_str).collect();
     let mut error =
         Error::new(Code::UnresolvedReference, format!("{type_name} `{address}` has no attribute `{name}`"))
             .detail("logicalId", address)
             .detail("attribute", name);
-    if let Some(near) = nearest(name, known) {
-        error = error.hint(format!("did you mean `{near}`?"));
+    if let Some(similar_name) = nearest(name, attribute_names) {
+        error = error.hint(format!("did you mean `{similar_name}`?"));
     }
 
     // Cloud Control cannot tell the attributes of a custom resource, or of a resource that CloudFormation manages.
@@ -192,15 +195,16 @@ pub(crate) fn can_be_read(state: &ResourceState, name: &str) -> bool {
         return false;
     }
 
-    let top = name.split('.').next().unwrap_or_default();
-    let is_read_on_demand = schema.more_attributes.iter().any(|known| known == top);
+    let top_level_name = name.split('.').next().unwrap_or_default();
+    let is_read_on_demand =
+        schema.more_attributes.iter().any(|attribute_name| attribute_name == top_level_name);
     if is_read_on_demand {
         return true;
     }
 
     // `ADDED_LATER` is the attribute `Ipv6CidrBlocks` of a VPC, which another resource adds after the VPC is recorded.
     let may_be_missing = !state.is_by_cloud_control() || name == ADDED_LATER;
-    may_be_missing && names_of_attributes(&schema).any(|known| known == top)
+    may_be_missing && names_of_attributes(&schema).any(|attribute_name| attribute_name == top_level_name)
 }
 
 /// Returns the attributes that `error` reports as missing and that can be read from AWS, each with the address of its resource.
@@ -222,7 +226,7 @@ fn returned_value_to_node(
     identifier: &str,
     attribute: &str,
 ) -> Node {
-    let below = |item: &Value, key: &str| {
+    let child_to_node = |item: &Value, key: &str| {
         returned_value_to_node(item, type_name, identifier, &format!("{attribute}.{key}"))
     };
     match value {
@@ -242,10 +246,10 @@ fn returned_value_to_node(
         }
         Value::Array(items) => {
             let items = items.iter().enumerate();
-            Node::List(items.map(|(index, item)| below(item, &index.to_string())).collect())
+            Node::List(items.map(|(index, item)| child_to_node(item, &index.to_string())).collect())
         }
         Value::Object(map) => {
-            Node::Map(map.iter().map(|(key, item)| (key.clone(), below(item, key))).collect())
+            Node::Map(map.iter().map(|(key, item)| (key.clone(), child_to_node(item, key))).collect())
         }
         plain => Node::literal(plain),
     }

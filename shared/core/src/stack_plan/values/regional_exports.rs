@@ -26,22 +26,27 @@ struct KeptExport<'p> {
     writer: &'p Step,
     name: &'p str,
     /// The value that the other region has.
-    value: &'p Value,
+    published_value: &'p Value,
     /// The value that the template has now.
-    wanted: &'p Value,
+    template_value: &'p Value,
 }
 
 /// Returns the published names that the template still has.
 fn kept_exports(plan: &Plan) -> Vec<KeptExport<'_>> {
     let mut kept = Vec::new();
     for writer in &plan.applies {
-        let exports = facts(&writer.type_name)
+        let template_exports = facts(&writer.type_name)
             .update
             .regional_exports
             .and_then(|pointer| writer.desired.pointer(pointer));
-        let Some(exports) = exports else { continue };
-        for (name, value) in published(writer) {
-            kept.extend(exports.get(name).map(|wanted| KeptExport { writer, name, value, wanted }));
+        let Some(template_exports) = template_exports else { continue };
+        for (name, published_value) in published(writer) {
+            kept.extend(template_exports.get(name).map(|template_value| KeptExport {
+                writer,
+                name,
+                published_value,
+                template_value,
+            }));
         }
     }
     kept
@@ -55,13 +60,17 @@ pub(crate) fn check_removal(plan: &Plan, record: &Record, step: &Step) -> Result
     let mut exports = kept_exports(plan);
 
     // Only an export whose value changes, or whose writer depends on this step, can come from the step's resource.
-    exports.retain(|export| export.wanted != export.value || export.writer.needs.contains(&step.id));
+    exports.retain(|export| {
+        export.template_value != export.published_value || export.writer.needs.contains(&step.id)
+    });
     if exports.is_empty() || step.retains() {
         return Ok(());
     }
 
     let deleted = DeletedResources::from_steps([step], record);
-    let Some(export) = exports.iter().find(|export| deleted.found_in(export.value).next().is_some()) else {
+    let Some(export) =
+        exports.iter().find(|export| deleted.found_in(export.published_value).next().is_some())
+    else {
         return Ok(());
     };
     let message = format!(
@@ -83,18 +92,20 @@ pub fn refusals(plan: &Plan, record: &Record) -> Vec<Error> {
     if kept_exports(plan).is_empty() {
         return Vec::new();
     }
-    let certain =
+    let deleting_steps =
         plan.steps().filter(|step| matches!(step.operation, Operation::Replace | Operation::Delete));
-    certain.filter_map(|step| check_removal(plan, record, step).err()).collect()
+    deleting_steps.filter_map(|step| check_removal(plan, record, step).err()).collect()
 }
 
 /// Returns a warning for each new value that will not reach the other region.
 pub fn warnings(plan: &Plan) -> impl Iterator<Item = String> {
-    kept_exports(plan).into_iter().filter(|export| export.wanted != export.value).map(|export| {
-        format!(
-            "a new value of `{}` does not reach the other region, because CDK never updates a \
+    kept_exports(plan).into_iter().filter(|export| export.template_value != export.published_value).map(
+        |export| {
+            format!(
+                "a new value of `{}` does not reach the other region, because CDK never updates a \
              cross-region export; give the exported construct another id to get a new export",
-            export.name
-        )
-    })
+                export.name
+            )
+        },
+    )
 }

@@ -112,8 +112,8 @@ fn stacks_where(plans: &[StackView], is_selected: fn(&StackView) -> bool) -> Ind
 }
 
 fn resources_where(plans: &[StackView], is_selected: fn(&ResourceView) -> bool) -> IndexSet<&str> {
-    let all = plans.iter().flat_map(|plan| &plan.resources);
-    all.filter(|resource| is_selected(resource)).map(ResourceView::name).collect()
+    let resources = plans.iter().flat_map(|plan| &plan.resources);
+    resources.filter(|resource| is_selected(resource)).map(ResourceView::name).collect()
 }
 
 /// Returns `prefix` followed by the names, or `None` if there are no names.

@@ -189,6 +189,7 @@ fn export_view(exported: &Exported, context: &ViewContext) -> ExportView {
     let published = &exported.published;
     let change = match (&published.before, &published.after) {
         (None, _) => ExportChange::Add,
+        // `names` is set if the export is withdrawn because its value names a resource that is replaced or deleted.
         (Some(_), Some(_)) if exported.names.is_none() => ExportChange::Change,
         (Some(_), _) => ExportChange::Withdraw,
     };
@@ -202,10 +203,10 @@ fn export_view(exported: &Exported, context: &ViewContext) -> ExportView {
 }
 
 fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
-    let nothing = Value::Object(Map::new());
-    let before = step.before.as_ref().map_or(&nothing, ResourceState::properties);
+    let no_properties = Value::Object(Map::new());
+    let before = step.before.as_ref().map_or(&no_properties, ResourceState::properties);
     let (properties, statements) = match step.operation {
-        Operation::Create => (differences(&nothing, &step.desired), Vec::new()),
+        Operation::Create => (differences(&no_properties, &step.desired), Vec::new()),
         Operation::Update | Operation::Replace => {
             (changed_properties(step, before), permission_changes::changed_statements(before, &step.desired))
         }
@@ -213,7 +214,7 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
         Operation::Delete
             if matches!(facts(&step.type_name).plan.grant, Some(Grant::Ingress | Grant::Egress)) =>
         {
-            (differences(before, &nothing), Vec::new())
+            (differences(before, &no_properties), Vec::new())
         }
         _ => (Vec::new(), Vec::new()),
     };
@@ -221,14 +222,14 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
     let is_replaced = step.operation == Operation::Replace;
     let may_replace = step.may_replace && !step.refuses_replacement;
     // By default a replacement deletes the old resource, so the policy is shown.
-    let policy = if is_replaced || may_replace { step.policy } else { None };
-    let policies = if step.phase == Phase::Apply { context.policies.get(&step.address) } else { None };
-    let nested = step.address.stack();
+    let replacement_policy = if is_replaced || may_replace { step.policy } else { None };
+    let policy_changes = if step.phase == Phase::Apply { context.policies.get(&step.address) } else { None };
+    let nested_stack_path = step.address.stack();
     let hotfixes = context.hotfixes.get(&step.id).cloned().unwrap_or_default();
 
     ResourceView {
         id: step.address.to_string(),
-        nested: nested.to_string(),
+        nested: nested_stack_path.to_string(),
         type_name: step.type_name.to_string(),
         operation: Field::Known(step.operation),
         identifier: step.identifier.clone().map(String::from),
@@ -236,7 +237,7 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
         may_replace,
         uncertain_inputs: context.uncertain_inputs.get(&step.id).cloned(),
         refuses_replacement: step.refuses_replacement,
-        policy,
+        policy: replacement_policy,
         loses_data: loses_data(step),
         gives_up_store: gives_up_store(step),
         returns: step.restores.clone().map(String::from),
@@ -250,7 +251,7 @@ fn resource_view(step: &Step, context: &ViewContext) -> ResourceView {
         overwrites: hotfixes.overwrites,
         not_compared: hotfixes.not_compared.into_iter().collect(),
         is_deleted_in_aws: hotfixes.is_deleted,
-        policies: policies.cloned().unwrap_or_default(),
+        policies: policy_changes.cloned().unwrap_or_default(),
         path: None,
     }
 }
@@ -261,9 +262,11 @@ fn changed_properties(step: &Step, before: &Value) -> Vec<Difference> {
     // If a secret now comes from another resource, its stored form is still the same. Only `why`
     // names the property.
     for name in &step.why {
-        let masked = step.desired.get(name).filter(|value| value.to_string().contains(MASK));
-        if masked.is_some() && !changes.iter().any(|difference| difference.path.starts_with(name.as_str())) {
-            let value = masked.cloned();
+        let masked_value = step.desired.get(name).filter(|value| value.to_string().contains(MASK));
+        if masked_value.is_some()
+            && !changes.iter().any(|difference| difference.path.starts_with(name.as_str()))
+        {
+            let value = masked_value.cloned();
             changes.push(Difference { path: name.clone(), before: value.clone(), after: value });
         }
     }

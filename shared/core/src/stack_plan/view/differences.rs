@@ -13,7 +13,7 @@ use crate::schema::ValueType;
 use crate::state::field::present;
 
 /// The members by which the items of a list are told apart, such as tags, variables and containers.
-const KEYS: [&str; 6] = ["Key", "Name", "Id", "PolicyName", "IndexName", "AttributeName"];
+const ITEM_KEY_MEMBERS: [&str; 6] = ["Key", "Name", "Id", "PolicyName", "IndexName", "AttributeName"];
 
 /// A difference between two sets of properties.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ fn compare(
             }
         }
         (Some(Value::Array(old)), Some(Value::Array(new))) => {
-            match KEYS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new)) {
+            match ITEM_KEY_MEMBERS.iter().find(|key| is_key_of(key, old) && is_key_of(key, new)) {
                 Some(key) => compare_by_key(value_type.item(), old, new, key, location, changes),
                 // Moved arguments of a command are easier to read in the whole list.
                 None if is_shuffled_command(old, new) => {
@@ -93,9 +93,9 @@ fn compare(
 
 /// Whether two short lists of texts have their common items in another order.
 fn is_shuffled_command(old: &[Value], new: &[Value]) -> bool {
-    const LONGEST: usize = 16;
+    const MAX_COMMAND_ITEMS: usize = 16;
     let are_short_texts =
-        [old, new].iter().all(|items| items.len() <= LONGEST && items.iter().all(Value::is_string));
+        [old, new].iter().all(|items| items.len() <= MAX_COMMAND_ITEMS && items.iter().all(Value::is_string));
     are_short_texts
         && old.iter().filter(|item| new.contains(item)).ne(new.iter().filter(|item| old.contains(item)))
 }
@@ -115,18 +115,18 @@ fn compare_by_key(
     changes: &mut Vec<Difference>,
 ) {
     for (index, item) in new.iter().enumerate() {
-        match old.iter().find(|earlier| earlier[key] == item[key]) {
-            Some(earlier) => {
+        match old.iter().find(|old_item| old_item[key] == item[key]) {
+            Some(old_item) => {
                 let path = format!("{location}[{}]", item[key].as_str().unwrap_or_default());
-                compare(item_type, Some(earlier), Some(item), &path, changes);
+                compare(item_type, Some(old_item), Some(item), &path, changes);
             }
             None => compare(item_type, None, Some(item), &format!("{location}.{index}"), changes),
         }
     }
     // A removed item has its position in the path, because its name may have become a secret, and only values are masked.
-    for (index, earlier) in old.iter().enumerate() {
-        if new.iter().all(|item| item[key] != earlier[key]) {
-            compare(item_type, Some(earlier), None, &format!("{location}.{index}"), changes);
+    for (index, old_item) in old.iter().enumerate() {
+        if new.iter().all(|item| item[key] != old_item[key]) {
+            compare(item_type, Some(old_item), None, &format!("{location}.{index}"), changes);
         }
     }
     // The order may matter, as among the stages of a pipeline.
@@ -134,13 +134,13 @@ fn compare_by_key(
         let keys = items.iter().map(|item| &item[key]);
         keys.filter(|name| others.iter().any(|other| other[key] == **name)).cloned().collect()
     };
-    let before = common_keys(old, new);
-    let after = common_keys(new, old);
-    if before != after {
+    let old_order = common_keys(old, new);
+    let new_order = common_keys(new, old);
+    if old_order != new_order {
         changes.push(Difference {
             path: format!("{location}.(order)"),
-            before: Some(before),
-            after: Some(after),
+            before: Some(old_order),
+            after: Some(new_order),
         });
     }
 }
@@ -158,8 +158,14 @@ fn compare_in_order(
         let (_, old_range, new_range) = operation.as_tag_tuple();
         // If as many items are added as removed, each is shown as an edit of the item at its position.
         if old_range.len() == new_range.len() {
-            for (before, after) in old_range.zip(new_range) {
-                compare(item_type, old.get(before), new.get(after), &format!("{location}.{after}"), changes);
+            for (old_index, new_index) in old_range.zip(new_range) {
+                compare(
+                    item_type,
+                    old.get(old_index),
+                    new.get(new_index),
+                    &format!("{location}.{new_index}"),
+                    changes,
+                );
             }
             continue;
         }

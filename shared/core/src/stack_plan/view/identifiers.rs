@@ -23,9 +23,9 @@ use crate::stack_plan::values::recorded::reference;
 use crate::state::{Record, ResourceState};
 
 /// A shorter id, such as the number of a version, may be in a value by chance.
-const SHORTEST: usize = 8;
+const MIN_IDENTIFIER_LENGTH: usize = 8;
 /// The most words that an identifier may have. The limit keeps the search in a long text linear.
-const MOST_WORDS: usize = 24;
+const MAX_IDENTIFIER_WORDS: usize = 24;
 /// The attributes that identify a resource or a part of it. Others may identify something outside of the app, such as a key.
 const OWN_ATTRIBUTES: [&str; 12] = [
     "AllocationId",
@@ -65,18 +65,18 @@ impl Identifiers {
             if facts(state.type_name()).identity.is_attachment || schema::is_custom(state.type_name()) {
                 continue;
             }
-            for (identifier, attribute) in identifiers_of(state) {
+            for (identifier, attribute_suffix) in identifiers_of(state) {
                 // A name that the template sets is readable already, and the same word may mean something else elsewhere.
                 let is_set_by_template = texts_in(state.properties()).contains(&identifier.as_str());
                 // Some settings have the account or the region as their id, and both are part of every ARN.
                 let is_account_or_region = identifier.parse::<Account>().is_ok()
                     || region.as_ref().is_some_and(|region| region.as_str() == identifier);
-                if identifier.len() < SHORTEST || is_set_by_template || is_account_or_region {
+                if identifier.len() < MIN_IDENTIFIER_LENGTH || is_set_by_template || is_account_or_region {
                     continue;
                 }
 
                 // If two constructs have the same identifier, the entry is emptied.
-                let construct = format!("{path}{attribute}");
+                let construct = format!("{path}{attribute_suffix}");
                 let entry = self.0.entry(identifier).or_insert_with(|| Some(construct.clone()));
                 entry.take_if(|entry| *entry != construct);
             }
@@ -88,7 +88,7 @@ impl Identifiers {
     pub fn add_values(&mut self, values: &HandlerValues) {
         for (value, reference) in &values.references {
             let is_account_or_region = value.parse::<Account>().is_ok() || value.parse::<Region>().is_ok();
-            if value.len() >= SHORTEST && !is_account_or_region && !is_common(value) {
+            if value.len() >= MIN_IDENTIFIER_LENGTH && !is_account_or_region && !is_common(value) {
                 self.0.entry(value.clone()).or_insert_with(|| Some(reference.clone()));
             }
         }
@@ -183,21 +183,21 @@ impl Identifiers {
 
         // A dot may be part of a name: `orders.fifo` is another queue than `orders`.
         let is_separator = |letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter);
-        let mut starts = vec![0];
-        let mut ends = Vec::new();
+        let mut word_starts = vec![0];
+        let mut word_ends = Vec::new();
         for (position, separator) in text.match_indices(is_separator) {
-            ends.push(position);
-            starts.push(position + separator.len());
+            word_ends.push(position);
+            word_starts.push(position + separator.len());
         }
-        ends.push(text.len());
+        word_ends.push(text.len());
 
         // From each word that no match covers yet, try the longest run of words first.
         let mut matches: Vec<(Range<usize>, &str)> = Vec::new();
-        for (word, start) in starts.into_iter().enumerate() {
-            if matches.last().is_some_and(|(earlier, _)| start < earlier.end) {
+        for (word_index, start) in word_starts.into_iter().enumerate() {
+            if matches.last().is_some_and(|(last_match, _)| start < last_match.end) {
                 continue;
             }
-            let mut longest_first = ends.iter().skip(word).take(MOST_WORDS).rev();
+            let mut longest_first = word_ends.iter().skip(word_index).take(MAX_IDENTIFIER_WORDS).rev();
             matches.extend(longest_first.find_map(|&end| {
                 let construct = self.0.get(text.get(start..end)?)?.as_deref()?;
                 Some((start..end, construct))

@@ -44,7 +44,7 @@ impl KnownResources {
                 self.0
                     .entry(name.to_owned())
                     .or_insert_with(|| Some(path.to_owned()))
-                    .take_if(|known| known != path);
+                    .take_if(|known_path| known_path != path);
             }
         }
     }
@@ -100,7 +100,7 @@ pub(super) fn name_for_people<'n>(
 
 /// Adds the construct paths of a stack to its view.
 pub(super) fn add(view: &mut StackView, context: &ViewContext) {
-    let ViewContext { paths, known, .. } = context;
+    let ViewContext { paths, known: known_resources, .. } = context;
     for resource in &mut view.resources {
         resource.path = paths.get(resource.id.as_str()).cloned();
         for name in resource.uncertain_inputs.iter_mut().flat_map(|inputs| &mut inputs.names) {
@@ -113,13 +113,13 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
 
     for permission in &mut view.permissions {
         permission.path = paths.get(permission.id.as_str()).cloned();
-        permission.who_paths = known.paths_of_holders(&permission.who);
-        permission.on_paths = known.paths_of_holders(&permission.on);
+        permission.who_paths = known_resources.paths_of_holders(&permission.who);
+        permission.on_paths = known_resources.paths_of_holders(&permission.on);
 
         // `what` is the whole statement or rule, and keeps the exact values. `gained` is the part of it that is new, and is shown
         // with construct paths.
         let mut gained = permission.new_part().clone();
-        each_text(vec![&mut gained], &|text| known.with_construct_path(text));
+        each_text(vec![&mut gained], &|text| known_resources.with_construct_path(text));
         if gained != permission.what {
             permission.gained = Some(gained);
         }
@@ -137,12 +137,13 @@ pub(super) fn add(view: &mut StackView, context: &ViewContext) {
 
     // An unknown value says which resource it waits for.
     replace_unknown(view, &|reason| {
-        let mut named = reason.clone();
-        let (Reason::Pending { address, .. } | Reason::MayChange { address, .. }) = &mut named else {
+        let mut reason_with_path = reason.clone();
+        let (Reason::Pending { address, .. } | Reason::MayChange { address, .. }) = &mut reason_with_path
+        else {
             return None;
         };
         *address = paths.get(address.as_str())?.as_str().into();
-        Some(named.mark())
+        Some(reason_with_path.mark())
     });
 }
 
@@ -156,11 +157,12 @@ pub(crate) fn unknown_values(properties: &Value) -> BTreeSet<String> {
 pub(crate) fn name_imports(views: &mut [StackView]) {
     // The planned values of the outputs of the stacks so far. An import that is not known yet has a reason such as "known after the
     // deploy of {stack} as {name}". `later_value` builds the same text for each output, and that text is the key.
-    let mut published = BTreeMap::<String, String>::new();
+    let mut planned_outputs = BTreeMap::<String, String>::new();
     for view in views {
         // An import may turn out to be a secret. Its earlier value then has to be masked.
-        let view_before = published.values().any(|value| secrets::has_secret(value)).then(|| view.clone());
-        replace_unknown(view, &|reason| published.get(&reason.to_string()).cloned());
+        let view_before =
+            planned_outputs.values().any(|value| secrets::has_secret(value)).then(|| view.clone());
+        replace_unknown(view, &|reason| planned_outputs.get(&reason.to_string()).cloned());
         if let Some(view_before) = view_before {
             secrets::mask_imported(view, &view_before);
         }
@@ -171,24 +173,24 @@ pub(crate) fn name_imports(views: &mut [StackView]) {
         for output in view.published() {
             let (path, name) = ResourceAddress::borrowed(&output.name).parts();
             if let Some(Value::String(value)) = &output.after {
-                published.insert(later_value(&path.record_key(&root), &name), value.clone());
+                planned_outputs.insert(later_value(&path.record_key(&root), &name), value.clone());
             }
         }
     }
 }
 
-/// Replaces each unknown part in the values of a view for whose reason `words` returns a text.
-fn replace_unknown(view: &mut StackView, words: &dyn Fn(&Reason) -> Option<String>) {
-    each_text(view.values_mut(), &|text| Some(Preview::parse(text).replace(words)));
+/// Replaces each unknown part in the values of a view for whose reason `replacement_for` returns a text.
+fn replace_unknown(view: &mut StackView, replacement_for: &dyn Fn(&Reason) -> Option<String>) {
+    each_text(view.values_mut(), &|text| Some(Preview::parse(text).replace(replacement_for)));
 }
 
-/// Calls `replaced` for each text in the values, at any depth, and replaces the text if it returns a new one.
-pub(super) fn each_text(mut values: Vec<&mut Value>, replaced: &dyn Fn(&str) -> Option<String>) {
+/// Calls `replacement_for` for each text in the values, at any depth, and replaces the text if it returns a new one.
+pub(super) fn each_text(mut values: Vec<&mut Value>, replacement_for: &dyn Fn(&str) -> Option<String>) {
     while let Some(value) = values.pop() {
         match value {
             Value::String(text) => {
-                if let Some(new) = replaced(text) {
-                    *text = new;
+                if let Some(new_text) = replacement_for(text) {
+                    *text = new_text;
                 }
             }
             Value::Array(items) => values.extend(items),

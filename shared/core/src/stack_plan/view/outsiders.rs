@@ -42,47 +42,47 @@ pub(crate) fn name_of(reader: &Reader) -> String {
 }
 
 fn sentence(plan: &StackView, stack: &str, reads: &[&Reader], effect: ReaderEffect) -> String {
-    let values: IndexSet<String> = reads.iter().map(|read| value_in_words(plan, read)).collect();
-    let values = listed(&Vec::from_iter(values));
+    let read_values: IndexSet<String> = reads.iter().map(|read| value_in_words(plan, read)).collect();
+    let read_values = listed(&Vec::from_iter(read_values));
     // `--update-consumers` helps only if the output still has a value.
     let has_new_value = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_some());
     let is_removed = |read: &&Reader| output_of(plan, read).is_some_and(|output| output.after.is_none());
-    let loss =
+    let loss_in_words =
         if reads.iter().all(is_removed) { "which is removed" } else { "whose resource may be deleted" };
 
     match effect {
         _ if reads.iter().all(|read| read.is_in_cloudformation) => {
             format!(
-                "{stack} may read {values}, {loss}. Before you deploy, check that no CloudFormation stack \
+                "{stack} may read {read_values}, {loss_in_words}. Before you deploy, check that no CloudFormation stack \
              still needs that value"
             )
         }
         ReaderEffect::Outdated => {
             format!(
-                "{stack} keeps the old value of {values}. Add `--update-consumers` to give it the new value"
+                "{stack} keeps the old value of {read_values}. Add `--update-consumers` to give it the new value"
             )
         }
         ReaderEffect::Loses if reads.iter().all(has_new_value) => format!(
-            "{stack} reads {values}, whose old resource may be deleted: add `--update-consumers` to give \
+            "{stack} reads {read_values}, whose old resource may be deleted: add `--update-consumers` to give \
              it the new value first"
         ),
         ReaderEffect::Loses if reads.iter().all(|read| intermediate_output(read).is_some()) => {
             format!(
-                "{stack} still uses {values}. That value may refer to a resource that this plan \
+                "{stack} still uses {read_values}. That value may refer to a resource that this plan \
                  deletes. Deploy {stack}, and the stack that it reads the value from, in the same \
                  command as this stack"
             )
         }
         ReaderEffect::Loses => {
-            format!("{stack} reads {values}, {loss}: remove that reference first")
+            format!("{stack} reads {read_values}, {loss_in_words}: remove that reference first")
         }
     }
 }
 
 fn value_in_words(plan: &StackView, read: &Reader) -> String {
-    let holds = read.holds.clone().or_else(|| output_of(plan, read)?.holds.clone());
+    let description = read.holds.clone().or_else(|| output_of(plan, read)?.holds.clone());
     let (stack, output) = intermediate_output(read).unwrap_or((&plan.stack, &read.output));
-    holds.unwrap_or_else(|| format!("the output {output} of {stack}"))
+    description.unwrap_or_else(|| format!("the output {output} of {stack}"))
 }
 
 /// If the reader has got the value through a third stack, returns that stack and its output, which are written as `Stack.Output`.
@@ -92,8 +92,8 @@ fn intermediate_output(read: &Reader) -> Option<(&str, &str)> {
 
 /// Finds the output that is read, if the plan changes it. A read names the output of a nested stack without the path of that stack.
 fn output_of<'p>(plan: &'p StackView, read: &Reader) -> Option<&'p OutputView> {
-    let exact = plan.published().find(|output| output.name == read.output);
-    exact.or_else(|| {
+    let exact_match = plan.published().find(|output| output.name == read.output);
+    exact_match.or_else(|| {
         plan.published().find(|output| ResourceAddress::borrowed(&output.name).logical_id() == read.output)
     })
 }

@@ -7,9 +7,9 @@ use serde_json::Value;
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 /// How many characters stay on each side of a difference.
-const CONTEXT: usize = 18;
+const CONTEXT_CHARS: usize = 18;
 /// The most words that are compared between the first and the last difference. The time can grow with the square of this number.
-const MOST_WORDS: usize = 20_000;
+const MAX_DIFFED_WORDS: usize = 20_000;
 
 /// Writes a value as people read it. The reason of an unknown value has no quotes.
 pub(crate) fn written(value: &Value) -> String {
@@ -35,22 +35,23 @@ pub(crate) fn shortened(before: &str, after: &str) -> [String; 2] {
     let new = words(after);
 
     // Cut off the words that both texts begin and end with, so that only the middle needs a diff.
-    let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
-    let (head, old) = old.split_at(start);
-    let (_, new) = new.split_at(start);
+    let common_prefix_length = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
+    let (head, old) = old.split_at(common_prefix_length);
+    let (_, new) = new.split_at(common_prefix_length);
 
-    let end = old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
-    let (old, tail) = old.split_at(old.len() - end);
-    let (new, _) = new.split_at(new.len() - end);
+    let common_suffix_length =
+        old.iter().rev().zip(new.iter().rev()).take_while(|(old, new)| old == new).count();
+    let (old, tail) = old.split_at(old.len() - common_suffix_length);
+    let (new, _) = new.split_at(new.len() - common_suffix_length);
 
-    let head = elided(&head.concat(), 0, CONTEXT);
-    let tail = elided(&tail.concat(), CONTEXT, 0);
+    let head = elided(&head.concat(), 0, CONTEXT_CHARS);
+    let tail = elided(&tail.concat(), CONTEXT_CHARS, 0);
     shortened_middle(old, new).map(|middle| format!("{head}{middle}{tail}"))
 }
 
 /// Shortens the words between the first and the last difference of two texts.
 fn shortened_middle(old: &[&str], new: &[&str]) -> [String; 2] {
-    if old.len() + new.len() > MOST_WORDS {
+    if old.len() + new.len() > MAX_DIFFED_WORDS {
         return [old.concat(), new.concat()];
     }
 
@@ -62,7 +63,7 @@ fn shortened_middle(old: &[&str], new: &[&str]) -> [String; 2] {
         let new_part = new.get(new_range).unwrap_or_default().concat();
 
         if tag == DiffTag::Equal {
-            let common = elided(&old_part, CONTEXT, CONTEXT);
+            let common = elided(&old_part, CONTEXT_CHARS, CONTEXT_CHARS);
             before.push_str(&common);
             after.push_str(&common);
         } else {
@@ -86,14 +87,14 @@ fn words(text: &str) -> Vec<&str> {
     words
 }
 
-/// Keeps the first `start` and the last `end` characters of a text, with `…` between them. A text that would hardly get shorter
-/// stays whole.
-fn elided(text: &str, start: usize, end: usize) -> String {
+/// Keeps the first `kept_at_start` and the last `kept_at_end` characters of a text, with `…` between them. A text that would hardly
+/// get shorter stays whole.
+fn elided(text: &str, kept_at_start: usize, kept_at_end: usize) -> String {
     let length = text.chars().count();
-    if length <= start + end + CONTEXT / 2 {
+    if length <= kept_at_start + kept_at_end + CONTEXT_CHARS / 2 {
         return text.to_owned();
     }
-    text.chars().take(start).chain(['…']).chain(text.chars().skip(length - end)).collect()
+    text.chars().take(kept_at_start).chain(['…']).chain(text.chars().skip(length - kept_at_end)).collect()
 }
 
 /// Returns the text that a value is. Any other value gives an empty text.

@@ -14,9 +14,9 @@ use crate::schema;
 use crate::value::{MASK, strictly_equal};
 
 /// A shorter text, such as `1` or `dev`, is masked only where it has become a secret. Elsewhere it is most likely something else.
-const SHORTEST_VALUE: usize = 4;
+const MIN_PLAINTEXT_LENGTH: usize = 4;
 /// A shorter text is not searched for inside of other texts.
-const SHORTEST_PART: usize = 6;
+const MIN_SUBSTRING_LENGTH: usize = 6;
 /// The fields by which the items of a list, such as tags or environment variables, are told apart.
 const NAMING_FIELDS: [&str; 4] = ["Name", "Key", "name", "key"];
 /// The characters that separate the parts of an address, a command line or a connection string.
@@ -35,7 +35,10 @@ impl fmt::Debug for Plaintexts {
 impl Plaintexts {
     /// Adds a text, unless it is too short, a boolean, or has a secret itself.
     fn add(&mut self, text: &str) {
-        if text.chars().count() < SHORTEST_VALUE || ["true", "false"].contains(&text) || has_secret(text) {
+        if text.chars().count() < MIN_PLAINTEXT_LENGTH
+            || ["true", "false"].contains(&text)
+            || has_secret(text)
+        {
             return;
         }
         self.0.insert(text.to_owned());
@@ -68,12 +71,14 @@ impl Plaintexts {
             MASK.clone_into(text);
             return;
         }
-        let is_part = |part: &&String| part.chars().count() >= SHORTEST_PART && text.contains(part.as_str());
-        let mut parts: Vec<&String> = self.0.iter().filter(is_part).collect();
+        let occurs_in_text = |plaintext: &&String| {
+            plaintext.chars().count() >= MIN_SUBSTRING_LENGTH && text.contains(plaintext.as_str())
+        };
+        let mut contained_plaintexts: Vec<&String> = self.0.iter().filter(occurs_in_text).collect();
         // A plaintext may contain another one, and the rest of it must not be left.
-        parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
-        for part in parts {
-            *text = Pieces::split(text).with_literals(|literal| literal.replace(part.as_str(), MASK));
+        contained_plaintexts.sort_by_key(|plaintext| std::cmp::Reverse(plaintext.len()));
+        for plaintext in contained_plaintexts {
+            *text = Pieces::split(text).with_literals(|literal| literal.replace(plaintext.as_str(), MASK));
         }
     }
 }
@@ -185,57 +190,64 @@ impl Comparison<'_> {
 
     /// Pairs the items that are equal or have the same name. Each other item may have become any of the new ones with a secret.
     fn compare_lists(&mut self, before: &[Value], after: &[Value]) {
-        let mut old: Vec<&Value> = before.iter().collect();
-        let mut new: Vec<&Value> = after.iter().collect();
+        let mut unpaired_old: Vec<&Value> = before.iter().collect();
+        let mut unpaired_new: Vec<&Value> = after.iter().collect();
 
         // The first pass pairs equal items, and the second pass pairs items with the same name.
         for is_pair in [strictly_equal, have_same_name] {
-            old.retain(|item| {
-                let Some(position) = new.iter().position(|other| is_pair(item, other)) else { return true };
-                self.compare_values(item, new.remove(position));
+            unpaired_old.retain(|item| {
+                let Some(position) = unpaired_new.iter().position(|other| is_pair(item, other)) else {
+                    return true;
+                };
+                self.compare_values(item, unpaired_new.remove(position));
                 false
             });
         }
 
         // Only unpaired items are left. If the list has shrunk and has no new secret, the old ones count as removed.
-        if !new.iter().any(|item| contains_secret(item)) && old.len() > new.len() {
-            self.removed.extend(old.iter().map(|item| (*item).clone()));
+        if !unpaired_new.iter().any(|item| contains_secret(item)) && unpaired_old.len() > unpaired_new.len() {
+            self.removed.extend(unpaired_old.iter().map(|item| (*item).clone()));
         }
-        new.retain(|item| contains_secret(item));
-        self.has_new_secret |= new.len() > old.len();
-        for item in old {
-            for candidate in &new {
+        unpaired_new.retain(|item| contains_secret(item));
+        self.has_new_secret |= unpaired_new.len() > unpaired_old.len();
+        for item in unpaired_old {
+            for candidate in &unpaired_new {
                 self.compare_values(item, candidate);
             }
         }
     }
 
     fn compare_texts(&mut self, before: &str, after: &str) {
-        let old = Pieces::split(before);
-        let new = Pieces::split(after);
+        let old_pieces = Pieces::split(before);
+        let new_pieces = Pieces::split(after);
         // No plain text has become a secret if only the text around the same secrets changes, or if secrets only replace other
         // secrets.
-        if new.has_only_secrets_of(&old) || new.literals == old.literals {
+        if new_pieces.has_only_secrets_of(&old_pieces) || new_pieces.literals == old_pieces.literals {
             return;
         }
 
         self.found.add(before.to_owned());
-        if let Some(old) = as_document(before)
-            && let Some(new) = as_document(after)
+        if let Some(old_document) = as_document(before)
+            && let Some(new_document) = as_document(after)
         {
-            return self.compare_values(&old, &new);
+            return self.compare_values(&old_document, &new_document);
         }
 
         // The text around the secrets is the same, so the secrets replace exactly what stood in their places.
-        if let Some(gaps) = new.gaps_in(before) {
+        if let Some(gaps) = new_pieces.gaps_in(before) {
             for gap in gaps {
                 self.found.everywhere.add(gap);
             }
             return;
         }
         // The text around the secret has changed too, so any word that is gone may be the secret.
-        let kept: BTreeSet<&str> = new.literals.iter().flat_map(|literal| words(literal)).collect();
-        for word in old.literals.iter().flat_map(|literal| words(literal)).filter(|word| !kept.contains(word))
+        let kept_words: BTreeSet<&str> =
+            new_pieces.literals.iter().flat_map(|literal| words(literal)).collect();
+        for word in old_pieces
+            .literals
+            .iter()
+            .flat_map(|literal| words(literal))
+            .filter(|word| !kept_words.contains(word))
         {
             self.found.everywhere.add(word);
         }
